@@ -13,7 +13,9 @@ pub trait DnsResponder: Send + Sync + 'static {
 
     /// True if an address was part of an answer within the last [`TTL`](crate::node::dns::TTL), so
     /// that a client may still keep it.
-    fn was_named(&self, address: Ipv4Addr) -> bool;
+    fn was_named(&self, _address: Ipv4Addr) -> bool {
+        false
+    }
 
     /// Listeners that could not be opened, with the reason, by address.
     fn failed_listeners(&self) -> Vec<(String, String)>;

@@ -18,7 +18,9 @@ pub trait IngressProxy: Send + Sync + 'static {
     fn publish(&self, table: Arc<RouteTable>);
 
     /// The requests and connections in progress to a replica that left the table.
-    fn in_flight(&self, replica: &ReplicaId) -> InFlight;
+    fn in_flight(&self, _replica: &ReplicaId) -> InFlight {
+        InFlight::default()
+    }
 
     /// Listeners that could not be opened, with the reason, by address.
     fn failed_listeners(&self) -> Vec<(String, String)>;

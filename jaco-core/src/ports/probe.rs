@@ -23,15 +23,23 @@ pub trait Probe: Send + Sync + 'static {
     ) -> Result<BTreeSet<Ipv4Addr>, HostError>;
 
     /// Sends an echo request as the container with the address `from` would, through the interface
-    /// `bridge` of its network.
-    async fn echo_as(&self, bridge: &str, from: Ipv4Addr, to: Ipv4Addr) -> Result<(), HostError>;
+    /// `bridge` of its network. [`HostError::Unavailable`] if this probe cannot do that.
+    async fn echo_as(&self, bridge: &str, _from: Ipv4Addr, _to: Ipv4Addr) -> Result<(), HostError> {
+        Err(unsupported(bridge))
+    }
 
     /// Asks a resolver for the addresses of a name in the same way.
     async fn resolve_as(
         &self,
         bridge: &str,
-        from: Ipv4Addr,
-        resolver: Ipv4Addr,
-        name: &str,
-    ) -> Result<BTreeSet<Ipv4Addr>, HostError>;
+        _from: Ipv4Addr,
+        _resolver: Ipv4Addr,
+        _name: &str,
+    ) -> Result<BTreeSet<Ipv4Addr>, HostError> {
+        Err(unsupported(bridge))
+    }
+}
+
+fn unsupported(bridge: &str) -> HostError {
+    HostError::Unavailable(format!("cannot send packets from {bridge}"))
 }
