@@ -11,7 +11,7 @@ release=$2
 mirror=$(cat /etc/apt/sources.list /etc/apt/sources.list.d/* 2>/dev/null |
     sed -nE 's/^(URIs:|deb( \[[^]]*\])?) *(https?:[^ ]*debian)\/?( .*)?$/\3/p' | head -n 1)
 packages=systemd-sysv,dbus,docker.io,nftables,iptables,iproute2,ca-certificates,curl
-packages=$packages,openssh-server,sudo,ufw
+packages=$packages,openssh-server,sudo,ufw,firewalld
 # A package of its own from here on.
 [ "$release" = bookworm ] || packages=$packages,docker-cli
 # In memory, where dpkg does not wait for a disk.
@@ -21,6 +21,8 @@ mount -t tmpfs jaco-debian "$memory"
 trap 'umount "$memory"; rmdir "$memory"' EXIT
 debootstrap --variant=minbase --include=$packages "$release" "$memory/root" \
     "${mirror:-http://deb.debian.org/debian}"
+# Tests that want it start it.
+systemctl --quiet --root "$memory/root" disable firewalld
 # Each machine gets a name of its own, and can install Docker again without a network.
 rm -f "$memory/root/etc/hostname"
 find "$memory/root/var/cache/apt/archives" -name '*.deb' ! -name 'docker*' -delete

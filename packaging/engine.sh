@@ -45,12 +45,12 @@ for suite in stable unstable; do
     version=${version%%+*}
     seen="$seen $version"
     case $version. in "$wanted".*) ;; *) continue ;; esac
-    with_sources apt-get download docker.io docker-cli containerd runc >log 2>&1 ||
+    with_sources apt-get download docker.io docker-cli docker-buildx containerd runc >log 2>&1 ||
         fail "cannot download Docker Engine $version"
     for package in ./*.deb; do dpkg-deb --extract "$package" root; done
     # Programs and the links between them, flat.
     mkdir programs
-    find root/usr/sbin root/usr/bin -type f -exec mv {} programs/ \;
+    find root/usr/sbin root/usr/bin root/usr/libexec -type f -exec mv {} programs/ \;
     # It may need a newer C library. The installed one does as well.
     programs/runc --version >log 2>&1 || rm programs/runc
     mv programs "$engines/$version" 2>/dev/null || [ -x "$engines/$version/dockerd" ] ||

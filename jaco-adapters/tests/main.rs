@@ -9,6 +9,7 @@ mod dns;
 mod docker;
 mod docker_containers;
 mod docker_contract;
+mod engine_settings;
 mod host_network;
 mod host_usage;
 mod ingress;

@@ -272,6 +272,14 @@ fn regression_domains_behind_a_tcp_balancer_are_issued_whichever_node_is_asked()
             assert_eq!(shown, serial, "{domain} at {}", node.name());
         }
     }
+    // The hosts have no IPv6, and the CA validates over IPv4.
+    let dual = "dual.test".to_owned();
+    bed.acme().set_addresses(&dual, &[address]).unwrap();
+    let unreachable = "2001:db8::1".parse().unwrap();
+    bed.acme().add_ipv6_address(&dual, unreachable).unwrap();
+    write(&bed, &project, std::slice::from_ref(&dual));
+    apply(host, &project);
+    wait_for(host, &dual, "issued");
     // Behind many routers, hosts do not reach their own public address, but the CA does.
     let no_way_back = "add table inet hairpin\n\
                        add chain inet hairpin in { type filter hook input priority 0; }\n\

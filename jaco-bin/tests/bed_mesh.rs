@@ -1,7 +1,8 @@
 //! The mesh under faults and changes: engines, partitions, moving replicas (spec 07).
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -58,6 +59,38 @@ fn wait_connected(bed: &Bed, deadline: Duration, count: usize, when: &str) {
         let status = bed.host(1).jaco_text(&["status", "-o", "json"]);
         panic!("{error}: {status:?}");
     }
+}
+
+#[test]
+fn the_mesh_fits_a_network_that_drops_large_packets() {
+    let bed = bed("mtu", 2);
+    let drop_fragments = "add table netdev narrow\n\
+        add chain netdev narrow in { type filter hook ingress device eth0 priority 0; }\n\
+        add rule netdev narrow in ip frag-off & 0x3fff != 0 drop\n";
+    for host in bed.hosts() {
+        let mut ip = Command::new("ip");
+        let set = host.run(ip.args(["link", "set", "eth0", "mtu", "1450"]));
+        assert!(set.unwrap().status.success());
+        host.namespace().nft(drop_fragments).unwrap();
+    }
+    bed.form_cluster().unwrap();
+    let project = Project::new("mtu").unwrap();
+    deploy(&bed, &project, 2);
+    apply(bed.host(1), &project);
+    wait_connected(&bed, SOON, 2, "both are connected");
+    let webs = running_containers(&bed, "shop");
+    let to = (webs[1].on("front"), 9000);
+    let listener = webs[1].namespace().enter(|| TcpListener::bind(to));
+    let listener = listener.unwrap().unwrap();
+    let sender = webs[0].namespace().enter(|| TcpStream::connect(to));
+    let mut sender = sender.unwrap().unwrap();
+    let mut bytes = [7; 8_000];
+    sender.write_all(&bytes).unwrap();
+    let (mut receiver, _) = listener.accept().unwrap();
+    receiver.set_read_timeout(Some(SOON)).unwrap();
+    receiver.read_exact(&mut bytes).unwrap();
+    let checked = bed.host(1).jaco_text(&["net", "check"]).unwrap();
+    assert!(checked.contains("1390 bytes"), "{checked}");
 }
 
 #[test]

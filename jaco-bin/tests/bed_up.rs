@@ -119,8 +119,11 @@ fn bare_hosts_become_a_cluster_over_ssh_and_are_bare_again() {
     );
 }
 
-/// Three plain hosts with a firewall that drops incoming packets.
-fn firewalled_hosts_become_a_cluster(name: &str, release: Debian) {
+const UFW: &str = "ufw allow 22/tcp && ufw allow 80,443/tcp && ufw --force enable";
+const FIREWALL_RULES: &str = "ufw show added; firewall-cmd --permanent --list-all 2>&1 || true";
+
+/// Forms a cluster of three plain hosts, each of which first runs one line of `setups`.
+fn firewalled_hosts_become_a_cluster(name: &str, release: Debian, setups: [&str; 3]) {
     let bed = bed(name, 3);
     let (file, _) = package(&bed);
     let registry = bed.registry().address();
@@ -130,10 +133,14 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian) {
         .collect();
     let laptop = Laptop::new(&bed);
     let_in(&laptop, &machines);
-    for machine in &machines {
-        let enable = "ufw allow 22/tcp && ufw --force enable && ufw status";
-        assert!(machine.shell(enable).unwrap().contains("Status: active"));
+    for (machine, setup) in machines.iter().zip(setups) {
+        machine.shell(setup).unwrap();
     }
+    let rules = || -> Vec<String> {
+        let listed = machines.iter().map(|it| it.shell(FIREWALL_RULES));
+        listed.map(Result::unwrap).collect()
+    };
+    let rules_before = rules();
     let at = |machine: &Machine| format!("root@{}", machine.address());
     let roots: Vec<String> = machines.iter().map(at).collect();
     let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
@@ -157,7 +164,7 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian) {
         };
         poll_until(SOON, "containers resolve names", resolved).unwrap();
     }
-    // Visitors come from other hosts.
+    // Clients come from other hosts.
     for machine in &machines {
         let page =
             bed.host(1)
@@ -169,18 +176,29 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian) {
 
     let (code, _, told) = laptop.jaco(&[&["down"], &roots[..], &["--yes"]].concat(), "");
     assert_eq!(code, 0, "{told}");
-    for machine in &machines {
-        let rules = machine.shell("ufw show added").unwrap();
-        assert!(!rules.contains("jaco"), "{rules}");
-    }
+    assert_eq!(rules(), rules_before);
 }
 
 #[test]
 fn debian_12_with_ufw_becomes_a_cluster() {
-    firewalled_hosts_become_a_cluster("ufw12", Debian::Bookworm);
+    let legacy = format!(
+        "update-alternatives --set iptables /usr/sbin/iptables-legacy && nft flush ruleset && \
+         systemctl restart docker && {UFW}"
+    );
+    firewalled_hosts_become_a_cluster("ufw12", Debian::Bookworm, [UFW, &legacy, UFW]);
 }
 
 #[test]
 fn debian_13_with_ufw_becomes_a_cluster() {
-    firewalled_hosts_become_a_cluster("ufw13", Debian::Trixie);
+    let without = |packages: &str| {
+        format!("DEBIAN_FRONTEND=noninteractive apt-get --yes remove {packages} && {UFW}")
+    };
+    let (no_command, no_engine) = (without("docker-cli"), without("docker.io docker-cli"));
+    firewalled_hosts_become_a_cluster("ufw13", Debian::Trixie, [UFW, &no_command, &no_engine]);
+}
+
+#[test]
+fn debian_12_with_firewalld_becomes_a_cluster() {
+    let start = "systemctl start firewalld && firewall-cmd --state && systemctl restart docker";
+    firewalled_hosts_become_a_cluster("firewalld", Debian::Bookworm, [start; 3]);
 }

@@ -157,6 +157,7 @@ fn a_wrong_value_or_an_unknown_key_stops_the_start_by_name() {
         ("https_addr: nowhere", "https_addr"),
         ("acme_ca: http://ca.test/dir", "acme_ca"),
         ("acme_email: nobody", "acme_email"),
+        ("acme_eab: {kid: a, hmac_key: '?'}", "acme_eab"),
         ("acme_enabled: maybe", "acme_enabled"),
         ("docker_host: tcp://10.0.0.1:2375", "docker_host"),
         ("ipam_pool: 10.244.0.0/24", "ipam_pool"),

@@ -19,6 +19,7 @@ mod digests_props;
 mod dns_props;
 mod doctor;
 mod ending_props;
+mod engine_features;
 mod error_pages;
 mod examples_are_valid;
 mod failed_runs;

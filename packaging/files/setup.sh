@@ -71,10 +71,16 @@ purge() {
         done
     fi
     # What `jaco up` has opened.
-    if command -v ufw >/dev/null; then
-        for ports in 80,443/tcp 7000,7001/tcp 51820/udp; do
-            ufw delete allow "$ports" >/dev/null 2>&1 || true
-        done
+    if [ -e /etc/ufw/applications.d/jaco ]; then
+        ufw delete allow jaco >/dev/null 2>&1 || true
+        rm /etc/ufw/applications.d/jaco
+    fi
+    if [ -e /etc/firewalld/services/jaco.xml ]; then
+        {
+            firewall-cmd --permanent --remove-service=jaco &&
+                firewall-cmd --permanent --zone=trusted --remove-interface=jaco-wg &&
+                rm /etc/firewalld/services/jaco.xml* && firewall-cmd --reload
+        } >/dev/null 2>&1 || true
     fi
     nft delete table inet jaco 2>/dev/null || true
     ip link delete jaco-wg 2>/dev/null || true

@@ -156,21 +156,10 @@ impl CertificateAuthority for AcmeAuthority {
         domain: &Domain,
         replaced: &str,
     ) -> Result<PlacedOrder, Refusal> {
-        let (account, _) = self.account(Stage::Order, credentials).await?;
-        if let Ok(chain) = pki::certificates(replaced)
-            && let Ok(replaced) = CertificateIdentifier::try_from(&chain[0])
-        {
-            let replaced = replaced.into_owned();
-            let step = || place(&account, domain, Some(replaced.clone()));
-            match retry_bad_nonce(step, is_bad_nonce).await {
-                Ok(placed) => return Ok(placed),
-                // Most often the CA does not know the extension, or another order has replaced it.
-                Err(error) => {
-                    tracing::debug!(subsystem = "acme", %domain, %error, "ordered as a new one");
-                }
-            }
-        }
-        self.order(credentials, domain).await
+        let (account, seen) = self.account(Stage::Order, credentials).await?;
+        let step = || place_renewal(&account, domain, replaced);
+        let placed = retry_bad_nonce(step, is_bad_nonce).await;
+        placed.map_err(|error| refusal(Stage::Order, &error, &seen))
     }
 
     fn new_key(&self) -> Result<String, Refusal> {
@@ -232,6 +221,26 @@ where
         }
     }
     step().await
+}
+
+/// Places an order that names the certificate which it replaces (RFC 9773), or else a plain one.
+async fn place_renewal(
+    account: &Account,
+    domain: &Domain,
+    replaced: &str,
+) -> Result<PlacedOrder, Error> {
+    if let Ok(chain) = pki::certificates(replaced)
+        && let Ok(replaced) = CertificateIdentifier::try_from(&chain[0])
+    {
+        match place(account, domain, Some(replaced.into_owned())).await {
+            // Most often the CA lacks the extension, or another order has replaced the certificate.
+            Err(error) if !is_bad_nonce(&error) => {
+                tracing::debug!(subsystem = "acme", %domain, %error, "failed to order a renewal");
+            }
+            placed => return placed,
+        }
+    }
+    place(account, domain, None).await
 }
 
 async fn place(

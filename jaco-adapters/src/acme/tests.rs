@@ -1,23 +1,30 @@
-//! A CA whose orders stay pending although their challenge has failed.
+//! Behaviour of CAs that Pebble lacks: renewals, and pending orders whose challenge has failed.
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::http::{Request, Response};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use bytes::Bytes;
-use http_body_util::Full;
+use futures::FutureExt;
+use http_body_util::{BodyExt, Full};
 use instant_acme::{Account, BodyWrapper, BytesResponse, Error, HttpClient, NewAccount};
 use jaco_core::cluster::certs::Stage;
-use serde_json::json;
+use parking_lot::Mutex;
+use rcgen::{CertificateParams, KeyPair};
+use serde_json::{Value, json};
 
 use super::error::{LastProblem, refusal};
-use super::{Stopped, advance};
+use super::{Stopped, advance, place_renewal};
 
 /// Looks at a challenge once it is told to, and is not content.
 #[derive(Default)]
 struct Strict {
     has_looked: AtomicBool,
+    /// The payloads of new orders.
+    orders: Arc<Mutex<Vec<Value>>>,
 }
 
 impl HttpClient for Strict {
@@ -25,7 +32,8 @@ impl HttpClient for Strict {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let path = request.uri().path();
+        let (head, body) = request.into_parts();
+        let path = head.uri.path();
         let mut challenge = json!({
             "type": "http-01",
             "url": "https://ca.test/challenge",
@@ -43,7 +51,18 @@ impl HttpClient for Strict {
                 "newNonce": "https://ca.test/nonce",
                 "newAccount": "https://ca.test/account",
                 "newOrder": "https://ca.test/orders",
+                "renewalInfo": "https://ca.test/renewals",
             }),
+            "/orders" => {
+                let order = payload(body);
+                self.orders.lock().push(order.clone());
+                json!({
+                    "status": "pending",
+                    "authorizations": ["https://ca.test/authorization"],
+                    "finalize": "https://ca.test/finalize",
+                    "replaces": order["replaces"],
+                })
+            }
             "/order" => json!({
                 "status": "pending",
                 "authorizations": ["https://ca.test/authorization"],
@@ -66,16 +85,48 @@ impl HttpClient for Strict {
     }
 }
 
-#[tokio::test]
-async fn regression_a_failed_challenge_ends_its_order_with_the_words_of_the_ca() {
+/// Decodes the payload of a signed request.
+fn payload(body: BodyWrapper<Bytes>) -> Value {
+    let body = body.collect().now_or_never().unwrap().unwrap().to_bytes();
+    let signed: Value = serde_json::from_slice(&body).unwrap();
+    let payload = BASE64_URL_SAFE_NO_PAD.decode(signed["payload"].as_str().unwrap());
+    serde_json::from_slice(&payload.unwrap()).unwrap()
+}
+
+async fn account_at(ca: Strict) -> Account {
     let wanted = NewAccount {
         contact: &[],
         terms_of_service_agreed: true,
         only_return_existing: false,
     };
-    let builder = Account::builder_with_http(Box::new(Strict::default()));
+    let builder = Account::builder_with_http(Box::new(ca));
     let made = builder.create(&wanted, "https://ca.test/directory".to_owned(), None);
-    let (account, _) = made.await.expect("an account");
+    made.await.expect("an account").0
+}
+
+#[tokio::test]
+async fn renewal_names_the_certificate_that_it_replaces() {
+    let mut params = CertificateParams::default();
+    params.use_authority_key_identifier_extension = true;
+    params.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(b"key".to_vec());
+    params.serial_number = Some(vec![1, 2, 3].into());
+    let served = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let ca = Strict::default();
+    let orders = Arc::clone(&ca.orders);
+    let account = account_at(ca).await;
+    for chain in [&served.pem(), "damaged"] {
+        place_renewal(&account, &"a.test".into(), chain)
+            .await
+            .unwrap();
+    }
+    let orders = orders.lock();
+    let replaced: Vec<_> = orders.iter().map(|it| it["replaces"].as_str()).collect();
+    assert_eq!(replaced, [Some("a2V5.AQID"), None]);
+}
+
+#[tokio::test]
+async fn regression_a_failed_challenge_ends_its_order_with_the_words_of_the_ca() {
+    let account = account_at(Strict::default()).await;
     let Err(Stopped(stage, error)) = advance(&account, "https://ca.test/order", &[]).await else {
         panic!("the order goes on")
     };

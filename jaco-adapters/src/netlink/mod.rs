@@ -104,6 +104,12 @@ impl HostNetwork for LinuxNetwork {
     }
 }
 
+/// Returns true if this user may not open the lock file that iptables-legacy takes for every call.
+pub fn is_iptables_locked() -> bool {
+    let opened = std::fs::File::open("/run/xtables.lock");
+    opened.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
+}
+
 /// The present MTU of the mesh interface; `None` without the interface.
 pub async fn mesh_mtu() -> Option<u16> {
     let link = Links::open().ok()?.link(INTERFACE).await.ok()?;

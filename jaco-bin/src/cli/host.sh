@@ -39,9 +39,9 @@ facts() {
         say engine_firewall "$(docker info --format '{{.FirewallBackend.Driver}}' 2>/dev/null)"
     fi
     if has ufw && ufw status | grep -q '^Status: active'; then
-        ufw show added | grep -q "comment 'jaco'" || say closed_firewall ufw
+        ufw show added | grep -qx 'ufw allow jaco' || say closed_firewall ufw
     elif has firewall-cmd && firewall-cmd --quiet --state 2>/dev/null; then
-        firewall-cmd --quiet --query-port=51820/udp || say closed_firewall firewalld
+        firewall-cmd --quiet --query-service=jaco || say closed_firewall firewalld
     fi
     if has ss; then ss -Hlntup | while read -r line; do say listener "$line"; done; fi
     say free_kib "$(df -Pk /var/lib | awk 'NR == 2 { print $4 }')"
@@ -77,27 +77,28 @@ apt() {
 engine() {
     # Docker starts no container without its parser where the kernel has AppArmor.
     ! grep -qs Y /sys/module/apparmor/parameters/enabled || set -- apparmor
+    has dockerd && ! is_halfway docker.io ||
+        quietly apt install --no-install-recommends docker.io ca-certificates "$@"
     # From Debian 13 on, the docker command is in a package of its own.
-    ! apt-cache show docker-cli >/dev/null 2>&1 || set -- docker-cli "$@"
-    quietly apt install --no-install-recommends docker.io ca-certificates "$@"
+    has docker || quietly apt install --no-install-recommends docker-cli
 }
 
-# Has the firewall let in what other nodes and visitors send.
+# Opens JACO's ports under the name "jaco", so that a purge closes these and no rule of the operator.
 open() {
     case $1 in
         ufw)
-            for ports in 80,443/tcp 7000,7001/tcp 51820/udp; do
-                quietly ufw allow "$ports" comment jaco
-            done
+            printf '[jaco]\ntitle=JACO\ndescription=Ingress, API, raft and mesh\nports=%s\n' \
+                '80,443,7000,7001/tcp|51820/udp' >/etc/ufw/applications.d/jaco
+            quietly ufw allow jaco
             ;;
         firewalld)
-            for mode in "" --permanent; do
-                for port in 80/tcp 443/tcp 7000/tcp 7001/tcp 51820/udp; do
-                    quietly firewall-cmd $mode --add-port="$port"
-                done
-                # Docker's zone, within which packets are forwarded.
-                quietly firewall-cmd $mode --zone=docker --add-interface=jaco-wg
-            done
+            [ -e /etc/firewalld/services/jaco.xml ] || quietly firewall-cmd --permanent --new-service=jaco
+            set -- --add-port=80/tcp --add-port=443/tcp --add-port=7000-7001/tcp --add-port=51820/udp
+            quietly firewall-cmd --permanent --service=jaco "$@"
+            # firewalld rejects what other zones forward to containers. JACO filters the mesh itself.
+            quietly firewall-cmd --permanent --zone=trusted --add-interface=jaco-wg
+            quietly firewall-cmd --permanent --add-service=jaco
+            quietly firewall-cmd --reload
             ;;
     esac
 }

@@ -39,6 +39,8 @@ pub struct HostLimits {
     pub is_engine_on_nftables: bool,
     /// The `docker` command is missing.
     pub lacks_docker: bool,
+    /// The daemon cannot open the lock file of iptables-legacy.
+    pub is_iptables_locked: bool,
     /// Seconds by which the host's clock is ahead of the leader's; negative when it is behind.
     pub clock_offset: i64,
 }
@@ -83,6 +85,13 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
             limits.lacks_docker,
             "the `docker` command is missing, which `jaco apply --build` and `jaco down` need; \
              install the package docker-cli"
+                .to_owned(),
+        ),
+        (
+            "iptables_lock",
+            limits.is_iptables_locked,
+            "jacod cannot open /run/xtables.lock, which iptables-legacy needs; run \
+             `systemd-tmpfiles --create jaco.conf`"
                 .to_owned(),
         ),
         (
@@ -134,9 +143,11 @@ mod tests {
             inotify: Some(128),
             is_engine_on_nftables: true,
             lacks_docker: true,
+            is_iptables_locked: true,
             clock_offset: -3,
         };
-        let all = "clock data_disk docker_command engine_disk engine_firewall inotify open_files";
+        let all = "clock data_disk docker_command engine_disk engine_firewall inotify \
+                   iptables_lock open_files";
         assert_eq!(names(low).join(" "), all);
     }
 }

@@ -5,7 +5,7 @@
 //! server also does as an upstream for a daemon's `dns.forwarders`.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -142,6 +142,12 @@ impl Acme {
         let name = format!("{domain}.");
         self.tell_dns("/clear-a", &json!({ "host": name }))?;
         self.tell_dns("/add-a", &json!({ "host": name, "addresses": addresses }))
+    }
+
+    /// Gives `domain` an AAAA record.
+    pub fn add_ipv6_address(&self, domain: &str, address: Ipv6Addr) -> Result<()> {
+        let record = json!({ "host": format!("{domain}."), "addresses": [address] });
+        self.tell_dns("/add-aaaa", &record)
     }
 
     fn start_dns(&self) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -65,10 +66,31 @@ impl Engine {
         self.directory.join("docker.sock")
     }
 
+    /// The settings folder of the `docker` command on this host.
+    pub(super) fn client_settings(&self) -> PathBuf {
+        self.directory.join("docker-config")
+    }
+
+    /// Makes `docker build` use the buildx of an unpacked engine, as on a current host.
+    fn link_plugins(&self) -> Result<()> {
+        let plugins = self.client_settings().join("cli-plugins");
+        if let Some(programs) = &self.programs
+            && !plugins.exists()
+        {
+            fs::create_dir_all(&plugins)?;
+            symlink(
+                programs.join("docker-buildx"),
+                plugins.join("docker-buildx"),
+            )?;
+        }
+        Ok(())
+    }
+
     /// Starts the engine and waits until its API answers.
     pub fn start(&self) -> Result<()> {
         ensure!(self.pid().is_none(), "the engine runs already");
         self.clear_after_crash(self.containerd())?;
+        self.link_plugins()?;
         let mut command = Command::new("dockerd");
         command
             .env("PATH", self.path())
@@ -142,7 +164,7 @@ impl Engine {
         });
         command
             .env("DOCKER_HOST", format!("unix://{}", self.socket().display()))
-            .env("DOCKER_CONFIG", self.directory.join("docker-config"))
+            .env("DOCKER_CONFIG", self.client_settings())
             .env("PATH", self.path())
             .args(arguments);
         self.namespace.output(&mut command)

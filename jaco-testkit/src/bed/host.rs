@@ -131,6 +131,10 @@ impl Host {
                 "DOCKER_HOST",
                 format!("unix://{}", self.engine.socket().display()),
             ),
+            (
+                "DOCKER_CONFIG",
+                self.engine.client_settings().display().to_string(),
+            ),
             ("PATH", path),
             (OWNER, self.layout.name.clone()),
         ]

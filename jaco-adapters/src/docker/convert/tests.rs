@@ -301,6 +301,11 @@ fn a_health_check_is_converted_inherited_or_switched_off() {
     );
     let inherited = json!({"Healthcheck": {"Test": [], "Interval": null, "Retries": 4}});
     check(with(Some(test(Vec::new(), None))), &inherited);
+    let quick = ContainerSpec {
+        start_interval: Some(Duration::from_millis(5)),
+        ..with(Some(test(Vec::new(), None)))
+    };
+    check(quick, &json!({"Healthcheck": {"StartInterval": 5_000_000}}));
     let off = json!({"Healthcheck": {"Test": ["NONE"]}});
     check(with(Some(Healthcheck::Disabled)), &off);
     check(with(None), &json!({"Healthcheck": null}));

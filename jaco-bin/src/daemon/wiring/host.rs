@@ -109,6 +109,7 @@ pub(in crate::daemon) fn host_limits(config: &Config, engine: Option<Disk>) -> H
         files: jaco_adapters::system::file_limit().ok(),
         inotify: jaco_adapters::system::inotify_instances(),
         lacks_docker: !jaco_adapters::system::has_program("docker"),
+        is_iptables_locked: jaco_adapters::netlink::is_iptables_locked(),
         ..HostLimits::default()
     }
 }
