@@ -272,7 +272,12 @@ fn regression_domains_behind_a_tcp_balancer_are_issued_whichever_node_is_asked()
             assert_eq!(shown, serial, "{domain} at {}", node.name());
         }
     }
-    // The hosts have no IPv6, and the CA validates over IPv4.
+    // The hosts have no IPv6. Pebble, unlike Let's Encrypt, does not fall back to IPv4, so its
+    // queries for this name's AAAA record (type 28, at bit 248) become queries for TXT.
+    let ipv4_only = "add table inet ipv4\n\
+                     add chain inet ipv4 in { type filter hook input priority 0; }\n\
+                     add rule inet ipv4 in iif lo udp dport 53 @th,248,16 28 @th,248,16 set 16\n";
+    bed.switch().nft(ipv4_only).unwrap();
     let dual = "dual.test".to_owned();
     bed.acme().set_addresses(&dual, &[address]).unwrap();
     let unreachable = "2001:db8::1".parse().unwrap();

@@ -90,7 +90,7 @@ fn the_mesh_fits_a_network_that_drops_large_packets() {
     receiver.set_read_timeout(Some(SOON)).unwrap();
     receiver.read_exact(&mut bytes).unwrap();
     let checked = bed.host(1).jaco_text(&["net", "check"]).unwrap();
-    assert!(checked.contains("1390 bytes"), "{checked}");
+    assert!(checked.contains("1376 bytes"), "{checked}");
 }
 
 #[test]

@@ -23,8 +23,8 @@ fn the_mtu_is_that_of_the_narrowest_way() {
     let mtu = |ways: &[(IpAddr, u32)]| mesh::mtu(ways.iter().copied());
     assert_eq!(mtu(&[]), mesh::MTU);
     assert_eq!(mtu(&[(v4, 1500), (v4, 9000)]), mesh::MTU);
-    assert_eq!(mtu(&[(v4, 1500), (v4, 1460)]), 1400);
-    assert_eq!(mtu(&[(v6, 1500), (v6, 1450)]), 1370);
+    assert_eq!(mtu(&[(v4, 1500), (v4, 1460)]), 1392);
+    assert_eq!(mtu(&[(v6, 1500), (v6, 1450)]), 1360);
     assert_eq!(mtu(&[(v4, 576)]), 1280);
 }
 

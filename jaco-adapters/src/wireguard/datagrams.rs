@@ -108,6 +108,10 @@ impl Datagrams {
                 self.in_runs = false;
                 self.send_each(run).await
             }
+            // The path is narrower than the mesh, and only single datagrams can be fragmented.
+            Err(error) if error.raw_os_error() == Some(Errno::EMSGSIZE as i32) => {
+                self.send_each(run).await
+            }
             sent => sent,
         }
     }

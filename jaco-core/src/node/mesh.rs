@@ -21,9 +21,12 @@ pub const INTERFACE: &str = "jaco-wg";
 /// the same limit.
 pub const MTU: u16 = 1420;
 /// The smallest MTU of any link (RFC 8200).
-const LEAST_MTU: u16 = 1280;
+const MIN_MTU: u16 = 1280;
 /// Bytes that WireGuard, UDP and IPv4 or IPv6 add to a packet.
-const AROUND: (u16, u16) = (60, 80);
+const IPV4_OVERHEAD: u16 = 60;
+const IPV6_OVERHEAD: u16 = 80;
+/// WireGuard pads packets to a multiple of this; in user space, up to [`MTU`].
+const PADDING: u16 = 16;
 /// Seconds between packets that keep a way through firewalls open.
 pub const KEEPALIVE: u16 = 25;
 
@@ -128,19 +131,21 @@ pub fn desired(
     })
 }
 
-/// The largest packet that reaches every peer whole. `ways` are where peers are, each with the MTU
-/// of the way there.
-pub fn mtu(ways: impl Iterator<Item = (IpAddr, u32)>) -> u16 {
-    let fitting = ways.map(|(to, mtu)| {
-        let around = match to.to_canonical() {
-            IpAddr::V4(_) => AROUND.0,
-            IpAddr::V6(_) => AROUND.1,
+/// Returns the largest packet that reaches every peer unfragmented. `paths` are the peers'
+/// addresses, each with the MTU of the route there.
+pub fn mtu(paths: impl Iterator<Item = (IpAddr, u32)>) -> u16 {
+    let fitting = paths.map(|(to, mtu)| {
+        let overhead = match to.to_canonical() {
+            IpAddr::V4(_) => IPV4_OVERHEAD,
+            IpAddr::V6(_) => IPV6_OVERHEAD,
         };
-        u16::try_from(mtu)
-            .unwrap_or(u16::MAX)
-            .saturating_sub(around)
+        let mtu = u16::try_from(mtu).unwrap_or(u16::MAX);
+        mtu.saturating_sub(overhead)
     });
-    fitting.fold(MTU, u16::min).max(LEAST_MTU)
+    match fitting.min() {
+        Some(room @ ..MTU) => (room - room % PADDING).max(MIN_MTU),
+        _ => MTU,
+    }
 }
 
 /// True when packets from one node reach replicas on the other, as far as the state shows.
