@@ -10,6 +10,10 @@ INPUTS ?= 10000000
 MINUTES ?= 30
 BIN := target/debug
 RELEASE := target/release
+VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+ARM64 := aarch64-unknown-linux-gnu
+# The Rust target of each command line without a daemon, and the end of its file name.
+CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-apple-darwin:darwin-amd64 x86_64-pc-windows-gnu:windows-amd64.exe
 BENCH := $(RELEASE)/jaco-bench
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait: more tests run at the same time than there are processors.
@@ -20,7 +24,7 @@ TESTS := $(if $(NEXTEST),nextest run --no-fail-fast --test-threads $(THREADS) --
 
 .PHONY: help
 help: ## List the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: deps
 deps: ## Install the Debian packages that demo, tests and lab need
@@ -36,8 +40,22 @@ dist: ## Build the packages into dist/ (MINISIGN_KEY=<file> signs the checksums)
 	@packaging/dist.sh $(RELEASE) dist
 
 .PHONY: dist-arm64
-dist-arm64: ## Build the packages for arm64 on another machine, or say what that needs
-	@packaging/dist-arm64.sh $(RELEASE) dist
+dist-arm64: ## Cross-build the packages for arm64 into dist/
+	packaging/cross.sh $(ARM64) build --release -p jaco-bin
+	@CROSS_COMPILE=aarch64-linux-gnu- packaging/dist.sh target/cross/$(ARM64)/release dist
+
+.PHONY: dist-cli
+dist-cli: ## Cross-build the command line for macOS and Windows into dist/
+	@for cli in $(CLIS); do \
+		target=$${cli%:*} name=$${cli#*:}; \
+		packaging/cross.sh $$target build --release -p jaco-bin --bin jaco; \
+		install -D target/cross/$$target/release/jaco$${name#*64} dist/jaco-v$(VERSION)-cli-$$name; \
+	done
+	@packaging/sign.sh $(VERSION) dist
+
+.PHONY: version
+version: ## Print the version
+	@echo $(VERSION)
 
 # One set of packages for all that is measured: another one would be built anew.
 .PHONY: release
@@ -57,18 +75,34 @@ demo-stop: ## Remove what `make demo` made
 lab: deps build ## Bring up a three-host lab to play with; `jaco-lab down` removes it
 	@$(BIN)/jaco-lab up --hosts 3 --cluster
 
+# All steps have the same profile and features (`--examples` turns on those of dev-dependencies), so
+# that build scripts, macros and dependencies are compiled once.
 .PHONY: test
 test: deps ## Run every check, and the tests that take less than a minute
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
+	$(CARGO) clippy --profile test --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --profile test --workspace --lib --bins --examples --no-deps --quiet
 	$(CARGO) $(TESTS) --workspace
 	$(CARGO) test --doc --workspace --quiet
 
 .PHONY: test-all
-test-all: ## Run the long tests too, each Docker Engine and a short run of each benchmark
+test-all: ## Run the long tests too, each Docker Engine, other systems, and each benchmark briefly
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
-	@$(MAKE) test-engines test-benches
+	@$(MAKE) test-engines test-benches test-cli test-arm64
+
+.PHONY: test-cli
+test-cli: ## Check that the command line compiles for macOS and Windows
+	@for cli in $(CLIS); do packaging/cross.sh $${cli%:*} check -p jaco-bin --bin jaco; done
+
+.PHONY: test-arm64
+test-arm64: deps dist-arm64 ## Run the core's tests and a node from the arm64 package under emulation
+	packaging/cross.sh $(ARM64) test -p jaco-core --tests --quiet --config profile.test.opt-level=1
+	@rm -rf target/arm64 && dpkg-deb --extract dist/jaco_arm64.deb target/arm64
+	@for program in jaco jacod; do \
+		printf '#!/bin/sh\nexec qemu-aarch64-static -L /usr/aarch64-linux-gnu %s "$$@"\n' \
+			$(CURDIR)/target/arm64/usr/bin/$$program | install /dev/stdin target/arm64/$$program; \
+	done
+	JACO_BIN_DIR=$(CURDIR)/target/arm64 $(CARGO) $(TESTS) --workspace the_examples_run_on_one_host
 
 .PHONY: test-engines
 test-engines: deps build ## Run the smoke suite on each engine, image store and firewall

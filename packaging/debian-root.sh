@@ -11,7 +11,7 @@ release=$2
 mirror=$(cat /etc/apt/sources.list /etc/apt/sources.list.d/* 2>/dev/null |
     sed -nE 's/^(URIs:|deb( \[[^]]*\])?) *(https?:[^ ]*debian)\/?( .*)?$/\3/p' | head -n 1)
 packages=systemd-sysv,dbus,docker.io,nftables,iptables,iproute2,ca-certificates,curl
-packages=$packages,openssh-server,sudo,ufw,firewalld,libpam-systemd
+packages=$packages,openssh-server,sudo,ufw,firewalld,libpam-systemd,rpm
 # A package of its own from here on.
 [ "$release" = bookworm ] || packages=$packages,docker-cli
 # In memory, where dpkg does not wait for a disk.

@@ -3,27 +3,30 @@
 #
 #   dist.sh <directory of jaco and jacod> <output directory>
 #
-# Two builds of one commit give the same bytes. With MINISIGN_KEY, the path of a secret key, the
-# checksums are signed. Binaries for another architecture: see dist-arm64.sh.
+# Two builds of one commit give the same bytes. For arm64 binaries on another machine, set
+# CROSS_COMPILE=aarch64-linux-gnu-. The last step is sign.sh.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 binaries=$(cd "$1" && pwd)
 mkdir -p "$2"
 output=$(cd "$2" && pwd)
-key=${MINISIGN_KEY:+$(realpath "$MINISIGN_KEY")}
-jaco=${JACO:-$binaries/jaco}
-version=$("$jaco" version | cut -d' ' -f2)
-arch=${ARCH:-$(dpkg --print-architecture)}
-machine=${MACHINE:-$(uname -m)}
 tools=${CROSS_COMPILE:-}
+if [ -n "$tools" ]; then
+    arch=arm64 machine=aarch64
+    jaco() { qemu-aarch64-static -L /usr/aarch64-linux-gnu -0 jaco "$binaries/jaco" "$@"; }
+else
+    arch=$(dpkg --print-architecture) machine=$(uname -m)
+    jaco() { "$binaries/jaco" "$@"; }
+fi
+version=$(jaco --version | cut -d' ' -f2)
 # Of the commit; without a repository, of the licence, which changes as seldom as anything.
 SOURCE_DATE_EPOCH=$(git -C "$root" log -1 --format=%ct 2>/dev/null || stat -c %Y "$root/LICENSE")
 export SOURCE_DATE_EPOCH
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 umask 022
-# Tests want it quick rather than small, and without an RPM.
+# Tests want it quick rather than small.
 level=${COMPRESSION:-9}
 
 # Every file where it belongs on a host.
@@ -45,15 +48,15 @@ python3 "$root/packaging/dependencies.py" "$root" "$work"
 put 644 "$work/sbom.json" /usr/share/doc/jaco/sbom.json
 put 644 "$work/licenses.txt" /usr/share/doc/jaco/licenses.txt
 mkdir -p "$tree/usr/share/man/man1"
-"$jaco" man-pages "$tree/usr/share/man/man1"
+jaco man-pages "$tree/usr/share/man/man1"
 gzip -9n "$tree"/usr/share/man/man1/*
-complete() { mkdir -p "$tree$2"; "$jaco" completion "$1" >"$tree$2/$3"; }
+complete() { mkdir -p "$tree$2"; jaco completion "$1" >"$tree$2/$3"; }
 complete bash /usr/share/bash-completion/completions jaco
 complete zsh /usr/share/zsh/vendor-completions _jaco
 complete fish /usr/share/fish/vendor_completions.d jaco.fish
 
 # The script copies the tree to a host without a package manager for it, and packs it again.
-put 755 "$root/packaging/install.sh" /usr/lib/jaco/install.sh
+put 755 "$files/install.sh" /usr/lib/jaco/install.sh
 put 644 /dev/null /usr/lib/jaco/files
 (cd "$tree" && find lib usr -type f | LC_ALL=C sort >usr/lib/jaco/files)
 name=jaco-v$version-linux-$arch
@@ -62,11 +65,12 @@ cp "$tree/usr/lib/jaco/install.sh" "$work/$name/install.sh"
 tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
     -C "$work" -c "$name" | gzip -"$level"n >"$output/$name.tar.gz"
 
-if [ -z "${COMPRESSION:-}" ] && command -v rpmbuild >/dev/null; then
+if command -v rpmbuild >/dev/null; then
     rpmbuild -bb --quiet --target "$machine" --define "_topdir $work/rpm" --define "_rpmdir $output" \
         --define "_build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm" \
         --define "_binary_payload w$level.xzdio" \
         --define "jaco_version $version" --define "jaco_tree $tree" "$root/packaging/jaco.spec"
+    ln -f "$output/jaco-$version-1.$machine.rpm" "$output/jaco_$arch.rpm"
 fi
 
 # The newest version of the C library that the programs need.
@@ -94,14 +98,9 @@ script prerm '[ "$1" != remove ] || /usr/lib/jaco/setup.sh stop'
 install -m 755 "$files/setup.sh" "$control/postrm"
 find "$tree" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 dpkg-deb --root-owner-group -Zxz -z"$level" --build "$tree" "$output/jaco_${version}_$arch.deb" >/dev/null
+# For links to the latest release, which cannot know its version.
+ln -f "$output/jaco_${version}_$arch.deb" "$output/jaco_$arch.deb"
 
-# Those for other architectures, too.
-cd "$output"
-shopt -s nullglob
-packages=("jaco-v$version"-linux-*.tar.gz "jaco_${version}"_*.deb "jaco-$version"-1.*.rpm)
-sha256sum "${packages[@]}" >SHA256SUMS
-rm -f SHA256SUMS.minisig
-if [ -n "$key" ]; then
-    minisign -S -s "$key" -m SHA256SUMS -x SHA256SUMS.minisig
-fi
-ls -sh "${packages[@]}"
+cp "$work/sbom.json" "$work/licenses.txt" "$output"
+install -m 755 "$tree/usr/bin/jaco" "$output/jaco-v$version-cli-linux-$arch"
+"$root/packaging/sign.sh" "$version" "$output"

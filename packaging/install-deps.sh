@@ -9,10 +9,11 @@
 set -eu
 
 bed="docker.io nftables iproute2 iptables busybox-static docker-registry
-    pebble openssl curl python3 postgresql"
+    pebble openssl curl python3 postgresql minisign"
 bench="wrk nghttp2-client jq nginx-light libnginx-mod-stream haproxy caddy dnsmasq-base dnsperf etcd-server"
 parity="docker-compose"
-machine="debootstrap systemd-container minisign openssh-client"
+machine="debootstrap systemd-container openssh-client rpm"
+arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static"
 
 packages=""
 for argument in "$@"; do
@@ -21,6 +22,7 @@ for argument in "$@"; do
         bench) packages="$packages $bench" ;;
         parity) packages="$packages $parity" ;;
         machine) packages="$packages $machine" ;;
+        arm64) packages="$packages $arm64" ;;
         *) packages="$packages $argument" ;;
     esac
 done

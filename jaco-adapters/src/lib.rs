@@ -2,26 +2,44 @@
 //!
 //! No adapter depends on another. What several of them need, such as TLS and the generated
 //! messages, is in [`transport`].
+//!
+//! Nodes run on Linux. Other systems get only the adapters of the command line.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 
+#[cfg(target_os = "linux")]
 pub mod acme;
 pub mod api;
+#[cfg(target_os = "linux")]
 pub mod backup;
+#[cfg(target_os = "linux")]
 mod command;
+#[cfg(target_os = "linux")]
 pub mod contents;
+#[cfg(target_os = "linux")]
 pub mod dns;
+#[cfg(target_os = "linux")]
 pub mod docker;
 #[cfg(test)]
 mod fuzz;
+#[cfg(target_os = "linux")]
 pub mod ingress;
+#[cfg(target_os = "linux")]
 pub mod mail;
+#[cfg(target_os = "linux")]
 pub mod metrics;
+#[cfg(target_os = "linux")]
 pub mod netlink;
+#[cfg(target_os = "linux")]
 pub mod nftables;
+#[cfg(target_os = "linux")]
 pub mod probe;
+#[cfg(target_os = "linux")]
 pub mod raft;
 pub mod release;
 pub mod seal;
 pub mod system;
 pub mod transport;
+#[cfg(target_os = "linux")]
 pub mod webhook;
+#[cfg(target_os = "linux")]
 pub mod wireguard;

@@ -2,23 +2,19 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+
+use crate::platform;
 
 /// Written beside the old one, synced, then renamed over it; mode 0600 throughout.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let partial = path.with_extension(format!("{}.partial", std::process::id()));
-    let mut file = fs::OpenOptions::new()
-        .write(true)
+    let mut file = platform::private_file()
         .create(true)
         .truncate(true)
-        .mode(0o600)
         .open(&partial)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&partial, path)?;
-    match path.parent() {
-        Some(dir) => fs::File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
+    path.parent().map_or(Ok(()), platform::sync_directory)
 }

@@ -383,7 +383,14 @@ fn an_apply_and_the_containers_that_it_starts_are_one_trace() {
     assert!(applied.status.success(), "{applied:?}");
 
     // Names and the trace stand in the protobuf as they are.
-    let mut missing = vec!["jaco", "jaco.v1.Deploy/Apply", "commit", "start container"];
+    let mut missing = vec![
+        "cli.apply",
+        "jaco.v1.Deploy/Apply",
+        "raft.commit",
+        "scheduler.reconcile.web",
+        "start container",
+        "runtime.start_container",
+    ];
     let mut has_metrics = false;
     while !missing.is_empty() || !has_metrics {
         let sent = sent

@@ -44,6 +44,7 @@ const SUCCEED: &[&str] = &[
     "init --compose shop/compose.yaml --domain web.example.com",
     "validate --jaco shop/jaco.yaml",
     "validate --jaco shop/jaco.yaml --print",
+    "migrate check shop/jaco.yaml",
     "apply shop/jaco.yaml --dry-run",
     "apply shop/jaco.yaml --wait",
     "deploy shop",

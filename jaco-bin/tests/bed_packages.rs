@@ -8,12 +8,12 @@ use crate::support::packages::{package, traces};
 #[test]
 fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
     let bed = bed("packages", 2);
-    let (file, tarball) = package(&bed);
     let registry = bed.registry().address();
     let hosts = bed.hosts().iter();
     let machines: Vec<_> = hosts
         .map(|host| Machine::boot(host, registry).unwrap())
         .collect();
+    let (file, tarball) = package(&bed);
     let (first, second) = (&machines[0], &machines[1]);
     let before = traces(second);
     for machine in &machines {
@@ -59,6 +59,11 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
         poll_until(SOON, "an answer", || machine.shell(fetch).is_ok()).unwrap();
     }
 
+    let steps = first
+        .shell("journalctl -p info SUBSYSTEM=scheduler")
+        .unwrap();
+    assert!(steps.contains("place"), "{steps}");
+
     // An upgrade and a removal leave containers alone; what was enabled is so again.
     let containers = "docker ps --no-trunc -q | sort";
     let running = first.shell(containers).unwrap();
@@ -97,11 +102,22 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
     first.shell(restore).unwrap();
     poll_until(SOON, "an answer", || first.shell(fetch).is_ok()).unwrap();
 
-    // The same from the tarball.
+    // The tarball and the RPM run the same deployment.
     second.put(&tarball, "/root/jaco.tar.gz").unwrap();
-    let unpack = "cd /root && tar -xzf jaco.tar.gz && mv jaco-v* jaco && jaco/install.sh";
-    second.shell(unpack).unwrap();
-    second.shell("jaco cluster init").unwrap();
-    second.shell("/root/jaco/install.sh --purge").unwrap();
-    assert_eq!(traces(second), before);
+    second
+        .put(&file.with_extension("rpm"), "/root/jaco.rpm")
+        .unwrap();
+    for install in [
+        "tar -xzf jaco.tar.gz && jaco-v*/install.sh",
+        // Its dependencies are there, but in the database of dpkg.
+        "rpm --install --nodeps --force-debian jaco.rpm",
+    ] {
+        let deploy = "jaco cluster init && jaco apply web/jaco.yaml --wait";
+        second
+            .shell(&format!("cd /root && {install} && {deploy}"))
+            .unwrap();
+        poll_until(SOON, "an answer", || second.shell(fetch).is_ok()).unwrap();
+        second.shell("/usr/lib/jaco/install.sh --purge").unwrap();
+        assert_eq!(traces(second), before);
+    }
 }

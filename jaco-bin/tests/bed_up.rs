@@ -1,6 +1,9 @@
 //! From plain Debian hosts to a cluster and back, over SSH (spec 09, `up`).
 
+use std::net::TcpListener;
 use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
 
 use jaco_testkit::bed::{Bed, Debian, Machine, SOON, poll_until};
 use jaco_testkit::project::Project;
@@ -9,7 +12,7 @@ use serde_json::Value;
 use crate::support::laptop::Laptop;
 use crate::support::packages::{package, traces};
 use crate::support::ssh::{SSH, let_in};
-use crate::support::{bed, deploy_web};
+use crate::support::{bed, binaries, deploy_web, lets_encrypt, releases};
 
 fn answers(machine: &Machine) {
     let fetch = "curl -fsS --max-time 5 -H 'Host: web.example.com' http://127.0.0.1/health";
@@ -117,6 +120,92 @@ fn bare_hosts_become_a_cluster_over_ssh_and_are_bare_again() {
         laptop.json(&["context", "list"], "")["contexts"],
         Value::Array(Vec::new())
     );
+}
+
+/// Prints each command with its output and its time; `--no-capture` shows them.
+#[test]
+fn three_commands_lead_from_a_release_to_https() {
+    const DOMAIN: &str = "hello.test";
+    let bed = bed("release", 3);
+    let machines = machines(&bed);
+    let laptop = Laptop::new(&bed);
+    let_in(&laptop, &machines);
+
+    // The hosts have no settings of JACO: their resolver leads Let's Encrypt's names to Pebble.
+    let acme = bed.acme();
+    acme.start(&[]).unwrap();
+    acme.start_staging(&[]).unwrap();
+    lets_encrypt::start(acme);
+    let addresses: Vec<_> = bed.hosts().iter().map(|host| host.address()).collect();
+    acme.set_addresses(DOMAIN, &addresses).unwrap();
+    let prepare = format!(
+        "umount /etc/resolv.conf; echo nameserver {} >/etc/resolv.conf && \
+         DEBIAN_FRONTEND=noninteractive apt-get --yes remove docker.io && update-ca-certificates",
+        acme.resolver()
+    );
+    for machine in &machines {
+        let root = "/usr/local/share/ca-certificates/test.crt";
+        machine.put(&acme.root_file(), root).unwrap();
+        machine.shell(&prepare).unwrap();
+    }
+
+    let home = &laptop.home;
+    let url = format!("http://{}", releases::SERVER);
+    let publish = format!(
+        "minisign -G -W -p release.pub -s release.key
+         export JACO_RELEASE_URL={url}/good MINISIGN_KEY=release.key COMPRESSION=1
+         $PACKAGING/dist.sh {} good
+         mkdir changed; cp good/*.deb good/SHA256SUMS* changed; truncate --size -1 changed/*.deb",
+        binaries().display()
+    );
+    releases::shell(&home.dir().join("releases"), &publish);
+    let listener = bed.switch().enter(|| TcpListener::bind(releases::SERVER));
+    releases::serve(listener.unwrap().unwrap(), home.dir().join("releases"));
+    let compose = format!(
+        "services: {{web: {{image: '{}', ports: ['80:80'], deploy: {{replicas: 3}}}}}}",
+        bed.image("web:1")
+    );
+    home.write("hello/compose.yaml", &compose).unwrap();
+    home.write("root.pem", &acme.issuer_root().unwrap())
+        .unwrap();
+
+    let run = |line: &str, expected: &str| {
+        let begin = Instant::now();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("exec 2>&1; {line}")]);
+        shell.current_dir(home.path("hello"));
+        shell.env("JACO_PREFIX", home.dir()).env("no_proxy", "*");
+        let (code, output, _) = laptop.run(&mut shell, "");
+        println!("$ {line}\n{output}[{:.1?}]", begin.elapsed());
+        assert!(code == 0 && output.contains(expected));
+    };
+    let hosts: Vec<_> = addresses.iter().map(|it| format!("root@{it}")).collect();
+    let up = format!("jaco up {} --yes", hosts.join(" "));
+    run(
+        &format!("curl -fsSL {url}/good/install.sh | sh"),
+        "Installed jaco",
+    );
+    run(
+        &format!("! {up} --release-url {url}/changed"),
+        "the checksum of",
+    );
+    assert!(
+        machines[0]
+            .shell("command -v docker || command -v jaco")
+            .is_err()
+    );
+    run(&up, "node-3");
+    run(
+        &format!("jaco deploy --domain {DOMAIN}"),
+        "https://hello.test/",
+    );
+    for address in addresses {
+        let curl = "curl -fs --retry 60 --retry-delay 1 --retry-all-errors --cacert ../root.pem";
+        run(
+            &format!("{curl} --resolve {DOMAIN}:443:{address} https://{DOMAIN}/"),
+            "web 1",
+        );
+    }
 }
 
 const UFW: &str = "ufw allow 22/tcp && ufw allow 80,443/tcp && ufw --force enable";

@@ -29,6 +29,16 @@ fn every_key_has_a_default() {
 }
 
 #[test]
+fn values_are_read_as_the_go_version_writes_them() {
+    let text = "listen_addr: ':7100'\nnode_status_interval: 1m30s\ndns: {forwarder_timeout: 500ms}";
+    let config = parse(text, &environment()).unwrap();
+    assert_eq!(config.listen.to_string(), "0.0.0.0:7100");
+    assert_eq!(config.node_status_interval, Duration::from_secs(90));
+    assert_eq!(config.dns_timeout, Duration::from_millis(500));
+    assert!(parse("dns: {forwarder_timeout: soon}", &environment()).is_err());
+}
+
+#[test]
 fn a_collector_is_a_url() {
     let mut environment = environment();
     for (url, is_one) in [("http://c.example:4318", true), ("c.example:4318", false)] {

@@ -16,6 +16,7 @@ mod bed_dns;
 mod bed_examples;
 mod bed_faults;
 mod bed_forged;
+mod bed_go_users;
 mod bed_guides;
 mod bed_heal;
 mod bed_images;
@@ -43,6 +44,7 @@ mod bed_up;
 mod bed_upgrade;
 mod cli_page;
 mod config;
+mod installer;
 mod local_socket;
 #[path = "../../jaco-adapters/tests/store/mod.rs"]
 mod store;

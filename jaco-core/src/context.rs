@@ -177,6 +177,21 @@ pub fn addresses(status: &ClusterStatus) -> Vec<String> {
     members.iter().map(|node| node.address.clone()).collect()
 }
 
+/// Splits a comma-separated list of addresses.
+pub fn listed(addresses: &str) -> Vec<String> {
+    let addresses = addresses.split(',').map(str::trim);
+    let named = addresses.filter(|address| !address.is_empty());
+    named.map(str::to_owned).collect()
+}
+
+/// Returns true if an address is the API of a member, by its advertised address or its hostname.
+pub fn is_member(status: &ClusterStatus, address: &str) -> bool {
+    status.nodes.iter().any(|node| {
+        let port = node.address.rsplit(':').next().unwrap_or_default();
+        address == node.address || address == format!("{}:{port}", node.hostname)
+    })
+}
+
 /// `jaco context list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ContextList {

@@ -12,6 +12,7 @@ pub mod hash;
 pub mod id;
 pub mod images;
 pub mod manifest;
+pub mod migration;
 pub mod node;
 pub mod notify;
 pub mod ports;

@@ -74,7 +74,8 @@ pub fn examine(visits: &[Visit], package: Option<&Package>, takes_public: bool) 
         found.push(Finding {
             node: None,
             problem: "no package to install: this `jaco` was not installed from one".to_owned(),
-            advice: "name one: --package <file>".to_owned(),
+            advice: "name one with --package <file>, or a release with --release-url <url>"
+                .to_owned(),
         });
     }
     let clocks = clocks(visits);

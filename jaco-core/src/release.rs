@@ -155,17 +155,34 @@ impl Release {
     /// # Errors
     /// `upgrade_verification_failed` when they do not list it, or with another sum.
     pub fn check(&self, sums: &str, tarball: &[u8]) -> Result<(), Error> {
-        let file = self.file();
-        let mut lines = sums.lines().filter_map(|line| line.split_once("  "));
-        let listed = lines.find(|(_, name)| *name == file);
-        let refuse = |message| Err(Error::new(ErrorCode::UpgradeVerificationFailed, message));
-        match listed {
-            Some((sum, _)) if sum == sha256_hex(tarball) => Ok(()),
-            Some(_) => refuse(format!("the checksum of {file} is wrong")),
-            // An older release that pretends to be this one has a genuine list, too.
-            None => refuse(format!("{SUMS} does not list {file}")),
-        }
+        check(sums, &self.file(), tarball)
     }
+}
+
+/// Compares a file of a release with its checksums, whose signature has been verified.
+///
+/// # Errors
+/// `upgrade_verification_failed` when they do not list it, or with another sum.
+pub fn check(sums: &str, file: &str, bytes: &[u8]) -> Result<(), Error> {
+    if checksum(sums, file)? != sha256_hex(bytes) {
+        let message = format!("the checksum of {file} is wrong");
+        return Err(Error::new(ErrorCode::UpgradeVerificationFailed, message));
+    }
+    Ok(())
+}
+
+/// Returns the checksum of a file. File names contain the version, so the signed list of an older
+/// release does not have it.
+///
+/// # Errors
+/// `upgrade_verification_failed` when the file is not listed.
+pub fn checksum<'a>(sums: &'a str, file: &str) -> Result<&'a str, Error> {
+    let mut lines = sums.lines().filter_map(|line| line.split_once("  "));
+    let listed = lines.find(|(_, name)| *name == file);
+    listed.map(|(sum, _)| sum).ok_or_else(|| {
+        let message = format!("{SUMS} does not list {file}");
+        Error::new(ErrorCode::UpgradeVerificationFailed, message)
+    })
 }
 
 /// An architecture as releases name it, from how the kernel does.

@@ -1,5 +1,7 @@
 //! Which volume a command means, and which node gets a new one (spec 09, `volume`).
 
+pub mod ownership;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -2,7 +2,9 @@
 //! daemon that was meant.
 
 use jaco_core::cluster::node::NodeStatus;
-use jaco_core::context::{Access, Claim, ContextRow, Named, Remote, Target, addresses, target};
+use jaco_core::context::{
+    Access, Claim, ContextRow, Named, Remote, Target, addresses, is_member, listed, target,
+};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
 use jaco_core::view::cluster::{ClusterStatus, MemberRow, Suffrage};
@@ -201,5 +203,29 @@ proptest! {
         let claim = row.claim(&hosts, &said);
         prop_assert_eq!(claim == Claim::SameCluster, same);
         prop_assert_eq!(claim == Claim::HostsLeft, another && is_named);
+    }
+}
+
+#[test]
+fn a_server_is_one_of_several_and_a_member_by_address_or_name() {
+    assert_eq!(listed("a:7000, b:7000,"), ["a:7000", "b:7000"]);
+    let member = MemberRow {
+        hostname: NodeName::new("node-1"),
+        address: "10.0.0.1:7000".to_owned(),
+        status: NodeStatus::Ready,
+        suffrage: Suffrage::Voter,
+    };
+    let status = ClusterStatus {
+        nodes: vec![member],
+        ..ClusterStatus::default()
+    };
+    for (address, expected) in [
+        ("10.0.0.1:7000", true),
+        ("node-1:7000", true),
+        ("node-1:7001", false),
+        ("node-2:7000", false),
+        ("node-1", false),
+    ] {
+        assert_eq!(is_member(&status, address), expected, "{address}");
     }
 }

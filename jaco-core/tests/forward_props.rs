@@ -58,6 +58,18 @@ fn configured_forwarders_are_taken_instead_of_the_hosts() {
 }
 
 #[test]
+fn a_forwarder_may_have_a_port() {
+    let forwarders = ["192.0.2.7:5353", "[::1]:54", "9.9.9.9"].map(str::to_owned);
+    let upstreams = upstreams(&forwarders, "", pool()).unwrap();
+    let servers = upstreams.servers.iter().map(ToString::to_string);
+    assert_eq!(
+        servers.collect::<Vec<_>>(),
+        ["192.0.2.7:5353", "[::1]:54", "9.9.9.9:53"]
+    );
+    assert!(refused(&["127.0.0.11:53"]).contains("forwarding loop"));
+}
+
+#[test]
 fn every_usable_nameserver_of_the_host_is_taken_in_order() {
     let text = "# resolv\nsearch example.com\nnameserver 192.0.2.7\n\tnameserver ::1 # note\n\
                 nameserver 192.0.2.7\noptions ndots:2\nnameserver\nnameserver 127.0.0.53\n";

@@ -50,6 +50,7 @@ mod manifest_spellings;
 mod manifest_yaml;
 mod members_props;
 mod mesh_props;
+mod migration;
 mod node_props;
 mod notify_props;
 mod one_offs;

@@ -201,6 +201,13 @@ fn overrides_are_checked() {
         &["jaco.yaml:2:32 validation_failed services[1].name: service \"web\" has two entries"],
     );
     check_jaco(
+        "deployment: shop\nservices: [{compose_service: web}]\n",
+        &[
+            "jaco.yaml:2:29 validation_failed services[0].compose_service: \
+           compose_service is now called name",
+        ],
+    );
+    check_jaco(
         &entry("placement: global, replicas: 2"),
         &["jaco.yaml:3:44 validation_failed services[0].replicas: \
            service \"web\" uses placement=global; remove replicas"],

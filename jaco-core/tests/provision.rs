@@ -116,6 +116,14 @@ fn a_host_that_lacks_something_is_told_all_of_it() {
 }
 
 #[test]
+fn each_host_gets_the_package_of_its_system() {
+    let file = |facts: &str| Facts::parse(facts).package_file("1.2.3".parse().unwrap());
+    assert_eq!(file("machine=x86_64\napt=yes"), "jaco_1.2.3_amd64.deb");
+    assert_eq!(file("machine=aarch64\napt=yes"), "jaco_1.2.3_arm64.deb");
+    assert_eq!(file("machine=aarch64"), "jaco-v1.2.3-linux-arm64.tar.gz");
+}
+
+#[test]
 fn what_a_package_manager_brings_is_not_missed() {
     let bare = GOOD.replace("engine=20.10.24+dfsg1\n", "") + "missing=nft\n";
     let visit = |text: &str| Visit {

@@ -55,6 +55,8 @@ pub enum Trust<'a> {
     Certificate(&'a str),
     /// Its certificate is of the CA whose public key has this hash, hex SHA-256.
     KeyHash(&'a str),
+    /// Its certificate is of a CA that this host trusts.
+    Host,
 }
 
 /// After so many seconds without an answer, the next host is tried.
@@ -128,6 +130,7 @@ impl Client {
         let config = match trust {
             Trust::Certificate(pem) => tls::api_client(pem),
             Trust::KeyHash(hash) => tls::joining_client(hash),
+            Trust::Host => tls::api_client_of_host(),
         };
         let config = config.map_err(|error| invalid("ca-cert", error.to_string()))?;
         let config = Arc::new(config.into());

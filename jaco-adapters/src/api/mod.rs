@@ -4,8 +4,11 @@ mod archive;
 pub mod client;
 mod convert;
 pub mod exec;
+#[cfg(target_os = "linux")]
 pub mod node;
+#[cfg(target_os = "linux")]
 pub mod server;
+#[cfg(target_os = "linux")]
 pub mod volumes;
 
 pub use client::Client;

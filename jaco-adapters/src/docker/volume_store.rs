@@ -8,7 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bollard::body_try_stream;
 use bollard::models::{
-    ContainerCreateBody, ContainerInspectResponse, HostConfig, Mount, MountType, MountVolumeOptions,
+    ContainerCreateBody, ContainerInspectResponse, HostConfig, Mount, MountType,
+    MountVolumeOptions, Volume,
 };
 use bollard::query_parameters::{
     CreateContainerOptions, CreateImageOptionsBuilder, DownloadFromContainerOptionsBuilder,
@@ -188,16 +189,9 @@ impl Archive for Pieces {
 #[async_trait]
 impl VolumeStore for DockerRuntime {
     async fn list(&self, cluster: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError> {
-        let docker = self.engine().client().await?.docker;
         let label = format!("{CLUSTER_LABEL}={cluster}");
-        let options = ListVolumesOptionsBuilder::new()
-            .filters(&HashMap::from([("label", vec![label])]))
-            .build();
-        let listed = self
-            .engine()
-            .within(SHORT, docker.list_volumes(Some(options)));
-        let volumes = listed.await?.volumes.unwrap_or_default();
-        let local = volumes.into_iter().filter_map(|volume| {
+        let volumes = self.listed(HashMap::from([("label", vec![label])]));
+        let local = volumes.await?.into_iter().filter_map(|volume| {
             Some(LocalVolume {
                 name: volume.name,
                 deployment: DeploymentName::new(volume.labels.get(DEPLOYMENT_LABEL)?),
@@ -205,6 +199,12 @@ impl VolumeStore for DockerRuntime {
             })
         });
         Ok(local.collect())
+    }
+
+    async fn unlabelled(&self) -> Result<Vec<String>, RuntimeError> {
+        let volumes = self.listed(HashMap::new()).await?.into_iter();
+        let unlabelled = volumes.filter(|volume| volume.labels.is_empty());
+        Ok(unlabelled.map(|volume| volume.name).collect())
     }
 
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError> {
@@ -292,6 +292,14 @@ impl VolumeStore for DockerRuntime {
 }
 
 impl DockerRuntime {
+    async fn listed(&self, filters: HashMap<&str, Vec<String>>) -> Result<Vec<Volume>, Failure> {
+        let docker = self.engine().client().await?.docker;
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let listed = docker.list_volumes(Some(options));
+        let listed = self.engine().within(SHORT, listed).await?;
+        Ok(listed.volumes.unwrap_or_default())
+    }
+
     async fn is_paused(&self, container: &str) -> Result<bool, Failure> {
         match self.inspected(container).await {
             Ok(found) => Ok(found.state.and_then(|state| state.paused) == Some(true)),

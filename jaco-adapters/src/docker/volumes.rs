@@ -5,12 +5,11 @@ use std::collections::HashMap;
 use bollard::models::{Volume, VolumeCreateRequest};
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
-use jaco_core::manifest::is_same_path;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::bridges::CLUSTER_LABEL;
-use jaco_core::node::containers::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
+use jaco_core::node::containers::{DEPLOYMENT_LABEL, VOLUMES_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::EngineVolume;
+use jaco_core::volumes::ownership::is_own;
 
 use super::convert::map;
 use super::engine::{Engine, LONG, SHORT};
@@ -28,7 +27,7 @@ pub(super) async fn ensure(
     let existing = docker.inspect_volume(&spec.engine_name);
     match engine.within(SHORT, existing).await {
         Ok(volume) if spec.external => check_stranger(spec, &volume.labels, granted),
-        Ok(volume) => check_owner(spec, &volume.labels),
+        Ok(volume) => check_owner(spec, volume.labels, granted),
         Err(failure) if failure.is_not_found() && spec.external => Err(
             RuntimeError::ExternalVolumeMissing(spec.engine_name.clone()),
         ),
@@ -83,7 +82,7 @@ async fn create(engine: &Engine, spec: &VolumeSpec) -> Result<(), RuntimeError> 
     };
     let volume: Volume = engine.within(LONG, docker.create_volume(request)).await?;
     // The engine answers with an existing volume when another was quicker.
-    check_owner(spec, &volume.labels)
+    check_owner(spec, volume.labels, Granted::default())
 }
 
 /// An external volume may be anybody's but another deployment's; that takes a right (spec 10).
@@ -104,18 +103,15 @@ fn check_stranger(
     )))
 }
 
-fn check_owner(spec: &VolumeSpec, labels: &HashMap<String, String>) -> Result<(), RuntimeError> {
-    let is_same = |key| labels.get(key) == spec.labels.get(key);
-    let key = |labels: Option<&String>| labels.cloned().unwrap_or_default();
-    let keys = (
-        key(labels.get(VOLUME_LABEL)),
-        key(spec.labels.get(VOLUME_LABEL)),
-    );
-    if is_same(CLUSTER_LABEL) && is_same(DEPLOYMENT_LABEL) && is_same_path(&keys.0, &keys.1) {
-        Ok(())
-    } else {
-        Err(RuntimeError::VolumeNotOwned(spec.engine_name.clone()))
+fn check_owner(
+    spec: &VolumeSpec,
+    labels: HashMap<String, String>,
+    granted: Granted,
+) -> Result<(), RuntimeError> {
+    if !is_own(spec, &labels.into_iter().collect(), granted) {
+        return Err(RuntimeError::VolumeNotOwned(spec.engine_name.clone()));
     }
+    Ok(())
 }
 
 /// The name goes into a path of the API, so what the engine would refuse is refused here.

@@ -16,7 +16,9 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use jaco_core::ports::Clock;
 use jaco_core::ports::meter::{Measured, Meter};
+use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
@@ -24,6 +26,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::system::SystemClock;
 use crate::transport::connection_slots::{ConnectionSlots, LimitedStream};
 use crate::transport::histogram::{Histogram, encode_counters};
 
@@ -45,6 +48,7 @@ pub type Counts<const LABELS: usize> =
 pub struct Metrics {
     measured: Arc<Numbers>,
     registry: Mutex<Registry>,
+    started_at: Timestamp,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +56,7 @@ struct Numbers {
     commits: Histogram,
     applies: Histogram,
     reconciles: Histogram,
+    revocations: Histogram,
     certificates: AtomicU64,
     starts: AtomicU64,
     names: AtomicU64,
@@ -60,7 +65,10 @@ struct Numbers {
 impl Metrics {
     /// With nothing measured yet.
     pub fn new() -> Self {
-        let metrics = Self::default();
+        let metrics = Self {
+            started_at: SystemClock.now(),
+            ..Self::default()
+        };
         metrics.add(Box::new(Arc::clone(&metrics.measured)));
         metrics
     }
@@ -154,6 +162,14 @@ impl Meter for Metrics {
             Measured::NameAsked => one(&numbers.names),
         }
     }
+
+    fn record_revocation(&self, revoked_at: Timestamp) {
+        // A daemon applies old entries again when it starts.
+        if revoked_at >= self.started_at {
+            let delay = SystemClock.now().since(revoked_at);
+            self.measured.revocations.observe(delay);
+        }
+    }
 }
 
 impl Collector for Numbers {
@@ -173,6 +189,16 @@ impl Collector for Numbers {
                 "jaco_scheduler_reconcile_seconds",
                 "Planning on the leader, with the commit of the plan",
                 &self.reconciles,
+            ),
+            (
+                "jaco_scheduler_reconcile_lag_seconds",
+                "Alias of jaco_scheduler_reconcile_seconds",
+                &self.reconciles,
+            ),
+            (
+                "jaco_token_revocation_propagation_seconds",
+                "From the revocation of a token on the leader until this node rejects it",
+                &self.revocations,
             ),
         ] {
             let kind = MetricType::Histogram;

@@ -24,7 +24,7 @@ use super::state_machine::StateMachine;
 use super::types::{Peer, Record, Types};
 use crate::transport::connect;
 use crate::transport::proto::internal::{Frame, Proposed};
-use crate::transport::spans::SPANS;
+use crate::transport::spans::{SPANS, with_alias};
 
 /// A leader that has had no answer from a majority for this long has lost it; a follower that has
 /// heard nothing from the leader for this long has none.
@@ -323,7 +323,7 @@ impl Consensus for RaftConsensus {
         // The writes of the daemon itself are many, and nobody waits for them.
         let span = match tracing::Span::current().is_none() {
             true => tracing::Span::none(),
-            false => tracing::info_span!(target: SPANS, "commit"),
+            false => with_alias(&tracing::info_span!(target: SPANS, "commit"), "raft.commit"),
         };
         let applied = async {
             if leader.0 == self.shared.me {

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use futures::StreamExt;
 use jaco_core::cluster::state::STATE_FORMAT;
-use jaco_core::cluster::{ClusterState, Entry as CoreEntry, apply};
+use jaco_core::cluster::{ClusterState, Command, Entry as CoreEntry, apply};
 use jaco_core::ports::{Measured, Meter, Sealer};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -111,7 +111,14 @@ impl StateMachine {
             EntryPayload::Blank => None,
             EntryPayload::Normal(record) => {
                 let proposal = record.0;
-                Some(apply(state, &CoreEntry { index, proposal }))
+                let entry = CoreEntry { index, proposal };
+                let applied = apply(state, &entry);
+                if let (Some(meter), Ok(_), Command::TokenRevoke { .. }) =
+                    (&self.meter, &applied, entry.proposal.command.plain())
+                {
+                    meter.record_revocation(entry.proposal.at);
+                }
+                Some(applied)
             }
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);

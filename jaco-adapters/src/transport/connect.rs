@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -115,7 +115,10 @@ pub fn unix(path: PathBuf) -> Channel {
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let path = path.clone();
         async move {
-            let dialled = UnixStream::connect(path).await;
+            #[cfg(unix)]
+            let dialled = tokio::net::UnixStream::connect(path).await;
+            #[cfg(windows)]
+            let dialled = tokio::net::windows::named_pipe::ClientOptions::new().open(path);
             dialled.map(TokioIo::new).map_err(NotConnected)
         }
     }))

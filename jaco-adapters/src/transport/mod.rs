@@ -2,11 +2,17 @@
 //! counted durations, connections to the kernel and to web servers.
 
 pub mod connect;
+#[cfg(target_os = "linux")]
 pub(crate) mod connection_slots;
+#[cfg(target_os = "linux")]
 pub mod gate;
+#[cfg(target_os = "linux")]
 pub(crate) mod histogram;
+#[cfg(target_os = "linux")]
 pub mod incoming;
+#[cfg(target_os = "linux")]
 pub(crate) mod links;
+#[cfg(target_os = "linux")]
 pub(crate) mod listeners;
 pub mod otlp;
 pub mod pki;

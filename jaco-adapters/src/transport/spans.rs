@@ -27,3 +27,9 @@ pub fn parent_of_calls(span: &Span) -> Option<TraceParent> {
     TraceContextPropagator::new().inject_context(&span.context(), &mut carrier);
     TraceParent::parse(carrier.get(TRACEPARENT)?)
 }
+
+/// Returns a child of `span` that covers the same work under its name in the Go version of JACO, so
+/// that queries for either name find it.
+pub fn with_alias(span: &tracing::Span, name: &str) -> tracing::Span {
+    tracing::info_span!(target: SPANS, parent: span, "alias", otel.name = name)
+}

@@ -159,7 +159,34 @@ pub fn member_client(
 /// # Errors
 /// When the CA does not parse.
 pub fn api_client(ca: &str) -> Result<Arc<ClientConfig>, TlsError> {
-    let inner = WebPkiServerVerifier::builder_with_provider(roots(ca)?, provider())
+    api_client_of(roots(ca)?)
+}
+
+/// The same for a CA that this host trusts.
+///
+/// # Errors
+/// When it trusts none.
+pub fn api_client_of_host() -> Result<Arc<ClientConfig>, TlsError> {
+    api_client_of(Arc::new(roots_of_host()))
+}
+
+/// Returns the CAs that this host trusts.
+pub(crate) fn roots_of_host() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    #[cfg(not(target_os = "macos"))]
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    // Reading the keychain takes Apple's SDK to link (ADR 0021).
+    #[cfg(target_os = "macos")]
+    {
+        let file = std::env::var_os("SSL_CERT_FILE").unwrap_or("/etc/ssl/cert.pem".into());
+        let pem = std::fs::read_to_string(file).unwrap_or_default();
+        roots.add_parsable_certificates(pki::certificates(&pem).unwrap_or_default());
+    }
+    roots
+}
+
+fn api_client_of(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
+    let inner = WebPkiServerVerifier::builder_with_provider(roots, provider())
         .build()
         .map_err(config)?;
     let client = client_builder(inner)?.with_no_client_auth();

@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
-use jaco_bin::cli::{Cli, complete, run, translated};
+use jaco_bin::cli::{complete, run};
 
 fn main() -> ExitCode {
     complete();
-    ExitCode::from(run(Cli::parse_from(translated(std::env::args_os()))))
+    ExitCode::from(run(std::env::args_os()))
 }

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
@@ -14,6 +13,7 @@ use tar::{Builder, Header, PaxExtensions};
 use tokio::sync::mpsc;
 
 use super::exit::{self, Failure};
+use crate::platform;
 
 /// Tar archives consist of blocks of so many bytes.
 const BLOCK: usize = 512;
@@ -57,7 +57,7 @@ fn pack(archive: &mut Builder<impl Write>, root: &Path, below: &Path) -> io::Res
     let name = &Path::new("volume").join(below);
     let named = |error| io::Error::other(format!("{}: {error}", path.display()));
     let kind = fs::symlink_metadata(&path).map_err(named)?.file_type();
-    if kind.is_socket() {
+    if platform::is_socket(kind) {
         return Ok(());
     }
     if !kind.is_dir() {
@@ -229,9 +229,9 @@ fn create(path: &Path) -> io::Result<File> {
         let error = "it exists and is not a regular file; use - for standard output";
         return Err(io::Error::other(error));
     }
-    let mut options = File::options();
-    let options = options.write(true).create_new(true).mode(0o600);
-    options.open(partial(path))
+    platform::private_file()
+        .create_new(true)
+        .open(partial(path))
 }
 
 /// Two may write to the same name: the last one that is whole has it.

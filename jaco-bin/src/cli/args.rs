@@ -6,6 +6,7 @@ mod context;
 mod exec;
 mod file;
 mod global;
+mod migrate;
 mod notify;
 mod registry;
 mod token;
@@ -25,6 +26,7 @@ pub(super) use context::ContextCommand;
 pub(super) use exec::{Exec, Forward, Run};
 pub(super) use file::FileCommand;
 pub(super) use global::{Format, Global};
+pub(super) use migrate::MigrateCommand;
 pub(super) use notify::NotifyCommand;
 pub(super) use registry::RegistryCommand;
 pub(super) use token::{IssueToken, TokenCommand};
@@ -168,6 +170,9 @@ pub(super) enum Command {
     Audit(Audit),
     /// Upgrade this host to a signed release, and restart its daemon
     SelfUpgrade(SelfUpgrade),
+    /// Move over from the Go version of JACO
+    #[command(subcommand)]
+    Migrate(MigrateCommand),
     /// Explain an error code
     Explain {
         /// Code, as in `Error: <code>: …`
@@ -353,14 +358,25 @@ pub(super) enum GetCommand {
         show_secrets: bool,
     },
     /// List replicas
-    Replicas,
+    Replicas {
+        /// Only those of this deployment
+        #[arg(long)]
+        deployment: Option<String>,
+        /// Only those of this service
+        #[arg(long)]
+        service: Option<String>,
+    },
     /// Show a replica, its dependencies and its placement
     Replica {
         /// Replica ID, such as shop-web-1
         id: String,
     },
     /// List routes
-    Routes,
+    Routes {
+        /// Only those of this domain
+        #[arg(long)]
+        domain: Option<String>,
+    },
     /// Show the routes of a domain in the order they match
     Route {
         /// Domain or published port

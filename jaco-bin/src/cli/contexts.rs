@@ -1,10 +1,10 @@
 //! The contexts of this user: a file each, that nobody else may read, and the name of the current
 //! one (spec 09).
 
+use std::collections::BTreeSet;
 use std::env;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,11 +12,14 @@ use jaco_core::context::{ContextList, ContextRow, Remote};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::bounds::is_name;
 
+use super::clusters_file::ClustersFile;
 use super::exit::{self, Failure};
-use crate::secret_file;
+use crate::{platform, secret_file};
 
 const CURRENT: &str = "current-context";
 const ENDING: &str = ".context";
+/// The contexts of the Go version. A context of ours hides one of the same name there.
+const GO_CONTEXTS: &str = "clusters.yaml";
 /// How long a context is used before it is brought up to date.
 const FRESH: Duration = Duration::from_secs(24 * 3600);
 
@@ -39,22 +42,33 @@ impl Contexts {
 
     /// The name of the one that is used when nothing else is named.
     pub(super) fn current(&self) -> Option<String> {
-        let name = fs::read_to_string(self.dir.join(CURRENT)).ok()?;
-        Some(name.trim().to_owned())
+        match fs::read_to_string(self.dir.join(CURRENT)) {
+            Ok(name) => Some(name.trim().to_owned()),
+            Err(_) => self
+                .go_contexts()
+                .ok()?
+                .current_context
+                .filter(|name| !name.is_empty()),
+        }
+    }
+
+    fn go_contexts(&self) -> Result<ClustersFile, Failure> {
+        ClustersFile::read(&self.dir.join(GO_CONTEXTS))
     }
 
     /// All of them, by name.
     pub(super) fn list(&self) -> Result<ContextList, Failure> {
         let dir = self.dir.join("contexts");
         let entries = match fs::read_dir(&dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(ContextList::default()),
-            entries => entries.map_err(|error| exit::file("read", &dir, &error))?,
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            entries => Some(entries.map_err(|error| exit::file("read", &dir, &error))?),
         };
+        let entries = entries.into_iter().flatten();
         let files = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let mut names: Vec<String> = files
+        let mut names: BTreeSet<String> = files
             .filter_map(|file| file.strip_suffix(ENDING).map(str::to_owned))
             .collect();
-        names.sort();
+        names.extend(self.go_contexts()?.names().map(str::to_owned));
         let rows = names.into_iter().map(|name| self.row(name));
         Ok(ContextList {
             contexts: rows.collect::<Result<_, _>>()?,
@@ -75,6 +89,9 @@ impl Contexts {
         match fs::read_to_string(&path) {
             Ok(text) => Ok(Remote::parse(&text)?),
             Err(error) if error.kind() == ErrorKind::NotFound => {
+                if let Some(remote) = self.go_contexts()?.context(name) {
+                    return remote;
+                }
                 let message = format!(
                     "there is no context \"{name}\"; `jaco context list` shows those that there are"
                 );
@@ -123,6 +140,11 @@ impl Contexts {
     pub(super) fn remove(&self, name: &str) -> Result<Remote, Failure> {
         let remote = self.read(name)?;
         let mut files = vec![self.path(name)?];
+        if !files[0].exists() {
+            return Err(refused(format!(
+                "\"{name}\" is in {GO_CONTEXTS}: remove it there"
+            )));
+        }
         if self.current().as_deref() == Some(name) {
             files.push(self.dir.join(CURRENT));
         }
@@ -147,7 +169,7 @@ impl Contexts {
 fn save(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let written = || -> io::Result<()> {
         let dir = path.parent().unwrap_or(path);
-        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        platform::create_private_directory(dir)?;
         secret_file::write(path, bytes)
     };
     written().map_err(|error| exit::file("write", path, &error))

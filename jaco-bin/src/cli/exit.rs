@@ -72,3 +72,10 @@ pub(super) fn file(what: &str, path: &std::path::Path, error: &std::io::Error) -
     let error = Error::new(ErrorCode::ValidationFailed, message).with("file", path.display());
     Failure::Error(error)
 }
+
+/// Returns the error of a command that works on the files of a node.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn needs_node() -> Failure {
+    let message = "this command works on the files of a Linux host; run it on a node";
+    Error::new(ErrorCode::ValidationFailed, message).into()
+}

@@ -1,8 +1,7 @@
 //! The manifests of a project: finding them, and the files beside them.
 
 use std::io::{ErrorKind, Read};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 use jaco_core::error::{Error, ErrorCode, Report};
 use jaco_core::manifest::bounds::{MAX_CONTENTS, MAX_MANIFEST};
@@ -13,6 +12,7 @@ use jaco_core::manifest::{
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 
 use super::exit::{self, Failure};
+use crate::platform;
 
 /// In this order, beside `jaco.yaml` (spec 02).
 const COMPOSE_NAMES: [&str; 4] = [
@@ -188,7 +188,8 @@ fn source(path: &Path) -> Result<Source, Failure> {
     let text = String::from_utf8(bytes);
     let text = text.map_err(|_| failed(&std::io::Error::other("not UTF-8 text")))?;
     Ok(Source {
-        name: path.display().to_string(),
+        // The core joins paths with slashes, which Windows accepts too.
+        name: path.display().to_string().replace(MAIN_SEPARATOR, "/"),
         text,
     })
 }
@@ -214,16 +215,10 @@ fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok([found].into_iter().chain(over).collect())
 }
 
-/// Opens without waiting for a writer, should it be a pipe.
-const O_NONBLOCK: i32 = 0o4000;
-
 /// The bytes of a regular file that has not more than so many. Looked at once it is open, so that
 /// nothing else is read than was looked at.
 fn read_file(path: &Path, most: usize) -> std::io::Result<Vec<u8>> {
-    let file = std::fs::OpenOptions::new()
-        .read(true)
-        .custom_flags(O_NONBLOCK)
-        .open(path)?;
+    let file = platform::open_without_waiting(path)?;
     let about = file.metadata()?;
     if !about.is_file() {
         return Err(std::io::Error::other("not a regular file"));
@@ -324,7 +319,7 @@ impl Walk {
         if about.is_file() {
             self.files.push(ListedFile {
                 path: relative,
-                mode: about.permissions().mode() & 0o7777,
+                mode: platform::mode(&about),
                 size: about.len(),
             });
             return Ok(());

@@ -1,5 +1,6 @@
 # What `jaco up` and `jaco down` run on a host, as root, with the name of a function and its arguments.
 set -eu
+unset JACO_COMPAT
 
 has() { command -v "$1" >/dev/null; }
 fail() { echo "$1" >&2; exit 1; }

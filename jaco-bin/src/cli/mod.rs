@@ -2,6 +2,7 @@
 
 mod archive;
 mod args;
+mod clusters_file;
 mod commands;
 mod completion;
 mod context;
@@ -10,8 +11,11 @@ mod diagnostics;
 mod docker;
 mod exit;
 mod files;
+mod go_output;
 mod printer;
+#[cfg(target_os = "linux")]
 mod programs;
+mod releases;
 mod spellings;
 mod ssh;
 mod systemd;
@@ -20,9 +24,11 @@ mod wiring;
 pub use args::Cli;
 pub use completion::complete;
 pub use exit::Failure;
-pub use spellings::translated;
+
+use std::ffi::OsString;
 
 use args::{Command, Global, StateCommand};
+use clap::{CommandFactory, FromArgMatches};
 use context::Context;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::keys::RotatedKey;
@@ -33,14 +39,17 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 /// Runs one command, and prints the reason if it fails. Returns the exit code.
-pub fn run(cli: Cli) -> u8 {
+pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
+    let matches = Cli::command().get_matches_from(spellings::translated(arguments));
+    let name = matches.subcommand_name().unwrap_or_default();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let printer = Printer::new(&cli.global);
     let spans = wiring::spans().unwrap_or_else(|reason| {
         printer.note(&format!("JACO_OTLP_ENDPOINT: {reason}"));
         None
     });
     start_logging(&cli.global, spans.as_ref());
-    let context = Context {
+    let mut context = Context {
         global: cli.global,
         printer,
     };
@@ -50,13 +59,14 @@ pub fn run(cli: Cli) -> u8 {
     let outcome = match runtime {
         Ok(runtime) => {
             let work = async {
+                wiring::complete_server_flags(&mut context.global).await;
                 let done = dispatch(&context, cli.command).await;
                 if done.is_ok() {
                     wiring::refresh_context(&context.global).await;
                 }
                 done
             };
-            runtime.block_on(work.instrument(wiring::span_of_command()))
+            runtime.block_on(work.instrument(wiring::span_of_command(name)))
         }
         Err(error) => Err(jaco_core::error::Error::internal(error).into()),
     };
@@ -114,7 +124,8 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Config(command) => commands::file::run(context, FileKind::Config, command).await,
         Command::Volume(command) => commands::volume::run(context, command).await,
         Command::Backup(args) => commands::backup::run(context, args).await,
-        Command::Restore(args) => commands::backup::restore(context, &args).await,
+        #[cfg(target_os = "linux")]
+        Command::Restore(args) => commands::offline::restore(context, &args).await,
         Command::Exec(args) => commands::exec::exec(context, args).await,
         Command::Run(args) => commands::exec::run(context, args).await,
         Command::Forward(args) => commands::forward::run(context, args).await,
@@ -132,11 +143,22 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Token(command) => commands::token::run(context, command).await,
         Command::Context(command) => commands::context::run(context, command).await,
         Command::Audit(args) => commands::audit::run(context, &args).await,
+        #[cfg(target_os = "linux")]
         Command::SelfUpgrade(args) => commands::self_upgrade::run(context, &args).await,
+        #[cfg(target_os = "linux")]
+        Command::Migrate(command) => commands::migrate::run(context, command),
         Command::Explain { code } => commands::about::explain(context, &code),
+        #[cfg(target_os = "linux")]
         Command::ManPages { directory } => commands::about::man_pages(&directory),
         Command::Completion { shell } => commands::about::completion(context, shell),
         Command::Version => commands::about::version(context),
+        #[cfg(target_os = "linux")]
         Command::DialStdio => commands::dial_stdio::run(context),
+        #[cfg(not(target_os = "linux"))]
+        Command::Restore(_)
+        | Command::SelfUpgrade(_)
+        | Command::Migrate(_)
+        | Command::ManPages { .. }
+        | Command::DialStdio => Err(exit::needs_node()),
     }
 }

@@ -4,10 +4,11 @@ use std::io::{IsTerminal, Write};
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use jaco_core::error::Error;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::args::{Format, Global};
 use super::exit::{Failure, NO_DAEMON};
+use super::go_output;
 
 /// What happens after somebody has stopped waiting.
 const GOES_ON: &str = "the cluster keeps trying, or returns to the version before; `jaco status \
@@ -48,10 +49,10 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Table => out(&table(value)),
-            Format::Json => {
-                out(&(serde_json::to_string_pretty(value).map_err(Error::internal)? + "\n"))
-            }
-            Format::Yaml => out(&serde_saphyr::to_string(value).map_err(Error::internal)?),
+            Format::Json => out(&(serde_json::to_string_pretty(&Output(value))
+                .map_err(Error::internal)?
+                + "\n")),
+            Format::Yaml => out(&serde_saphyr::to_string(&Output(value)).map_err(Error::internal)?),
         }
     }
 
@@ -63,9 +64,11 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Table => out(&line(value)),
-            Format::Json => out(&(serde_json::to_string(value).map_err(Error::internal)? + "\n")),
+            Format::Json => {
+                out(&(serde_json::to_string(&Output(value)).map_err(Error::internal)? + "\n"))
+            }
             Format::Yaml => {
-                let yaml = serde_saphyr::to_string(value).map_err(Error::internal)?;
+                let yaml = serde_saphyr::to_string(&Output(value)).map_err(Error::internal)?;
                 out(&format!("---\n{yaml}"))
             }
         }
@@ -102,6 +105,20 @@ impl Printer {
             }
             Failure::Manifests(_) | Failure::Silent(_) => {}
         }
+    }
+}
+
+/// A document as it is printed.
+struct Output<'a, T>(&'a T);
+
+impl<T: Serialize> Serialize for Output<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if !go_output::is_enabled() {
+            return self.0.serialize(serializer);
+        }
+        let mut document = serde_json::to_value(self.0).map_err(serde::ser::Error::custom)?;
+        go_output::adapt(&mut document);
+        document.serialize(serializer)
     }
 }
 

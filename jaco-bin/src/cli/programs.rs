@@ -28,9 +28,16 @@ pub(super) struct Programs {
 
 impl Programs {
     /// The running one and the daemon beside it. Fails if they cannot be replaced.
-    pub(super) fn of_this_host() -> io::Result<Self> {
+    pub(super) fn of_this_host(expected_directory: Option<&Path>) -> io::Result<Self> {
         let running = || std::env::current_exe();
         let programs = Self::of(running()?.parent().unwrap_or(Path::new("/")))?;
+        let is_other = |path| !fs::canonicalize(path).is_ok_and(|it| it == programs.directory);
+        if expected_directory.is_some_and(is_other) {
+            let actual = programs.directory.display();
+            return Err(io::Error::other(format!(
+                "they are in {actual}, not in --prefix"
+            )));
+        }
         // Whoever waited while another upgrade ended knows neither version nor programs.
         if running()? != programs.path("jaco", "") {
             return Err(io::Error::other("this is not the `jaco` that is installed"));

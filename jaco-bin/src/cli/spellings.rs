@@ -8,7 +8,7 @@ use super::args::Format;
 
 /// `--output json` means `--format json`. Elsewhere `--output` is a file, so only the name of a
 /// format counts, and only in front of `--`.
-pub fn translated(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+pub(super) fn translated(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let own = arguments.iter().position(|it| it == "--");
     let own = own.unwrap_or(arguments.len());

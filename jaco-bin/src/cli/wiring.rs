@@ -1,7 +1,6 @@
 //! The only file of the command line that names adapters: how a daemon is reached.
 
 use std::io::ErrorKind;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use jaco_adapters::seal::{self, AesSealer};
 use jaco_adapters::system;
 use jaco_adapters::transport::otlp::Collector;
 use jaco_adapters::transport::pki;
-use jaco_adapters::transport::spans::{TRACEPARENT, continue_trace};
+use jaco_adapters::transport::spans::{TRACEPARENT, continue_trace, with_alias};
 use jaco_core::cluster::keys::state_keys_in;
 use jaco_core::context::{self, Access, Named, Remote, Target};
 use jaco_core::error::{Error, ErrorCode};
@@ -26,6 +25,7 @@ use zeroize::Zeroizing;
 use super::args::Global;
 use super::contexts::Contexts;
 use super::exit::{self, Failure};
+use crate::platform::{self, LocalSocket};
 
 pub(super) use jaco_adapters::api::Client;
 pub(super) use jaco_adapters::api::client::messages;
@@ -49,6 +49,9 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Where the daemon of this host listens, unless the operator says otherwise.
 const DEFAULT_SOCKET: &str = "/var/run/jaco/jaco.sock";
 
+/// The default of `--ca-cert`.
+const DEFAULT_CA: &str = "/var/lib/jaco/node/ca.crt";
+
 /// Begins to send spans, if `JACO_OTLP_ENDPOINT` names a collector.
 pub(super) fn spans() -> Result<Option<Spans>, String> {
     let url = std::env::var("JACO_OTLP_ENDPOINT").unwrap_or_default();
@@ -58,20 +61,20 @@ pub(super) fn spans() -> Result<Option<Spans>, String> {
 }
 
 /// What this command does, as a part of what started it.
-pub(super) fn span_of_command() -> tracing::Span {
+pub(super) fn span_of_command(name: &str) -> tracing::Span {
     let span = tracing::info_span!(target: SPANS, "jaco");
     let variable = std::env::var(TRACEPARENT.to_uppercase());
     if let Some(parent) = variable.ok().and_then(|it| TraceParent::parse(&it)) {
         continue_trace(&span, &parent);
     }
-    span
+    with_alias(&span, &format!("cli.{name}"))
 }
 
 /// The daemon that flags, variables, this host and the contexts lead to.
 pub(super) fn client(global: &Global) -> Result<Client, Failure> {
     let contexts = Contexts::of_user();
     match target(global, contexts.current()) {
-        Some(Target::Server(address)) => server_client(global, address),
+        Some(Target::Server(addresses)) => server_client(global, &addresses),
         Some(Target::Line(line)) => connect(&Remote::parse(&line)?),
         Some(Target::Context(name)) => {
             let remote = contexts.read(&name)?;
@@ -145,20 +148,73 @@ pub(super) async fn refresh_context(global: &Global) {
 const ELSEWHERE: &str = "use --server with --token, a context (jaco context add), or run this on \
                          a node";
 
-fn server_client(global: &Global, address: String) -> Result<Client, Failure> {
-    let needed = |flag: &str| {
-        Error::new(
-            ErrorCode::ValidationFailed,
-            format!("--server needs {flag}"),
-        )
-        .with("field", flag)
+fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
+    let token = global.token.as_ref().ok_or_else(|| {
+        let message = "--server needs --token, except on a node of that cluster";
+        Error::new(ErrorCode::ValidationFailed, message).with("field", "--token")
+    })?;
+    let ca = match &global.ca_cert {
+        Some(path) => Some(read_ca(path)?),
+        None => global
+            .known_ca
+            .clone()
+            .or_else(|| std::fs::read_to_string(DEFAULT_CA).ok()),
     };
-    let path = global.ca_cert.as_ref().ok_or_else(|| needed("--ca-cert"))?;
-    let ca = std::fs::read_to_string(path)
-        .map_err(|error| exit::file("read CA certificate", path, &error))?;
-    let token = global.token.as_ref().ok_or_else(|| needed("--token"))?;
-    let trust = Trust::Certificate(&ca);
-    Ok(Client::remote(&[address], trust, token)?)
+    let trust = ca.as_deref().map_or(Trust::Host, Trust::Certificate);
+    Ok(Client::remote(&context::listed(addresses), trust, token)?)
+}
+
+fn read_ca(path: &Path) -> Result<String, Failure> {
+    let read = std::fs::read_to_string(path);
+    read.map_err(|error| exit::file("read CA certificate", path, &error))
+}
+
+/// On a node of the cluster that `--server` names, fills in the flags that are missing: the local
+/// daemon has the CA, and its socket needs no token.
+pub(super) async fn complete_server_flags(global: &mut Global) {
+    let Some(Target::Server(addresses)) = target(global, None) else {
+        return;
+    };
+    if global.ca_cert.is_some() && global.token.is_some() {
+        return;
+    }
+    let socket = local_socket(global);
+    if platform::connect(&socket).is_err() {
+        return;
+    }
+    let read = messages::ReadRequest { consistent: false };
+    let daemon = Client::local(socket.clone());
+    let status = poll(|| daemon.cluster_status::<ClusterStatus>(read)).await;
+    let addresses = context::listed(&addresses);
+    let is_own = |it: &ClusterStatus| addresses.iter().any(|at| context::is_member(it, at));
+    let Some(status) = status.ok().filter(is_own) else {
+        return;
+    };
+    match global.token {
+        Some(_) => global.known_ca = status.ca_cert,
+        None => {
+            global.server = None;
+            global.socket = Some(socket.display().to_string());
+        }
+    }
+}
+
+/// Describes a cluster's API, with the CA in this file.
+pub(super) fn remote_api(
+    addresses: Vec<String>,
+    ca: &Path,
+    token: &str,
+) -> Result<Remote, Failure> {
+    let (ca_hash, ca_cert) = pki::authority(&read_ca(ca)?).map_err(|error| {
+        let message = format!("{}: {error}", ca.display());
+        Error::new(ErrorCode::ValidationFailed, message).with("file", ca.display())
+    })?;
+    Ok(Remote::Api(Access {
+        addresses,
+        ca_hash,
+        ca_cert: Some(ca_cert),
+        token: token.to_owned().into(),
+    }))
 }
 
 /// A cluster as a context describes it.
@@ -195,7 +251,7 @@ pub(super) fn renewed(remote: Remote, status: &ClusterStatus) -> Result<Remote, 
 }
 
 /// A connection to the daemon of this host, whatever contexts there are.
-pub(super) fn local_daemon(global: &Global) -> Result<UnixStream, Failure> {
+pub(super) fn local_daemon(global: &Global) -> Result<LocalSocket, Failure> {
     open_socket(&local_socket(global))
 }
 
@@ -211,9 +267,9 @@ fn local_socket(global: &Global) -> PathBuf {
 }
 
 /// Says what to do when there is no daemon on this machine, or none for this user.
-fn open_socket(socket: &Path) -> Result<UnixStream, Failure> {
+fn open_socket(socket: &Path) -> Result<LocalSocket, Failure> {
     let at = socket.display();
-    UnixStream::connect(socket).map_err(|error| {
+    platform::connect(socket).map_err(|error| {
         Failure::Unreachable(match error.kind() {
             ErrorKind::PermissionDenied => format!(
                 "no permission to open {at}: run this as root or as a member of the group \"jaco\""

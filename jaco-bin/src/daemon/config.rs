@@ -223,9 +223,7 @@ fn check(file: File, environment: &Environment, errors: &mut Vec<Error>) -> Opti
         let upstreams = forward::upstreams(&file.dns.forwarders, resolv_conf, pool);
         upstreams.map_err(&mut noted).ok()
     });
-    let dns_timeout = seconds("dns.timeout", &file.dns.timeout)
-        .map_err(&mut noted)
-        .ok();
+    let dns_timeout = dns_timeout(&file.dns).map_err(&mut noted).ok();
     let node_status_interval = status_interval(&file.node_status_interval)
         .map_err(&mut noted)
         .ok();
@@ -282,7 +280,9 @@ fn check(file: File, environment: &Environment, errors: &mut Vec<Error>) -> Opti
 }
 
 fn address(key: &str, text: &str) -> Result<SocketAddr, Error> {
-    text.parse()
+    let host = if text.starts_with(':') { "0.0.0.0" } else { "" };
+    format!("{host}{text}")
+        .parse()
         .map_err(|_| invalid(key, format!("\"{text}\" is not an address and port")))
 }
 
@@ -387,24 +387,35 @@ fn docker_host(text: String) -> Result<String, Error> {
     ))
 }
 
-/// From 5 s to 5 min; zero means the default (spec 11).
+/// From 5 s to 5 min; zero means the default.
 fn status_interval(value: &Value) -> Result<Duration, Error> {
-    let text = value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned);
-    let in_units = |suffix, unit: u64| {
-        let number = text.strip_suffix(suffix)?.parse::<u64>().ok()?;
-        number.checked_mul(unit)
-    };
-    let seconds = in_units("s", 1).or_else(|| in_units("m", 60));
-    match seconds.or((text == "0").then_some(0)) {
-        Some(0) => Ok(STATUS_INTERVAL),
-        Some(seconds @ 5..=300) => Ok(Duration::from_secs(seconds)),
+    let range = Duration::from_secs(5)..=Duration::from_secs(300);
+    match duration(value) {
+        Some(Duration::ZERO) => Ok(STATUS_INTERVAL),
+        Some(interval) if range.contains(&interval) => Ok(interval),
         _ => Err(invalid(
             "node_status_interval",
-            format!("\"{text}\" is not between 5s and 5m"),
+            format!("must be between 5s and 5m, got {value}"),
         )),
     }
+}
+
+/// `forwarder_timeout` is the Go version's name, with its rules: any unit, and zero for unset.
+fn dns_timeout(dns: &file::Dns) -> Result<Duration, Error> {
+    let value = &dns.forwarder_timeout;
+    match duration(value) {
+        Some(Duration::ZERO) => seconds("dns.timeout", &dns.timeout),
+        Some(timeout) if timeout <= Duration::from_secs(3600) => Ok(timeout),
+        _ => {
+            let message = format!("must be a duration of at most 1h such as 500ms, got {value}");
+            Err(invalid("dns.forwarder_timeout", message))
+        }
+    }
+}
+
+fn duration(value: &Value) -> Option<Duration> {
+    let text = value.as_str();
+    settings::duration(&text.map_or_else(|| value.to_string(), str::to_owned))
 }
 
 fn seconds(key: &str, text: &str) -> Result<Duration, Error> {

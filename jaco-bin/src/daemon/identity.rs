@@ -10,6 +10,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
 use jaco_core::cluster::keys::{key_in, state_keys_in};
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
 use jaco_core::ports::Sealer;
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,8 @@ use super::wiring::user;
 
 const FILE: &str = "node.json";
 const MESH_KEY: &str = "mesh.key";
+/// A copy of the cluster's CA certificate for scripts. The Go version has it in the same place.
+const CA_FILE: &str = "node/ca.crt";
 /// Where a member's copy of the state is.
 pub(super) const LOG_DIR: &str = "raft";
 /// Where the contents of deployments are.
@@ -67,6 +70,33 @@ const MESH_KEY_NAME: &str = "mesh-key";
 /// Whether this data directory has an identity.
 pub(super) fn exists(config: &Config) -> bool {
     config.data_dir.join(FILE).exists()
+}
+
+/// Returns true if the Go version has used this data directory. We write the CA's certificate only
+/// after the identity, and delete it first.
+pub(super) fn has_go_state(config: &Config) -> bool {
+    config.data_dir.join(CA_FILE).exists() && !exists(config)
+}
+
+/// Protects the Go version's raft log, which has the same path as ours.
+pub(super) fn refuse_go_state(config: &Config) -> Result<(), Error> {
+    if has_go_state(config) {
+        let directory = config.data_dir.display();
+        let message =
+            format!("{directory} has the state of the Go version; run `jaco migrate check`");
+        return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
+    }
+    Ok(())
+}
+
+/// Updates the copy of the CA's certificate. The daemon works without it.
+pub(super) fn publish_ca(config: &Config, identity: &Identity) {
+    let path = config.data_dir.join(CA_FILE);
+    let written = fs::create_dir_all(path.with_file_name(""))
+        .and_then(|()| write_secret(&path, identity.ca_cert.as_bytes()));
+    if let Err(error) = written {
+        tracing::warn!(subsystem = "cluster", %error, "failed to write {CA_FILE}");
+    }
 }
 
 /// The identity of this data directory. A key that lies there in the clear is sealed.
@@ -137,6 +167,7 @@ pub(super) fn forget(config: &Config) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     };
+    gone(fs::remove_file(config.data_dir.join(CA_FILE)))?;
     gone(fs::remove_file(config.data_dir.join(FILE)))?;
     gone(fs::remove_file(config.data_dir.join(MESH_KEY)))?;
     clear(config)?;

@@ -9,6 +9,7 @@ mod exit;
 mod hosts;
 mod identity;
 mod images;
+pub(crate) mod installed;
 pub mod lifecycle;
 mod member;
 mod pauses;

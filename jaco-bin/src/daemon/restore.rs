@@ -147,6 +147,7 @@ fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
         );
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
+    identity::refuse_go_state(config)?;
     match wanted.name {
         Some(name) if name != config.hostname => {
             let message = format!(

@@ -11,11 +11,12 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::apply::{is_granted, volume_users};
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
-use jaco_core::id::{ClusterId, ReplicaId};
+use jaco_core::id::{ClusterId, NodeName, ReplicaId};
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes, VolumeStore};
 use jaco_core::ports::{Consensus, RuntimeError};
+use jaco_core::volumes::ownership::adopted;
 use tokio::sync::watch;
 
 use super::config::Config;
@@ -34,6 +35,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The volumes of this node.
 pub(super) struct Volumes {
     cluster: ClusterId,
+    node: NodeName,
     consensus: Arc<dyn Consensus>,
     store: Arc<dyn VolumeStore>,
     unnamed: Arc<NodeUnnamedVolumes>,
@@ -59,6 +61,7 @@ impl Volumes {
         let pauses = Pauses::new(Arc::clone(&store), config.data_dir.join(PAUSED));
         Self {
             cluster,
+            node: NodeName::new(&config.hostname),
             consensus,
             store,
             unnamed,
@@ -162,6 +165,13 @@ fn told(error: RuntimeError) -> String {
 impl NodeVolumes for Volumes {
     async fn list(&self) -> Result<Vec<LocalVolume>, String> {
         let mut volumes = self.store.list(&self.cluster).await.map_err(told)?;
+        let unlabelled = self.store.unlabelled().await.map_err(told)?;
+        let state = self.consensus.snapshot();
+        volumes.extend(
+            unlabelled
+                .iter()
+                .filter_map(|name| adopted(&state, &self.node, name)),
+        );
         volumes.extend(self.unnamed.adopted());
         Ok(volumes)
     }

@@ -11,6 +11,7 @@ pub mod postgres;
 pub mod releases;
 pub mod replaced;
 pub mod ssh;
+pub mod transcript;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -28,11 +29,14 @@ pub fn bed(name: &str, hosts: usize) -> Bed {
 
 /// The same, to be changed before it is built.
 pub fn builder(name: &str, hosts: usize) -> BedBuilder {
-    let built = Path::new(env!("CARGO_BIN_EXE_jacod")).parent().unwrap();
-    let named = std::env::var_os("JACO_BIN_DIR").map(PathBuf::from);
-    let binaries = named.unwrap_or_else(|| built.to_owned());
     let builder = Bed::builder().name(name).hosts(hosts).shared();
-    builder.binaries(&binaries)
+    builder.binaries(&binaries())
+}
+
+/// Returns the folder of the programs under test.
+pub fn binaries() -> PathBuf {
+    let built = Path::new(env!("CARGO_BIN_EXE_jacod")).parent().unwrap();
+    std::env::var_os("JACO_BIN_DIR").map_or_else(|| built.to_owned(), PathBuf::from)
 }
 
 /// How many voters there are, by the word of the leader.

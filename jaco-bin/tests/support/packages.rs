@@ -1,14 +1,14 @@
 //! The packages of the programs under test, and what they leave on a machine.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use jaco_testkit::bed::{Bed, Machine};
 
-/// Packs the programs under test: a Debian package and a tarball.
+/// Packs the programs under test: a Debian package, with an RPM of the same stem, and a tarball.
 pub fn package(bed: &Bed) -> (PathBuf, PathBuf) {
     let output = bed.host(1).directory().join("dist");
-    let binaries = Path::new(env!("CARGO_BIN_EXE_jacod")).parent().unwrap();
+    let binaries = super::binaries();
     let mut dist = Command::new("../packaging/dist.sh");
     dist.arg(binaries).arg(&output).env("COMPRESSION", "1");
     let packed = dist.output().unwrap();
@@ -17,10 +17,10 @@ pub fn package(bed: &Bed) -> (PathBuf, PathBuf) {
     let files = output.read_dir().unwrap().map(|file| file.unwrap().path());
     let files: Vec<PathBuf> = files.collect();
     let ends = |end: &str| {
-        let mut found = files
+        let found = files
             .iter()
             .filter(|path| path.to_string_lossy().ends_with(end));
-        found.next().unwrap().clone()
+        found.max().unwrap().clone()
     };
     (ends(".deb"), ends(".tar.gz"))
 }

@@ -24,8 +24,7 @@ impl Releases {
         // As long as the installed one, which it takes the place of in the programs.
         let version = format!("{}9", &INSTALLED[..INSTALLED.len() - 1]);
         let releases = Self { directory, version };
-        let built = Path::new(env!("CARGO_BIN_EXE_jacod")).parent().unwrap();
-        let dist = fs::canonicalize("../packaging/dist.sh").unwrap();
+        let built = super::binaries();
         let script = format!(
             "minisign -G -W -p release.pub -s release.key
              minisign -G -W -p other.pub -s other.key
@@ -35,12 +34,11 @@ impl Releases {
              done
              chmod +x later/*
              export COMPRESSION=1
-             {dist} {built} installed
-             MINISIGN_KEY=release.key {dist} later good",
+             $PACKAGING/dist.sh {built} installed
+             MINISIGN_KEY=release.key $PACKAGING/dist.sh later good",
             INSTALLED.replace('.', r"\."),
             releases.version,
             built = built.display(),
-            dist = dist.display(),
         );
         releases.shell(&script);
         releases
@@ -55,12 +53,7 @@ impl Releases {
     }
 
     fn shell(&self, script: &str) {
-        fs::create_dir_all(&self.directory).unwrap();
-        let mut shell = Command::new("sh");
-        shell.args(["-euc", script]).current_dir(&self.directory);
-        let done = shell.output().unwrap();
-        let said = String::from_utf8_lossy(&done.stderr);
-        assert!(done.status.success(), "{said}");
+        shell(&self.directory, script);
     }
 
     /// A copy of the good one, to which something was done.
@@ -96,20 +89,35 @@ END
     /// Has a host serve them to itself as long as the test runs.
     pub fn serve(&self, host: &Host) {
         let listener = host.enter(|| TcpListener::bind(SERVER).unwrap()).unwrap();
-        let directory = self.directory.clone();
-        thread::spawn(move || {
-            for stream in listener.incoming() {
-                let mut stream = stream.unwrap();
-                let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let request = lines.next().unwrap_or_default();
-                lines.take_while(|line| !line.is_empty()).for_each(drop);
-                let path = request.split(' ').nth(1).unwrap_or_default();
-                let answer = match fs::read(directory.join(path.trim_start_matches('/'))) {
-                    Ok(file) => [b"HTTP/1.0 200 OK\r\n\r\n", &*file].concat(),
-                    Err(_) => b"HTTP/1.0 404 Not Found\r\n\r\n".to_vec(),
-                };
-                let _ = stream.write_all(&answer);
-            }
-        });
+        serve(listener, self.directory.clone());
     }
+}
+
+/// Serves the files of a directory over HTTP until the test ends.
+pub fn serve(listener: TcpListener, directory: PathBuf) {
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let mut stream = stream.unwrap();
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request = lines.next().unwrap_or_default();
+            lines.take_while(|line| !line.is_empty()).for_each(drop);
+            let path = request.split(' ').nth(1).unwrap_or_default();
+            let answer = match fs::read(directory.join(path.trim_start_matches('/'))) {
+                Ok(file) => [b"HTTP/1.0 200 OK\r\n\r\n", &*file].concat(),
+                Err(_) => b"HTTP/1.0 404 Not Found\r\n\r\n".to_vec(),
+            };
+            let _ = stream.write_all(&answer);
+        }
+    });
+}
+
+/// Runs a script in a directory; `$PACKAGING` is that folder of the repository.
+pub fn shell(directory: &Path, script: &str) {
+    fs::create_dir_all(directory).unwrap();
+    let mut shell = Command::new("sh");
+    shell.args(["-euc", script]).current_dir(directory);
+    shell.env("PACKAGING", fs::canonicalize("../packaging").unwrap());
+    let done = shell.output().unwrap();
+    let errors = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{errors}");
 }

@@ -197,3 +197,13 @@ impl Deployment {
             .filter(move |replica| replica.service == *service)
     }
 }
+
+impl Revision {
+    /// Returns the trace of the apply, for as long as new containers count as its result.
+    pub(crate) fn recent_trace(&self, now: Timestamp) -> Option<&TraceParent> {
+        const TRACED_FOR: std::time::Duration = std::time::Duration::from_secs(3600);
+        self.trace
+            .as_ref()
+            .filter(|_| now.since(self.at) < TRACED_FOR)
+    }
+}

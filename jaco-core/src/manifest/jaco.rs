@@ -243,9 +243,17 @@ pub(crate) fn replicas(view: View<'_>) -> Option<u32> {
     ))
 }
 
+/// The key `name` in early releases of the Go version.
+const OLD_NAME_KEY: &str = "compose_service";
+
 fn service(view: View<'_>) -> Option<Override> {
     let mut fields = view.fields()?;
-    let service = fields.require("name", located(non_empty));
+    let service = match view.node.get(OLD_NAME_KEY) {
+        None => fields.require("name", located(non_empty)),
+        Some(_) => fields.take(OLD_NAME_KEY, |old| {
+            old.invalid(format!("{OLD_NAME_KEY} is now called name"))
+        }),
+    };
     let entry = Override {
         replicas: fields.take("replicas", located(replicas)),
         placement: fields.take("placement", located(choice(PLACEMENTS))),

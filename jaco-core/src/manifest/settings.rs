@@ -42,3 +42,8 @@ pub fn read(text: &str, name: &str) -> (Vec<Setting>, Report) {
     }
     (settings, findings.into_parts().0)
 }
+
+/// Parses a duration such as `500ms`, `1m30s` or `0`.
+pub fn duration(text: &str) -> Option<std::time::Duration> {
+    super::read::parse_duration(text)
+}

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::bridges::{self, CLUSTER_LABEL};
 use super::gates;
@@ -39,13 +38,9 @@ impl Desired {
     /// to something else.
     pub fn trace(&self, now: Timestamp) -> Option<&TraceParent> {
         let revision = self.deployment.revisions.get(&self.replica.revision)?;
-        let is_new = now.since(revision.at) < TRACED_FOR;
-        revision.trace.as_ref().filter(|_| is_new)
+        revision.recent_trace(now)
     }
 }
-
-/// How long containers are started because of an apply.
-const TRACED_FOR: Duration = Duration::from_secs(3600);
 
 /// The label with the name of the deployment that a volume or container belongs to.
 pub const DEPLOYMENT_LABEL: &str = "jaco.deployment";

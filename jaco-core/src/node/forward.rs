@@ -1,6 +1,6 @@
 //! Where queries for outside names are sent, and what happens to the answers (spec 07, Forwarder).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::cluster::addresses::Pool;
@@ -18,6 +18,9 @@ pub const MAX_CACHED_ANSWERS: usize = 10_000;
 /// Why a source would lead back here.
 const FORWARDING_LOOP: &str = "configuring it as an upstream would create a forwarding loop";
 
+/// Where resolvers listen.
+pub const DNS_PORT: u16 = 53;
+
 /// Docker's embedded resolver, which hands questions to us.
 const DOCKER_RESOLVER: [u8; 4] = [127, 0, 0, 11];
 
@@ -25,9 +28,18 @@ const DOCKER_RESOLVER: [u8; 4] = [127, 0, 0, 11];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Upstreams {
     /// Whom to ask.
+    pub servers: Vec<SocketAddr>,
+    /// Their addresses.
     pub addresses: Vec<IpAddr>,
     /// What an operator should know about them; one line each.
     pub warnings: Vec<String>,
+}
+
+impl Upstreams {
+    fn add(&mut self, server: SocketAddr) {
+        self.servers.push(server);
+        self.addresses.push(server.ip());
+    }
 }
 
 /// What came of asking one upstream.
@@ -76,13 +88,16 @@ fn configured(forwarders: &[String], pool: Pool) -> Result<Upstreams, Error> {
         let refused = |message: String| {
             Error::new(ErrorCode::ConfigInvalid, format!("{key}: {message}")).with("field", &key)
         };
-        let address: IpAddr = text
+        let address = text
             .parse()
+            .map(|address: IpAddr| (address, DNS_PORT).into());
+        let server: SocketAddr = address
+            .or_else(|_| text.parse())
             .map_err(|_| refused(format!("\"{text}\" is not an IP address")))?;
-        if let Some(what) = loops(address, pool) {
+        if let Some(what) = loops(server.ip(), pool) {
             return Err(refused(format!("{text} is {what}; {FORWARDING_LOOP}")));
         }
-        upstreams.addresses.push(address);
+        upstreams.add(server);
     }
     Ok(upstreams)
 }
@@ -99,7 +114,7 @@ fn from_resolv_conf(text: &str, pool: Pool) -> Upstreams {
                 Some(what) => format!("{word} is {what}; {FORWARDING_LOOP}"),
                 None if upstreams.addresses.contains(&address) => continue,
                 None => {
-                    upstreams.addresses.push(address);
+                    upstreams.add((address, DNS_PORT).into());
                     continue;
                 }
             },

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::time::Timestamp;
+
 /// Something that happened once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measured {
@@ -23,4 +25,7 @@ pub enum Measured {
 pub trait Meter: Send + Sync + 'static {
     /// Adds one.
     fn record(&self, measured: Measured);
+
+    /// Records that a token which the leader revoked at this time is now rejected on this node.
+    fn record_revocation(&self, _revoked_at: Timestamp) {}
 }

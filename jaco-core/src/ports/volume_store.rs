@@ -15,6 +15,11 @@ pub trait VolumeStore: Send + Sync + 'static {
     /// The volumes of the cluster's deployments.
     async fn list(&self, cluster: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError>;
 
+    /// The names of the volumes without labels.
+    async fn unlabelled(&self) -> Result<Vec<String>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
     /// Everything in a volume. The archive ends with an error if it breaks off.
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError>;
 

@@ -10,6 +10,7 @@ use crate::cluster::mesh_pool::MeshPool;
 use crate::error::Error;
 use crate::node::advertise::{Interface, Kind, choose_with};
 use crate::node::host::{ON_NFTABLES, USE_IPTABLES};
+use crate::release::{Version, architecture};
 use crate::time::Timestamp;
 use crate::view::cluster::ClusterStatus;
 
@@ -119,6 +120,16 @@ impl Facts {
                 chosen.map(|address: Ipv4Addr| Some(address.to_string()))
             }
             _ => Ok(None),
+        }
+    }
+
+    /// Returns the name of the file of a release that this host installs.
+    pub fn package_file(&self, version: Version) -> String {
+        let architecture = architecture(&self.machine);
+        if self.has_apt {
+            format!("jaco_{version}_{architecture}.deb")
+        } else {
+            format!("jaco-v{version}-linux-{architecture}.tar.gz")
         }
     }
 

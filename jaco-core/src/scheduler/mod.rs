@@ -18,6 +18,7 @@ pub mod restart;
 mod rollout;
 mod service;
 mod timetable;
+mod traces;
 mod waiting;
 mod wake;
 
@@ -31,3 +32,4 @@ use crate::time::Timestamp;
 pub fn decide(planner: &mut Planner, state: &ClusterState, now: Timestamp) -> Vec<Step> {
     floor::guard(state, planner.plan(state, now), now)
 }
+pub use traces::traced_services;

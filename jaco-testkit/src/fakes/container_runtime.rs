@@ -9,6 +9,7 @@ use futures::channel::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use jaco_core::cluster::node::Engine;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
+use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::{Healthcheck, Resources, VolumeSpec};
 use jaco_core::node::bridges::CLUSTER_LABEL;
 use jaco_core::node::usage::Counters;
@@ -18,6 +19,7 @@ use jaco_core::ports::container_runtime::{
 };
 use jaco_core::ports::{Clock, ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
+use jaco_core::volumes::ownership::is_own;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::images::{Behaviour, Images};
@@ -240,7 +242,7 @@ impl ContainerRuntime for FakeRuntime {
             return Ok(running);
         }
         for volume in request.volumes.values() {
-            state.ensure_volume(volume)?;
+            state.ensure_volume(volume, request.granted)?;
         }
         let behaviour = state.images.behaviour(&request.spec.image)?;
         state.check_network(&request.network)?;
@@ -337,11 +339,11 @@ impl State {
         Err(RuntimeError::Refused(format!("No such container: {other}")))
     }
 
-    fn ensure_volume(&mut self, spec: &VolumeSpec) -> Result<(), RuntimeError> {
+    fn ensure_volume(&mut self, spec: &VolumeSpec, granted: Granted) -> Result<(), RuntimeError> {
         let name = &spec.engine_name;
         match self.volumes.get(name) {
             Some(_) if spec.external => Ok(()),
-            Some(labels) if *labels == spec.labels => Ok(()),
+            Some(labels) if is_own(spec, labels, granted) => Ok(()),
             Some(_) => Err(RuntimeError::VolumeNotOwned(name.clone())),
             None if spec.external => Err(RuntimeError::ExternalVolumeMissing(name.clone())),
             None => {

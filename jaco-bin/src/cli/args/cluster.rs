@@ -48,6 +48,9 @@ pub(in crate::cli) enum NodeCommand {
         /// How long the token is valid, such as 30m or 24h
         #[arg(long, default_value = "24h", value_parser = seconds)]
         ttl: u64,
+        /// Print the certificate of the cluster's CA too
+        #[arg(long)]
+        show_ca: bool,
     },
     /// Join this host to a cluster
     Join {

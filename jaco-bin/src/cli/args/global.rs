@@ -20,18 +20,20 @@ pub(in crate::cli) struct Global {
     #[arg(short, long, global = true)]
     pub(in crate::cli) verbose: bool,
     /// Log level: error, warn, info, debug or trace
-    #[arg(long, global = true, default_value = "error")]
+    #[arg(long, global = true, env = "JACO_LOG", default_value = "warn")]
     pub(in crate::cli) log_level: String,
     /// Use this context instead of the local daemon [env: JACO_CONTEXT]
     #[arg(long, global = true, value_name = "NAME", conflicts_with_all = ["server", "socket"])]
     pub(in crate::cli) context: Option<String>,
-    /// Connect to this node's API (host:port) instead of the local daemon [env: JACO_SERVER]
-    #[arg(long, global = true, requires = "ca_cert", requires = "token")]
+    /// Connect to this node's API (host:port) instead of the local daemon; several with commas are
+    /// tried in turn [env: JACO_SERVER]
+    #[arg(long, global = true)]
     pub(in crate::cli) server: Option<String>,
-    /// Operator token for --server
+    /// Operator token for --server; not needed on a node of that cluster
     #[arg(long, global = true, env = "JACO_TOKEN", hide_env_values = true)]
     pub(in crate::cli) token: Option<String>,
-    /// Path to the cluster's CA certificate, for --server and `node join`
+    /// Path to the cluster's CA certificate, for --server and `node join` (default:
+    /// /var/lib/jaco/node/ca.crt, or else the CAs that this machine trusts)
     #[arg(long, global = true, env = "JACO_CA_CERT", value_parser = absolute)]
     pub(in crate::cli) ca_cert: Option<PathBuf>,
     /// Unix socket of this host's daemon [env: JACO_SOCKET] [default: /var/run/jaco/jaco.sock]
@@ -46,6 +48,9 @@ pub(in crate::cli) struct Global {
     /// The context that the command has used.
     #[arg(skip)]
     pub(in crate::cli) used_context: OnceLock<String>,
+    /// The CA of --server, PEM, from this host's daemon.
+    #[arg(skip)]
+    pub(in crate::cli) known_ca: Option<String>,
 }
 
 /// How data is printed.

@@ -10,9 +10,18 @@ pub(in crate::cli) struct Up {
     /// Hosts as `ssh` takes them: [user@]host or ssh://[user@]host[:port]
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     pub(in crate::cli) hosts: Vec<String>,
-    /// Package to install: a .deb or .tar.gz of JACO (default: what is installed on this machine)
+    /// Package to install: a .deb or .tar.gz of JACO (default: what is installed on this
+    /// machine, or else each host's package of the release that this program came from)
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) package: Option<PathBuf>,
+    /// URL of a directory with the signed release of this version, such as a mirror
+    #[arg(
+        long,
+        env = "JACO_RELEASE_URL",
+        hide_env_values = true,
+        value_name = "URL"
+    )]
+    pub(in crate::cli) release_url: Option<String>,
     /// Create a cluster of this name (default: add the hosts to the cluster that one of them, or
     /// the current context, belongs to; without any, create "jaco")
     #[arg(long)]

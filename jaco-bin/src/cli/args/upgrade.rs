@@ -1,5 +1,7 @@
 //! `jaco self-upgrade`, `jaco cluster upgrade`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
 use super::up::host;
@@ -9,6 +11,9 @@ pub(in crate::cli) struct SelfUpgrade {
     /// URL of the release, as in https://example.com/jaco-v1.2.3-linux-amd64.tar.gz
     #[arg(long)]
     pub(in crate::cli) url: String,
+    /// Refuse unless the programs are in this directory
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(in crate::cli) prefix: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

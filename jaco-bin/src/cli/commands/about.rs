@@ -7,8 +7,7 @@ use clap_complete::Shell;
 use jaco_core::error::{Error, ErrorCode};
 use serde_json::json;
 
-use crate::cli::{Cli, Context, Failure, completion, exit};
-use crate::daemon::lifecycle::Args as Daemon;
+use crate::cli::{Cli, Context, Failure, completion, exit, go_output};
 
 pub(in crate::cli) fn explain(context: &Context, code: &str) -> Result<(), Failure> {
     let Some(code) = ErrorCode::parse(code) else {
@@ -30,16 +29,17 @@ pub(in crate::cli) fn completion(context: &Context, shell: Shell) -> Result<(), 
 }
 
 /// For packages: one page per command.
+#[cfg(target_os = "linux")]
 pub(in crate::cli) fn man_pages(directory: &Path) -> Result<(), Failure> {
     let failed = |error| exit::file("write manual pages in", directory, &error);
     clap_mangen::generate_to(Cli::command(), directory).map_err(failed)?;
-    clap_mangen::generate_to(Daemon::command(), directory).map_err(failed)
+    clap_mangen::generate_to(crate::daemon::lifecycle::Args::command(), directory).map_err(failed)
 }
 
 pub(in crate::cli) fn version(context: &Context) -> Result<(), Failure> {
     let version = env!("CARGO_PKG_VERSION");
     let document = json!({"version": version});
-    context
-        .printer
-        .document(&document, |_| format!("jaco {version}\n"))
+    context.printer.document(&document, |_| {
+        go_output::either(format!("jaco {version}\n"), format!("{version}\n"))
+    })
 }

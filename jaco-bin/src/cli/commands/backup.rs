@@ -1,5 +1,4 @@
-//! `backup`, `backup schedule` and `restore`: the state of the cluster, out and in (spec 11, Backup
-//! and restore).
+//! `backup` and `backup schedule`: copies of the state of the cluster.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,8 +13,7 @@ use crate::cli::archive::{Saved, size};
 use crate::cli::args::{self, BackupCommand, BackupSchedule, BackupScheduleCommand};
 use crate::cli::printer::{plain, row, table};
 use crate::cli::wiring::{client, messages, with_retries};
-use crate::cli::{Context, Failure};
-use crate::daemon::restore::{self, Restored};
+use crate::cli::{Context, Failure, go_output};
 
 pub(in crate::cli) async fn run(context: &Context, args: args::Backup) -> Result<(), Failure> {
     match (args.command, args.output) {
@@ -114,55 +112,15 @@ async fn backup(context: &Context, output: &Path) -> Result<(), Failure> {
         context.printer.note(&text);
         return Ok(());
     }
-    let line = format!("{text} in {}\n", output.display());
+    let line = go_output::either(
+        format!("{text} in {}\n", output.display()),
+        format!("Wrote {bytes} bytes to {}\n", output.display()),
+    );
     let document = json!({"file": output, "bytes": bytes});
     context.printer.document(&document, |_| line)?;
     context.printer.note(
         "It opens only with the state key: keep a copy of that on another machine too. Volumes are \
          not in it: `jaco volume backup`.",
     );
-    Ok(())
-}
-
-pub(in crate::cli) async fn restore(
-    context: &Context,
-    args: &args::Restore,
-) -> Result<(), Failure> {
-    let wanted = restore::Restore {
-        input: &args.input,
-        state_key: args.state_key.as_deref(),
-        name: args.name.as_deref(),
-        config: args.config.as_deref(),
-    };
-    let Restored {
-        backup,
-        node,
-        deployments,
-        former,
-    } = restore::restore(&wanted).await?;
-    let names: Vec<&str> = former.iter().map(|(name, _)| name.as_str()).collect();
-    let document = json!({
-        "cluster": backup.cluster,
-        "cluster_id": backup.cluster_id,
-        "node": node,
-        "index": backup.index,
-        "taken_at": backup.taken_at,
-        "deployments": deployments,
-        "former_nodes": names,
-    });
-    context.printer.document(&document, |_| {
-        format!(
-            "cluster {} is restored as of {} (index {}) with {deployments} deployments; its only \
-             member is {node}\n",
-            backup.cluster, backup.taken_at, backup.index
-        )
-    })?;
-    context.printer.note(&format!(
-        "1. Keep the former members off, with their containers: {}\n\
-         2. Start it here: systemctl enable --now jaco.socket jaco\n\
-         3. Restore volumes (jaco volume restore), then add hosts (jaco node issue-join-token)\n\
-         4. Schedule backups again (jaco backup schedule)",
-        names.join(", ")
-    ));
     Ok(())
 }

@@ -1,6 +1,5 @@
-//! `cluster init`, `cluster status`, `cluster rotate-ca`, `cluster recover`.
+//! `cluster init`, `cluster status`, `cluster rotate-ca`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use jaco_core::time::in_words;
@@ -13,8 +12,7 @@ use super::up::upgrade;
 use crate::cli::args::ClusterCommand;
 use crate::cli::printer::{row, table, upper};
 use crate::cli::wiring::{client, messages, with_retries};
-use crate::cli::{Context, Failure, exit, systemd};
-use crate::daemon::recover;
+use crate::cli::{Context, Failure, go_output, systemd};
 
 pub(in crate::cli) async fn run(context: &Context, command: ClusterCommand) -> Result<(), Failure> {
     match command {
@@ -30,7 +28,12 @@ pub(in crate::cli) async fn run(context: &Context, command: ClusterCommand) -> R
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
         // The flag is the operator's word; it has no other value.
-        ClusterCommand::Recover { config, .. } => recover(context, config.as_deref()).await,
+        #[cfg(target_os = "linux")]
+        ClusterCommand::Recover { config, .. } => {
+            super::offline::recover(context, config.as_deref()).await
+        }
+        #[cfg(not(target_os = "linux"))]
+        ClusterCommand::Recover { .. } => Err(crate::cli::exit::needs_node()),
     }
 }
 
@@ -44,9 +47,10 @@ async fn init(context: &Context, name: String) -> Result<(), Failure> {
         "state_key": formed.state_key_path,
     });
     context.printer.document(&document, |_| {
-        format!(
-            "cluster:  {}\ntoken:    {}\n",
-            formed.cluster_id, formed.token
+        let (id, token) = (&formed.cluster_id, &formed.token);
+        go_output::either(
+            format!("cluster:  {id}\ntoken:    {token}\n"),
+            format!("Cluster initialized.\n  cluster_id:     {id}\n  operator_token: {token}\n"),
         )
     })?;
     context.printer.note(&format!(
@@ -65,45 +69,6 @@ async fn status(context: &Context) -> Result<(), Failure> {
     context.printer.document(&status, render)
 }
 
-/// Shows what is given up, takes the confirmation from standard input, and goes on alone.
-async fn recover(context: &Context, config: Option<&Path>) -> Result<(), Failure> {
-    let stopped = recover::examine(config).await?;
-    let recovery = stopped.recovery.clone();
-    let lost: Vec<&str> = recovery
-        .lost
-        .iter()
-        .map(|(name, _)| name.as_str())
-        .collect();
-    let (node, cluster) = (&recovery.node, &recovery.cluster);
-    eprint!(
-        "{node} has the state of cluster \"{cluster}\" up to index {}. Later changes are lost.\n\
-         These members will be removed, and the data of their replicas is lost: {}\n\
-         They can rejoin only as new hosts.\n\
-         To make {node} the only member, type the index: ",
-        recovery.last_index,
-        lost.join(", "),
-    );
-    let mut answer = String::new();
-    let read = std::io::stdin().read_line(&mut answer);
-    read.map_err(|error| exit::file("read the confirmation", Path::new("-"), &error))?;
-    recovery.confirm(&answer)?;
-    let index = stopped.go_on_alone().await?;
-    let document = json!({
-        "cluster": cluster,
-        "node": node,
-        "last_index": recovery.last_index,
-        "index": index,
-        "lost": lost,
-    });
-    context.printer.document(&document, |_| {
-        format!("cluster {cluster} has one member, {node}, at index {index}\n")
-    })?;
-    context
-        .printer
-        .note("Start jacod, then add hosts with `jaco node issue-join-token`.");
-    Ok(())
-}
-
 pub(super) fn render(status: &ClusterStatus) -> String {
     if !status.initialized {
         return "not initialized: run `jaco cluster init` or `jaco node join`\n".to_owned();
@@ -111,8 +76,9 @@ pub(super) fn render(status: &ClusterStatus) -> String {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let leader = status.leader.as_ref().map_or("none", |node| node.as_str());
     let id = status.cluster_id.as_ref().map_or("", |id| id.as_str());
+    let label = go_output::either("leader", "Leader:");
     let head = format!(
-        "cluster {} ({id})\nleader {leader}, term {}, index {}\n\n",
+        "cluster {} ({id})\n{label} {leader}, term {}, index {}\n\n",
         text(&status.name),
         status.raft_term,
         status.raft_index

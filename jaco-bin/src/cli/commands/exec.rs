@@ -8,12 +8,12 @@ use futures::StreamExt;
 use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
 use serde_json::Value;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::cli::args::{Exec, Run};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
+use crate::platform;
 
 /// Bytes that are read from standard input at once.
 const PIECE_BYTES: usize = 32 << 10;
@@ -149,7 +149,7 @@ fn read_input(sender: mpsc::Sender<ExecInput>) {
 }
 
 fn follow_size(sender: mpsc::Sender<ExecInput>) -> Result<(), Failure> {
-    let mut changes = signal(SignalKind::window_change()).map_err(Error::internal)?;
+    let mut changes = platform::resizes().map_err(Error::internal)?;
     tokio::spawn(async move {
         // It may have changed while an image was pulled.
         let mut has_changed = true;
@@ -159,7 +159,7 @@ fn follow_size(sender: mpsc::Sender<ExecInput>) -> Result<(), Failure> {
             {
                 return;
             }
-            has_changed = changes.recv().await.is_some();
+            has_changed = changes.next().await.is_some();
         }
     });
     Ok(())

@@ -20,13 +20,25 @@ use super::status;
 pub(in crate::cli) async fn run(context: &Context, command: GetCommand) -> Result<(), Failure> {
     match command {
         GetCommand::Deployments => {
-            list(context, "deployments", |s| {
+            list(context, "deployments", &[], |s| {
                 status::deployments(&s.deployments)
             })
             .await
         }
-        GetCommand::Replicas => list(context, "replicas", |s| status::replicas(&s.replicas)).await,
-        GetCommand::Routes => list(context, "routes", |s| status::routes(&s.routes)).await,
+        GetCommand::Replicas {
+            deployment,
+            service,
+        } => {
+            let wanted = [("deployment", deployment), ("service", service)];
+            list(context, "replicas", &wanted, |s| {
+                status::replicas(&s.replicas)
+            })
+            .await
+        }
+        GetCommand::Routes { domain } => {
+            let wanted = [("domain", domain)];
+            list(context, "routes", &wanted, |s| status::routes(&s.routes)).await
+        }
         GetCommand::Deployment { name, show_secrets } => {
             get(context, "deployment", name, show_secrets, deployment).await
         }
@@ -63,13 +75,21 @@ pub(super) async fn get<T: DeserializeOwned + Serialize>(
     context.printer.document(&value, render)
 }
 
-/// A list is a part of a status document, and is printed like it.
+/// A list is a part of a status document, and is printed like it. Only rows with the wanted values
+/// are shown.
 async fn list(
     context: &Context,
     kind: &str,
+    wanted: &[(&str, Option<String>)],
     render: impl FnOnce(&Status) -> String,
 ) -> Result<(), Failure> {
-    let answer: Value = fetch(context, kind, String::new(), false).await?;
+    let mut answer: Value = fetch(context, kind, String::new(), false).await?;
+    if let Some(rows) = answer[kind].as_array_mut() {
+        let has = |row: &Value, (key, value): &(&str, Option<String>)| {
+            value.as_ref().is_none_or(|value| row[*key] == **value)
+        };
+        rows.retain(|row| wanted.iter().all(|it| has(row, it)));
+    }
     context.printer.document(&answer, |answer| {
         let mut whole = serde_json::to_value(Status::default()).unwrap_or_default();
         whole[kind] = answer[kind].clone();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::args::Logs;
 use crate::cli::printer::plain;
 use crate::cli::wiring::{client, messages, with_retries};
-use crate::cli::{Context, Failure};
+use crate::cli::{Context, Failure, go_output};
 
 use super::target::{moment, target};
 
@@ -24,11 +24,12 @@ const SHOWN_REPLICAS: usize = 3;
 
 pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
     let (deployment, service) = target(Some(&args.target));
+    let default_since = go_output::is_enabled().then_some(go_output::LOGS_SINCE);
     let request = messages::LogsRequest {
         deployment,
         service,
         follow: args.follow,
-        since: moment(args.since.as_deref())?,
+        since: moment(args.since.as_deref().or(default_since))?,
         tail: args.tail,
         failed_revision: None,
     };

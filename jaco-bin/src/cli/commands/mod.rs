@@ -10,6 +10,7 @@ pub(super) mod cluster;
 pub(super) mod console;
 pub(super) mod context;
 pub(super) mod deploy;
+#[cfg(target_os = "linux")]
 pub(super) mod dial_stdio;
 pub(super) mod doctor;
 pub(super) mod exec;
@@ -19,14 +20,19 @@ pub(super) mod get;
 pub(super) mod image;
 pub(super) mod init;
 pub(super) mod logs;
+#[cfg(target_os = "linux")]
+pub(super) mod migrate;
 pub(super) mod net;
 pub(super) mod network;
 pub(super) mod node;
 pub(super) mod notify;
+#[cfg(target_os = "linux")]
+pub(super) mod offline;
 pub(super) mod plan;
 pub(super) mod registry;
 pub(super) mod revisions;
 pub(super) mod rotate;
+#[cfg(target_os = "linux")]
 pub(super) mod self_upgrade;
 pub(super) mod status;
 mod target;

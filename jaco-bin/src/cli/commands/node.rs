@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::args::{LabelChange, NodeCommand};
 use crate::cli::printer::{row, table, upper};
 use crate::cli::wiring::{client, messages, with_retries};
-use crate::cli::{Context, Failure, systemd};
+use crate::cli::{Context, Failure, go_output, systemd};
 
 /// How long a new member's first view of the cluster is waited for.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,13 +22,14 @@ pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Resu
             node_name,
             sans,
             ttl,
+            show_ca,
         } => {
             let request = messages::IssueJoinTokenRequest {
                 node_name: node_name.unwrap_or_default(),
                 sans,
                 ttl_seconds: ttl,
             };
-            issue(context, request).await
+            issue(context, request, show_ca).await
         }
         NodeCommand::Join {
             peer,
@@ -55,20 +56,41 @@ pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Resu
     }
 }
 
-async fn issue(context: &Context, request: messages::IssueJoinTokenRequest) -> Result<(), Failure> {
+async fn issue(
+    context: &Context,
+    request: messages::IssueJoinTokenRequest,
+    show_ca: bool,
+) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let answer = with_retries(|| client.issue_join_token(request.clone())).await?;
+    let ca = match show_ca {
+        true => {
+            let read = messages::ReadRequest { consistent: false };
+            let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+            status.ca_cert.unwrap_or_default()
+        }
+        false => String::new(),
+    };
     let line = format!(
         "jaco node join --peer {} --token {}",
         answer.peer, answer.token
     );
-    let document = json!({
+    let mut document = json!({
         "command": line, "peer": answer.peer, "token": answer.token,
         "expires_at": answer.expires_at,
     });
-    context
-        .printer
-        .document(&document, |_| format!("{line}\n"))?;
+    if show_ca {
+        document["ca_cert"] = ca.clone().into();
+    }
+    context.printer.document(&document, |_| {
+        go_output::either(
+            format!("{line}\n{ca}"),
+            format!(
+                "sudo jaco node join --peer={} --token={}\n{ca}",
+                answer.peer, answer.token
+            ),
+        )
+    })?;
     context.printer.note(&format!(
         "Run it once on the new host before {}.",
         answer.expires_at
@@ -112,9 +134,12 @@ async fn join(context: &Context, peer: String, token: String) -> Result<(), Fail
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    context
-        .printer
-        .document(&answer, |_| format!("{hostname} joined\n"))
+    context.printer.document(&answer, |_| {
+        go_output::either(
+            format!("{hostname} joined\n"),
+            "Joined cluster.\n".to_owned(),
+        )
+    })
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::cli::args::Scaling;
 use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, messages, with_retries};
-use crate::cli::{Context, Failure, exit};
+use crate::cli::{Context, Failure, exit, go_output};
 
 /// The exit code when a question was answered with no.
 const NOT_CONFIRMED: u8 = 1;
@@ -22,9 +22,12 @@ pub(in crate::cli) async fn delete(context: &Context, deployment: String) -> Res
         consistent: false,
     };
     let answer: Value = with_retries(|| client.delete(request.clone())).await?;
-    context
-        .printer
-        .document(&answer, |_| format!("Deleting {deployment}\n"))
+    context.printer.document(&answer, |_| {
+        go_output::either(
+            format!("Deleting {deployment}\n"),
+            format!("Deleted deployment: {deployment}\n"),
+        )
+    })
 }
 
 pub(in crate::cli) async fn rollback(
@@ -35,7 +38,10 @@ pub(in crate::cli) async fn rollback(
     let client = client(&context.global)?;
     let request = messages::RollbackRequest { deployment, to };
     let applied: Applied = with_retries(|| client.rollback(request.clone())).await?;
-    context.printer.document(&applied, revision)
+    context.printer.document(&applied, |applied| {
+        let go = format!("Rolled back to revision: {}\n", applied.revision);
+        go_output::either(revision(applied), go)
+    })
 }
 
 pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use jaco_core::cluster::node::FailedUpgrade;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::release::{Release, SIGNATURE, SUMS, Version, architecture};
+use jaco_core::release::{Release, Version, architecture};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
@@ -16,17 +16,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::cli::args::SelfUpgrade;
 use crate::cli::programs::{Programs, Unpacked, unpack};
-use crate::cli::wiring::{fetch, local_client, messages, now, verify};
+use crate::cli::releases::{SignedRelease, unverified};
+use crate::cli::wiring::{local_client, messages, now};
 use crate::cli::{Context, Failure, systemd};
-
-/// Whose releases this host takes instead of those of the key that is built in. Its directory is
-/// root's, unlike that of the daemon's settings.
-const KEY_FILE: &str = "/etc/jaco-release.pub";
-const BUILT_IN_KEY: Option<&str> = option_env!("JACO_RELEASE_KEY");
-
-/// Several times as much as releases have.
-const MAX_TARBALL: usize = 256 << 20;
-const MAX_SUMS: usize = 64 << 10;
 
 /// How long `jacod --version` may take.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,7 +36,8 @@ pub(in crate::cli) async fn run(context: &Context, args: &SelfUpgrade) -> Result
     if version == installed {
         return tell(context, installed, version, false);
     }
-    let programs = Programs::of_this_host().map_err(|error| not_replaceable(&error))?;
+    let programs = Programs::of_this_host(args.prefix.as_deref());
+    let programs = programs.map_err(|error| not_replaceable(&error))?;
     let unpacked = download(context, &release).await?;
 
     // Whoever goes away now finds it done later.
@@ -118,7 +111,7 @@ fn tell(
 fn not_replaceable(error: &io::Error) -> Error {
     let message = match error.kind() {
         ErrorKind::PermissionDenied => "only root can replace the programs".to_owned(),
-        ErrorKind::NotFound => "there is no jacod beside this program".to_owned(),
+        ErrorKind::NotFound => "there is no jacod next to this program".to_owned(),
         ErrorKind::WouldBlock => "another upgrade is under way".to_owned(),
         _ => format!("cannot replace the programs: {error}"),
     };
@@ -127,34 +120,11 @@ fn not_replaceable(error: &io::Error) -> Error {
 
 /// The programs of a release, which are known to be genuine.
 async fn download(context: &Context, release: &Release) -> Result<Unpacked, Error> {
-    let refuse = |message| Error::new(ErrorCode::UpgradeVerificationFailed, message);
-    let get = async |file: &str, max_bytes| {
-        let fetched = fetch(&release.url_of(file), max_bytes).await;
-        fetched.map_err(|error| refuse(format!("cannot fetch {file}: {error}")))
-    };
-    let key = key().map_err(refuse)?;
-    let sums = get(SUMS, MAX_SUMS).await?;
-    let signature = get(SIGNATURE, MAX_SUMS).await?;
-    verify(&key, &sums, &signature).map_err(|error| refuse(format!("{SIGNATURE}: {error}")))?;
+    let signed = SignedRelease::open(&release.url_of("")).await?;
     let file = release.file();
-    context.printer.note(&format!("downloading {file}"));
-    let tarball = get(&file, MAX_TARBALL).await?;
-    release.check(&String::from_utf8_lossy(&sums), &tarball)?;
+    let tarball = signed.download(context.printer, &file).await?;
     let unpacked = unpack(&tarball, &release.name);
-    unpacked.map_err(|error| refuse(format!("{file} is damaged: {error}")))
-}
-
-/// The public key of whoever makes this host's releases.
-fn key() -> Result<String, String> {
-    match fs::read_to_string(KEY_FILE) {
-        // A comment stands before it.
-        Ok(text) => Ok(text.lines().last().unwrap_or_default().to_owned()),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            let message = || format!("no key to verify releases with: put one into {KEY_FILE}");
-            BUILT_IN_KEY.map(str::to_owned).ok_or_else(message)
-        }
-        Err(error) => Err(format!("read {KEY_FILE}: {error}")),
-    }
+    unpacked.map_err(|error| unverified(format!("{file} is damaged: {error}")))
 }
 
 /// Whether a daemon can run on this host, and is the one that it should be.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::args::{IssueToken, TokenCommand};
 use crate::cli::printer::{row, table};
 use crate::cli::wiring::{Client, client, messages, with_retries};
-use crate::cli::{Context, Failure};
+use crate::cli::{Context, Failure, go_output};
 
 pub(in crate::cli) async fn run(context: &Context, command: TokenCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
@@ -16,9 +16,10 @@ pub(in crate::cli) async fn run(context: &Context, command: TokenCommand) -> Res
         TokenCommand::Issue(args) => {
             let answer = issue(&client, args).await?;
             let document = json!({"name": answer.name, "token": answer.token});
-            context
-                .printer
-                .document(&document, |_| format!("{}\n", answer.token))?;
+            let (name, token) = (&answer.name, &answer.token);
+            let go = format!("Token for {name} (save this; not recoverable): {token}\n");
+            let text = go_output::either(format!("{token}\n"), go);
+            context.printer.document(&document, |_| text)?;
             context.printer.note("Save the token: it is shown once.");
             Ok(())
         }

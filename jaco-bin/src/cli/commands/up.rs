@@ -16,14 +16,15 @@ use crate::cli::args::Up;
 use crate::cli::{Context, Failure};
 
 use cluster::{Candidate, Goal};
-use package::Package;
+use package::{Package, PackageSource};
 use steps::{all, check, confirm, hosts, say, unless_interrupted, visit};
 
 pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failure> {
     let hosts = hosts(&args.hosts);
-    let package = Package::find(args.package.as_deref())?;
+    let mut source = PackageSource::find(&args)?;
     let visits = visit(context, &hosts).await;
-    let found = examine(&visits, package.as_ref().map(Package::about), args.public);
+    let about = source.as_ref().map(PackageSource::about);
+    let found = examine(&visits, about.as_ref(), args.public);
     check(context, found.findings)?;
     let candidate = |(host, visit)| {
         let facts = Visit::facts(visit)?;
@@ -48,11 +49,18 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
         }
         false => confirm(context, &plan, args.yes)?,
     }
+    // All downloads are verified before any host changes.
+    let mut packages = Vec::new();
+    for Candidate { facts, .. } in &candidates {
+        packages.push(match source.as_mut().filter(|_| facts.jaco.is_none()) {
+            Some(source) => Some(source.for_host(context.printer, facts).await?),
+            None => None,
+        });
+    }
     let work = async {
-        let package = package.as_ref();
-        let prepared = candidates
-            .iter()
-            .map(|it| it.prepare(context, package, args.public));
+        let hosts = candidates.iter().zip(&packages);
+        let prepared =
+            hosts.map(|(it, package)| it.prepare(context, package.as_deref(), args.public));
         all(join_all(prepared).await)?;
         goal.reach(context, &candidates, args.public).await
     };
@@ -100,7 +108,7 @@ impl Candidate<'_> {
             self.host.run(&["engine"], &[]).await?;
             say("installed Docker Engine");
         }
-        if let (None, Some(package)) = (&self.facts.jaco, package) {
+        if let Some(package) = package {
             say("installing JACO");
             let words = ["install", package.hash(), package.ending()];
             self.host.run(&words, package.bytes()).await?;

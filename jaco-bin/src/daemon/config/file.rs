@@ -69,8 +69,8 @@ impl fmt::Debug for ExternalAccount {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Dns {
     pub(super) forwarders: Vec<String>,
-    #[serde(alias = "forwarder_timeout")]
     pub(super) timeout: String,
+    pub(super) forwarder_timeout: Value,
 }
 
 /// The key `ingress`.
@@ -108,6 +108,7 @@ impl Default for Dns {
         Self {
             forwarders: Vec::new(),
             timeout: "2s".to_owned(),
+            forwarder_timeout: Value::from(0),
         }
     }
 }

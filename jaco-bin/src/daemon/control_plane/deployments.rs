@@ -97,6 +97,7 @@ impl DeploymentCalls for Daemon {
             contents
                 .store_for(&state, &caller.identity, &mut spec)
                 .await?;
+            self.find_existing_volumes(caller, &state, &spec).await?;
         }
         let spec = bind(&state.files, &Arc::new(spec))?;
         let old = state.deployments.get(&spec.name).filter(|d| !d.deleting);

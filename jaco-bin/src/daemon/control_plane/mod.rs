@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::address::Endpoints;
 use super::config::Config;
-use super::identity::Identity;
+use super::identity::{self, Identity};
 use super::member::Member;
 use super::wiring::{self, MemberServices};
 use super::{drive, exit};
@@ -95,6 +95,7 @@ impl Daemon {
         let served = Arc::clone(&checks);
         wiring::serve_remote(&endpoints, &services, &member, served, daemon).await?;
         wiring::serve_metrics(&self.config, &services);
+        identity::publish_ca(&self.config, &identity);
         drive::start(&member, &services);
         tokio::spawn(exit::when_log_fails(Arc::clone(&services.consensus)));
         let removed = exit::when_removed(
@@ -127,6 +128,6 @@ impl Daemon {
             let message = "this node is part of a cluster already";
             return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
         }
-        Ok(())
+        identity::refuse_go_state(&self.config)
     }
 }

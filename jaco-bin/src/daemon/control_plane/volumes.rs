@@ -11,13 +11,14 @@ use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName};
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::node::containers;
 use jaco_core::ports::Consensus;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
-use jaco_core::volumes::{self, Wanted};
+use jaco_core::volumes::{self, Wanted, ownership};
 
 use super::Daemon;
 use super::active_member::ActiveMember;
@@ -25,6 +26,8 @@ use crate::daemon::wiring;
 
 /// How long a volume is waited for whose containers are being stopped.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an apply waits for a node's list of volumes.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[async_trait]
 impl VolumeCalls for Daemon {
@@ -127,6 +130,37 @@ impl VolumeCalls for Daemon {
 }
 
 impl Daemon {
+    /// Records which nodes already have the new volumes of a deployment, so that its services start
+    /// where their data is.
+    pub(super) async fn find_existing_volumes(
+        &self,
+        caller: &Caller,
+        state: &ClusterState,
+        spec: &DeploymentSpec,
+    ) -> Result<(), Error> {
+        let new = ownership::unrecorded(state, spec);
+        if new.is_empty() {
+            return Ok(());
+        }
+        let membership = self.member_or_refuse()?;
+        let live = state.nodes.values().filter(|node| node.is_live());
+        let lists = live.map(async |node| {
+            let volumes = self.volumes_of(&membership, state, &node.name).ok()?;
+            let listed = tokio::time::timeout(LIST_TIMEOUT, volumes.list()).await;
+            let rows = listed.ok()?.ok()?.into_iter();
+            let ids: Vec<_> = rows.map(|it| row(state, &node.name, it).id()).collect();
+            Some(ids)
+        });
+        let lists = join_all(lists.collect::<Vec<_>>()).await;
+        let found: Vec<VolumeId> = lists.into_iter().flatten().flatten().collect();
+        for id in found {
+            if id.deployment == spec.name && new.contains(id.volume.as_str()) {
+                self.note(caller, id, true).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// The volumes of a node, be it this one or another.
     fn volumes_of(
         &self,

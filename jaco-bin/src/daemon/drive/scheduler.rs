@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use jaco_core::cluster::Command;
+use jaco_core::cluster::command::Step;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::intervals::{self, LEADERSHIP_INTERVAL, PLAN_DEBOUNCE};
 use jaco_core::ports::Measured;
-use jaco_core::scheduler::{Planner, decide};
+use jaco_core::scheduler::{Planner, decide, traced_services};
+use serde_json::json;
 
 use crate::daemon::member::Member;
+use crate::daemon::wiring::{SPANS, continue_trace};
 
 /// Runs for as long as the daemon is a member.
 pub(crate) async fn run(member: Arc<Member>) {
@@ -27,17 +30,34 @@ pub(crate) async fn run(member: Arc<Member>) {
             let begun = Instant::now();
             let steps = decide(&mut planner, &state, now);
             if !steps.is_empty() {
-                tracing::debug!(subsystem = "scheduler", steps = steps.len(), "planned");
-                let after = state.index;
-                member
-                    .write_as_leader(Command::Schedule { after, steps })
-                    .await;
+                commit(&member, &state, steps).await;
             }
             member.meter.record(Measured::Reconcile(begun.elapsed()));
             limit = intervals::wait(planner.due(now), now);
         }
         member.changed_after(state.index, limit).await;
         tokio::time::sleep(PLAN_DEBOUNCE).await;
+    }
+}
+
+/// Commits a plan, and logs its steps.
+async fn commit(member: &Member, state: &ClusterState, steps: Vec<Step>) {
+    let traced = traced_services(state, &steps, member.clock.now());
+    let span = |((deployment, service), trace)| {
+        let name = format!("scheduler.reconcile.{service}");
+        let span = tracing::info_span!(target: SPANS, "reconcile", otel.name = name, %deployment);
+        continue_trace(&span, trace);
+        span
+    };
+    let _spans: Vec<_> = traced.into_iter().map(span).collect();
+    let command = Command::Schedule {
+        after: state.index,
+        steps: steps.clone(),
+    };
+    if member.write_as_leader(command).await {
+        for step in &steps {
+            tracing::info!(subsystem = "scheduler", "scheduled {}", json!(step));
+        }
     }
 }
 

@@ -220,6 +220,7 @@ impl NodeKeys {
         // What cannot be used must not be found by the next start.
         self.tls.replace(&identity.ca_cert, &shown)?;
         identity::save(&self.config, &identity, &*self.sealer)?;
+        identity::publish_ca(&self.config, &identity);
         stored.identity = identity;
         Ok(())
     }

@@ -34,4 +34,4 @@ pub(super) use remote::{
     images, remote_check, remote_exec, remote_images, remote_load, remote_logs, remote_volumes,
 };
 pub(super) use storage::{MemberServices, drop_contents, from_last_state, open, survivor};
-pub(super) use telemetry::{SPANS, Spans, continue_trace, serve_metrics, spans};
+pub(super) use telemetry::{SPANS, Spans, continue_trace, serve_metrics, spans, with_alias};

@@ -21,6 +21,7 @@ use jaco_adapters::webhook::HttpWebhook;
 use jaco_adapters::wireguard::WireGuardMesh;
 use jaco_core::certs::Probed;
 use jaco_core::id::{ClusterId, Domain, NodeName};
+use jaco_core::node::forward;
 use jaco_core::ports::{Ids, SelfCheck, WebProbe};
 
 use super::certificates::key_hash;
@@ -140,18 +141,8 @@ fn authority(config: &Config) -> anyhow::Result<AcmeAuthority> {
     }
 }
 
-/// Where resolvers listen.
-const DNS_PORT: u16 = 53;
-
-fn dns_upstreams(config: &Config) -> Vec<std::net::SocketAddr> {
-    let upstreams = config.dns_upstreams.addresses.iter();
-    upstreams
-        .map(|&address| (address, DNS_PORT).into())
-        .collect()
-}
-
 fn lookup(config: &Config) -> UpstreamLookup {
-    UpstreamLookup::new(dns_upstreams(config), config.dns_timeout)
+    UpstreamLookup::new(config.dns_upstreams.servers.clone(), config.dns_timeout)
 }
 
 /// Fetches pages, from this node or through another member.
@@ -174,8 +165,8 @@ impl WebProbe for PageFetcher {
 
 fn responder(config: &Config, link: &ClusterLink) -> anyhow::Result<HickoryDns> {
     let settings = dns::Settings {
-        port: DNS_PORT,
-        upstreams: dns_upstreams(config),
+        port: forward::DNS_PORT,
+        upstreams: config.dns_upstreams.servers.clone(),
         timeout: config.dns_timeout,
         meter: Arc::clone(&link.metrics) as _,
     };

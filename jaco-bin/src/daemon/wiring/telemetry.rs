@@ -10,7 +10,7 @@ use jaco_core::ports::Consensus;
 use jaco_core::view::{doctor, replica};
 
 pub(in crate::daemon) use jaco_adapters::transport::otlp::Spans;
-pub(in crate::daemon) use jaco_adapters::transport::spans::{SPANS, continue_trace};
+pub(in crate::daemon) use jaco_adapters::transport::spans::{SPANS, continue_trace, with_alias};
 
 use super::listeners::listen;
 use super::storage::MemberServices;

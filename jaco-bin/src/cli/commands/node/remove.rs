@@ -8,7 +8,7 @@ use super::drain;
 use crate::cli::commands::rotate::NEW_STATE_KEY;
 use crate::cli::exit::INTERRUPTED;
 use crate::cli::wiring::{client, messages, with_retries};
-use crate::cli::{Context, Failure};
+use crate::cli::{Context, Failure, go_output};
 
 /// Empties the node first, unless it is to go at once.
 pub(super) async fn run(
@@ -57,7 +57,10 @@ pub(super) async fn run(
     let answer = removed?;
     let exposed = serde_json::from_value(answer["exposed"].clone()).unwrap_or_default();
     context.printer.document(&answer, |_| match compromised {
-        false => format!("{hostname} removed\n"),
+        false => go_output::either(
+            format!("{hostname} removed\n"),
+            format!("Removed node {hostname}\n"),
+        ),
         true => format!("{hostname} removed\n{}", advice(&exposed)),
     })
 }

@@ -1,16 +1,88 @@
-//! What `up` installs: a file that the operator names, or what is installed on this machine.
+//! The packages that `up` installs: a named file, those of a release, or this machine's own.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::path::Path;
 use std::process::Command;
+use std::rc::Rc;
 
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
-use jaco_core::provision;
+use jaco_core::provision::{self, Facts};
 
+use crate::cli::args::Up;
+use crate::cli::printer::Printer;
+use crate::cli::releases::{self, SignedRelease};
 use crate::cli::{Failure, exit};
 
 /// Packs what it has installed.
 const INSTALLER: &str = "/usr/lib/jaco/install.sh";
+
+/// The origin of the hosts' packages.
+pub(super) enum PackageSource {
+    /// One package for all hosts.
+    Single(Rc<Package>),
+    /// A release, and its files that have been downloaded.
+    Release {
+        url: String,
+        downloads: BTreeMap<String, Rc<Package>>,
+    },
+}
+
+impl PackageSource {
+    /// Returns `None` if nothing is named and this `jaco` is from neither a release nor a package.
+    pub(super) fn find(args: &Up) -> Result<Option<Self>, Failure> {
+        if let Some(path) = &args.package {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let about = provision::Package::of_file(&name)?;
+            let bytes = std::fs::read(path).map_err(|error| exit::file("read", path, &error))?;
+            return Ok(Some(Self::Single(Package::new(about, bytes))));
+        }
+        // A node needs no access to the release to add another one.
+        if args.release_url.is_none() && Path::new(INSTALLER).exists() {
+            let about = provision::Package {
+                is_debian: false,
+                machine: Some(std::env::consts::ARCH.to_owned()),
+            };
+            return Ok(Some(Self::Single(Package::new(about, pack()?))));
+        }
+        let url = args.release_url.clone().or(releases::own_url()?);
+        let downloads = BTreeMap::new();
+        Ok(url.map(|url| Self::Release { url, downloads }))
+    }
+
+    /// Returns what hosts must be able to install. A release has a package for each kind of host.
+    pub(super) fn about(&self) -> provision::Package {
+        match self {
+            Self::Single(package) => package.about.clone(),
+            Self::Release { .. } => provision::Package {
+                is_debian: false,
+                machine: None,
+            },
+        }
+    }
+
+    /// Returns the package for a host; downloads each file of a release once.
+    pub(super) async fn for_host(
+        &mut self,
+        printer: Printer,
+        host: &Facts,
+    ) -> Result<Rc<Package>, Error> {
+        let (url, downloads) = match self {
+            Self::Single(package) => return Ok(Rc::clone(package)),
+            Self::Release { url, downloads } => (url, downloads),
+        };
+        match downloads.entry(host.package_file(env!("CARGO_PKG_VERSION").parse()?)) {
+            Entry::Occupied(known) => Ok(Rc::clone(known.get())),
+            Entry::Vacant(file) => {
+                let release = SignedRelease::open(url).await?;
+                let bytes = release.download(printer, file.key()).await?;
+                let about = provision::Package::of_file(file.key())?;
+                Ok(Rc::clone(file.insert(Package::new(about, bytes))))
+            }
+        }
+    }
+}
 
 pub(super) struct Package {
     about: provision::Package,
@@ -19,33 +91,9 @@ pub(super) struct Package {
 }
 
 impl Package {
-    /// None if no file is named and `jaco` was not installed from a package here.
-    pub(super) fn find(named: Option<&Path>) -> Result<Option<Self>, Failure> {
-        let (about, bytes) = match named {
-            Some(path) => {
-                let name = path.file_name().unwrap_or_default().to_string_lossy();
-                let about = provision::Package::of_file(&name)?;
-                let bytes = std::fs::read(path);
-                (
-                    about,
-                    bytes.map_err(|error| exit::file("read", path, &error))?,
-                )
-            }
-            None if Path::new(INSTALLER).exists() => {
-                let about = provision::Package {
-                    is_debian: false,
-                    machine: Some(std::env::consts::ARCH.to_owned()),
-                };
-                (about, pack()?)
-            }
-            None => return Ok(None),
-        };
+    fn new(about: provision::Package, bytes: Vec<u8>) -> Rc<Self> {
         let hash = sha256_hex(&bytes);
-        Ok(Some(Self { about, bytes, hash }))
-    }
-
-    pub(super) fn about(&self) -> &provision::Package {
-        &self.about
+        Rc::new(Self { about, bytes, hash })
     }
 
     pub(super) fn bytes(&self) -> &[u8] {

@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 use tracing::{Instrument, Span};
 
 use super::shared::Shared;
-use crate::daemon::wiring::{Contents, SPANS, continue_trace};
+use crate::daemon::wiring::{Contents, SPANS, continue_trace, with_alias};
 
 /// Containers that are started at once. The engine works on them one after the other anyway, so
 /// more would only wait inside it.
@@ -60,7 +60,7 @@ impl Starts {
             Some(trace) => {
                 let span = tracing::info_span!(target: SPANS, "start container", %replica);
                 continue_trace(&span, trace);
-                span
+                with_alias(&span, "runtime.start_container")
             }
             None => Span::none(),
         };

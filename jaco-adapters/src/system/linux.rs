@@ -1,0 +1,175 @@
+//! The host of a node: its users, disks and process limits.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::Path;
+
+use jaco_core::ports::container_runtime::Disk;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+/// Makes the kernel use only small pages for this process, even where it prefers huge ones: idle
+/// connections fill little of a huge page (ADR 0013). Has no effect if the kernel does not support
+/// it.
+pub fn use_small_pages() {
+    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
+        tracing::debug!(%error, "huge pages stay in use");
+    }
+}
+
+/// The text of `/etc/resolv.conf`; empty if it cannot be read.
+pub fn resolv_conf() -> String {
+    std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default()
+}
+
+/// True if a shell of this user would find the program.
+pub fn has_program(name: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|folder| folder.join(name).is_file())
+}
+
+/// The number of the user that this process runs as.
+pub fn user() -> u32 {
+    nix::unistd::geteuid().as_raw()
+}
+
+/// Runs `act` with another umask. That affects the whole process, so use it only at startup.
+pub fn with_umask<T>(mask: u32, act: impl FnOnce() -> T) -> T {
+    let mask = nix::sys::stat::Mode::from_bits_truncate(mask);
+    let before = nix::sys::stat::umask(mask);
+    let done = act();
+    nix::sys::stat::umask(before);
+    done
+}
+
+/// What this host calls a user; its number when it has no name.
+pub fn user_name(uid: u32) -> String {
+    let user = nix::unistd::User::from_uid(uid.into()).ok().flatten();
+    user.map_or_else(|| uid.to_string(), |user| user.name)
+}
+
+/// Raises the limit of open files to the host's maximum and returns it.
+///
+/// # Errors
+/// When the host does not say or does not let.
+pub fn raise_file_limit() -> std::io::Result<u64> {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    if soft < hard {
+        setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
+    }
+    Ok(hard)
+}
+
+/// How many files this process may open.
+///
+/// # Errors
+/// When the host does not say.
+pub fn file_limit() -> std::io::Result<u64> {
+    Ok(getrlimit(Resource::RLIMIT_NOFILE)?.0)
+}
+
+/// Protects this process's memory from core dumps and from other processes of the same user.
+///
+/// # Errors
+/// When the host does not let.
+pub fn forbid_core_dumps() -> std::io::Result<()> {
+    setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
+    nix::sys::prctl::set_dumpable(false)?;
+    Ok(())
+}
+
+/// The disk of a directory, or of the next one above it that this user can reach.
+///
+/// # Errors
+/// When the host does not say.
+pub fn disk(directory: &Path) -> std::io::Result<Disk> {
+    let mut places = directory.ancestors().map(nix::sys::statvfs::statvfs);
+    let denied = |seen: &Result<_, _>| !matches!(seen, Err(nix::errno::Errno::EACCES));
+    let disk = places.find(denied).ok_or(std::io::ErrorKind::NotFound)??;
+    let bytes = |blocks| blocks * disk.fragment_size();
+    let used = bytes(disk.blocks() - disk.blocks_free());
+    Ok(Disk {
+        used,
+        size: used + bytes(disk.blocks_available()),
+    })
+}
+
+/// How many watchers of files a user may have.
+pub fn inotify_instances() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances");
+    text.ok()?.trim().parse().ok()
+}
+
+/// Bytes that a member's log may need at any moment.
+const MIN_FREE_BYTES: u64 = 16 << 20;
+
+/// Checks that a member could still write to a directory if `more` bytes were added to it.
+///
+/// # Errors
+/// When the disk is full or fails.
+pub fn require_room(directory: &Path, more: u64) -> std::io::Result<()> {
+    let probe = directory.join("probe");
+    let written =
+        std::fs::write(&probe, [0; 4096]).and_then(|()| std::fs::File::open(&probe)?.sync_all());
+    let _ = std::fs::remove_file(&probe);
+    written?;
+    let disk = nix::sys::statvfs::statvfs(directory)?;
+    match disk.blocks_available() * disk.fragment_size() {
+        free if free < MIN_FREE_BYTES + more => Err(std::io::ErrorKind::StorageFull.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Creates a directory for secrets, if it does not exist.
+///
+/// # Errors
+/// When it is on a disk, or others could put something in it.
+pub fn require_memory(directory: &Path) -> std::io::Result<()> {
+    let refused = |why: &str| Err(std::io::Error::other(why.to_owned()));
+    if !directory.exists() {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o750)
+            .create(directory)?;
+    }
+    let kind = nix::sys::statfs::statfs(directory)?.filesystem_type();
+    if kind != nix::sys::statfs::TMPFS_MAGIC {
+        return refused("secrets must not reach a disk: name a directory on a tmpfs, as /run is");
+    }
+    let found = std::fs::metadata(directory)?;
+    if found.mode() & 0o022 != 0 || ![0, user()].contains(&found.uid()) {
+        return refused("others may write there: it must belong to the daemon's user, mode 0750");
+    }
+    Ok(())
+}
+
+/// The number of a group of this host.
+pub fn group(name: &str) -> Option<u32> {
+    nix::unistd::Group::from_name(name)
+        .ok()
+        .flatten()
+        .map(|group| group.gid.as_raw())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn secrets_are_kept_in_memory_only() {
+        let name = format!("jaco-memory-{}", std::process::id());
+        let (memory, disk) = (
+            Path::new("/dev/shm").join(&name),
+            Path::new("/var/tmp").join(&name),
+        );
+        require_memory(&memory).unwrap();
+        require_memory(&memory).unwrap();
+        assert!(require_memory(&disk).is_err());
+        std::fs::remove_dir(&disk).unwrap();
+        let open = std::fs::Permissions::from_mode(0o777);
+        std::fs::set_permissions(&memory, open).unwrap();
+        assert!(require_memory(&memory).is_err(), "others may write there");
+        std::fs::remove_dir(&memory).unwrap();
+    }
+}

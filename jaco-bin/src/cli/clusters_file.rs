@@ -1,0 +1,69 @@
+//! `clusters.yaml`, the contexts of the Go version of JACO. They are used, and never changed.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use jaco_core::context::Remote;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::settings;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::exit::{self, Failure};
+use super::wiring;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ClustersFile {
+    pub(super) current_context: Option<String>,
+    contexts: Vec<GoContext>,
+}
+
+#[derive(Debug, Deserialize)]
+struct GoContext {
+    name: String,
+    server_addrs: Vec<String>,
+    ca_cert_path: PathBuf,
+    token: String,
+}
+
+impl ClustersFile {
+    /// Reads the file; a missing one has no contexts.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let text = match std::fs::read_to_string(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
+            text => text.map_err(|error| exit::file("read", path, &error))?,
+        };
+        let (settings, report) = settings::read(&text, &path.display().to_string());
+        let values = settings.into_iter().map(|it| (it.key, it.value));
+        let file = Value::Object(values.collect::<Map<_, _>>());
+        let file = match report.violations.first() {
+            Some(violation) => Err(violation.message.clone()),
+            None => Self::deserialize(&file).map_err(|error| error.to_string()),
+        };
+        file.map_err(|reason| {
+            let message = format!("{}: {reason}", path.display());
+            let error = Error::new(ErrorCode::ValidationFailed, message);
+            error.with("file", path.display()).into()
+        })
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.contexts.iter().map(|it| it.name.as_str())
+    }
+
+    pub(super) fn context(&self, name: &str) -> Option<Result<Remote, Failure>> {
+        let listed = self.contexts.iter().find(|it| it.name == name)?;
+        let GoContext {
+            server_addrs,
+            ca_cert_path,
+            token,
+            ..
+        } = listed;
+        Some(wiring::remote_api(
+            server_addrs.clone(),
+            ca_cert_path,
+            token,
+        ))
+    }
+}

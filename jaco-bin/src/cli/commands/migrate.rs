@@ -1,0 +1,80 @@
+//! `migrate check`: reads an installation of the Go version, and changes nothing.
+
+use std::path::Path;
+use std::process::Command;
+
+use jaco_core::manifest::Builds;
+use jaco_core::migration::{GoHost, Migration};
+
+use super::doctor::FOUND;
+use crate::cli::args::MigrateCommand;
+use crate::cli::files::{self, JACO};
+use crate::cli::printer::plain;
+use crate::cli::{Context, Failure};
+use crate::daemon::installed;
+
+const GO_MESH: &str = "/sys/class/net/wg-jaco";
+
+pub(in crate::cli) fn run(context: &Context, command: MigrateCommand) -> Result<(), Failure> {
+    let MigrateCommand::Check {
+        mut deployments,
+        compose,
+        config,
+    } = command;
+    if deployments.is_empty() && Path::new(JACO).exists() {
+        deployments.push(JACO.into());
+    }
+    let (mut host, report) = installed::examine(config.as_deref());
+    host.has_mesh = Path::new(GO_MESH).exists();
+    if observe_engine(&mut host).is_none() {
+        host.unchecked.push("Docker".to_owned());
+    }
+    let mut migration = Migration::default();
+    migration.add_mistakes(&report);
+    migration.add_host(&host);
+    for path in &deployments {
+        let resolved = files::read(path, &compose)?.resolve(&[], false, Builds::Assumed);
+        migration.add_mistakes(&resolved.report);
+        if let (Some(spec), Some(document)) = (&resolved.spec, &resolved.document) {
+            let file = path.display().to_string();
+            migration.add_deployment(&file, spec, &document.printed(), &host);
+        }
+    }
+    context.printer.document(&migration, render)?;
+    if !migration.is_ready() {
+        return Err(Failure::Silent(FOUND));
+    }
+    Ok(())
+}
+
+/// Returns `None` if Docker does not answer.
+fn observe_engine(host: &mut GoHost) -> Option<()> {
+    host.containers = list("ps --all --filter label=jaco.raft_index", "{{.Names}}")?;
+    host.networks = list("network ls --filter label=jaco.subnet", "{{.Name}}")?;
+    let volumes = list("volume ls", "{{if not .Labels}}{{.Name}}{{end}}")?;
+    host.unlabelled_volumes = volumes.into_iter().collect();
+    let format = r#"{{.Label "jaco.deployment"}} {{.Label "jaco.volume_key"}} {{.Name}}"#;
+    let words = list("volume ls --filter label=jaco.volume_identity", format)?;
+    host.hashed_volumes = words.as_chunks().0.to_vec();
+    Some(())
+}
+
+/// Runs a listing command of Docker, and returns the words of its output.
+fn list(command: &str, format: &str) -> Option<Vec<String>> {
+    let mut docker = Command::new("docker");
+    docker.args(command.split(' ')).args(["--format", format]);
+    let output = docker.output().ok().filter(|it| it.status.success())?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    Some(text.split_whitespace().map(str::to_owned).collect())
+}
+
+fn render(migration: &Migration) -> String {
+    if migration.changes.is_empty() {
+        return "Nothing changes\n".to_owned();
+    }
+    let changes = migration.changes.iter().map(|it| {
+        let mark = if it.required { "to do" } else { "note" };
+        format!("{mark}: {}: {}\n  -> {}\n", it.place, it.change, it.advice)
+    });
+    plain(&changes.collect::<String>())
+}

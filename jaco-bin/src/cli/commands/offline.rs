@@ -1,0 +1,91 @@
+//! `cluster recover` and `restore`: commands that change the data directory of a stopped daemon.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::cli::{Context, Failure, args, exit};
+use crate::daemon::recover;
+use crate::daemon::restore::{self, Restored};
+
+/// Shows what is given up, takes the confirmation from standard input, and goes on alone.
+pub(super) async fn recover(context: &Context, config: Option<&Path>) -> Result<(), Failure> {
+    let stopped = recover::examine(config).await?;
+    let recovery = stopped.recovery.clone();
+    let lost: Vec<&str> = recovery
+        .lost
+        .iter()
+        .map(|(name, _)| name.as_str())
+        .collect();
+    let (node, cluster) = (&recovery.node, &recovery.cluster);
+    eprint!(
+        "{node} has the state of cluster \"{cluster}\" up to index {}. Later changes are lost.\n\
+         These members will be removed, and the data of their replicas is lost: {}\n\
+         They can rejoin only as new hosts.\n\
+         To make {node} the only member, type the index: ",
+        recovery.last_index,
+        lost.join(", "),
+    );
+    let mut answer = String::new();
+    let read = std::io::stdin().read_line(&mut answer);
+    read.map_err(|error| exit::file("read the confirmation", Path::new("-"), &error))?;
+    recovery.confirm(&answer)?;
+    let index = stopped.go_on_alone().await?;
+    let document = json!({
+        "cluster": cluster,
+        "node": node,
+        "last_index": recovery.last_index,
+        "index": index,
+        "lost": lost,
+    });
+    context.printer.document(&document, |_| {
+        format!("cluster {cluster} has one member, {node}, at index {index}\n")
+    })?;
+    context
+        .printer
+        .note("Start jacod, then add hosts with `jaco node issue-join-token`.");
+    Ok(())
+}
+
+pub(in crate::cli) async fn restore(
+    context: &Context,
+    args: &args::Restore,
+) -> Result<(), Failure> {
+    let wanted = restore::Restore {
+        input: &args.input,
+        state_key: args.state_key.as_deref(),
+        name: args.name.as_deref(),
+        config: args.config.as_deref(),
+    };
+    let Restored {
+        backup,
+        node,
+        deployments,
+        former,
+    } = restore::restore(&wanted).await?;
+    let names: Vec<&str> = former.iter().map(|(name, _)| name.as_str()).collect();
+    let document = json!({
+        "cluster": backup.cluster,
+        "cluster_id": backup.cluster_id,
+        "node": node,
+        "index": backup.index,
+        "taken_at": backup.taken_at,
+        "deployments": deployments,
+        "former_nodes": names,
+    });
+    context.printer.document(&document, |_| {
+        format!(
+            "cluster {} is restored as of {} (index {}) with {deployments} deployments; its only \
+             member is {node}\n",
+            backup.cluster, backup.taken_at, backup.index
+        )
+    })?;
+    context.printer.note(&format!(
+        "1. Keep the former members off, with their containers: {}\n\
+         2. Start it here: systemctl enable --now jaco.socket jaco\n\
+         3. Restore volumes (jaco volume restore), then add hosts (jaco node issue-join-token)\n\
+         4. Schedule backups again (jaco backup schedule)",
+        names.join(", ")
+    ));
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Files, sockets and terminals on Linux and macOS. `windows.rs` has the same items.
+
+use std::fs::{DirBuilder, File, FileType, Metadata, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+
+use futures::Stream;
+use tokio::signal::unix::{SignalKind, signal};
+
+pub(crate) type LocalSocket = std::os::unix::net::UnixStream;
+
+pub(crate) fn connect(socket: &Path) -> io::Result<LocalSocket> {
+    LocalSocket::connect(socket)
+}
+
+/// Returns the options to write a file that only its owner can read.
+pub(crate) fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true).mode(0o600);
+    options
+}
+
+pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Makes a rename in the directory durable.
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Opens a file for reading. If it is a named pipe, does not wait for a writer.
+pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(path)
+}
+
+/// Returns the permission bits that a copy of the file gets in a container.
+pub(crate) fn mode(file: &Metadata) -> u32 {
+    file.permissions().mode() & 0o7777
+}
+
+pub(crate) fn is_socket(kind: FileType) -> bool {
+    kind.is_socket()
+}
+
+/// Yields whenever the size of the terminal may have changed.
+pub(crate) fn resizes() -> io::Result<impl Stream<Item = ()> + Unpin> {
+    let mut signal = signal(SignalKind::window_change())?;
+    Ok(futures::stream::poll_fn(move |cx| signal.poll_recv(cx)))
+}

@@ -1,0 +1,55 @@
+//! Files, sockets and terminals on Windows. `unix.rs` documents the items.
+//!
+//! New files inherit the access rights of their folder; a user's profile is private by default.
+
+use std::fs::{self, File, FileType, Metadata, OpenOptions};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use futures::Stream;
+
+/// Windows has no signal for a new terminal size.
+const RESIZE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A named pipe.
+pub(crate) type LocalSocket = File;
+
+pub(crate) fn connect(socket: &Path) -> io::Result<LocalSocket> {
+    File::open(socket)
+}
+
+pub(crate) fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true);
+    options
+}
+
+pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)
+}
+
+/// NTFS journals renames.
+pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
+/// Any file may be a script, so all are executable, as with `docker build` on Windows.
+pub(crate) fn mode(_: &Metadata) -> u32 {
+    0o755
+}
+
+pub(crate) fn is_socket(_: FileType) -> bool {
+    false
+}
+
+pub(crate) fn resizes() -> io::Result<impl Stream<Item = ()> + Unpin> {
+    let mut ticks = tokio::time::interval(RESIZE_POLL_INTERVAL);
+    Ok(futures::stream::poll_fn(move |cx| {
+        ticks.poll_tick(cx).map(|_| Some(()))
+    }))
+}

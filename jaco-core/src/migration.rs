@@ -1,0 +1,214 @@
+//! The differences for an installation of the Go version of JACO (`jaco migrate check`).
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::cluster::volumes::of_service;
+use crate::error::Report;
+use crate::id::ServiceName;
+use crate::manifest::host_access::{Allowed, demands};
+use crate::manifest::spec::{DeploymentSpec, Placement};
+use crate::volumes::ownership::split_name;
+
+const HOST: &str = "host";
+
+/// The result of `jaco migrate check`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Migration {
+    /// Required changes first.
+    pub changes: Vec<Difference>,
+}
+
+/// One difference from the Go version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Difference {
+    /// The file that it concerns, or `host`.
+    pub place: String,
+    /// The operator must act before the first `jaco apply`.
+    pub required: bool,
+    pub change: String,
+    pub advice: String,
+}
+
+/// A host that the Go version ran on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GoHost {
+    pub hostname: String,
+    /// The data directory, if it has the state of the Go version.
+    pub state_directory: Option<String>,
+    /// The host has joined a cluster of this version.
+    pub is_member: bool,
+    /// The containers of the Go version.
+    pub containers: Vec<String>,
+    /// The networks of either version: they have the same labels.
+    pub networks: Vec<String>,
+    /// The interface `wg-jaco` exists.
+    pub has_mesh: bool,
+    pub unlabelled_volumes: BTreeSet<String>,
+    /// Volumes that are named by a hash: deployment, key and name.
+    pub hashed_volumes: Vec<[String; 3]>,
+    /// The parts of the host that could not be read.
+    pub unchecked: Vec<String>,
+}
+
+impl Migration {
+    /// Returns true if no change is required.
+    pub fn is_ready(&self) -> bool {
+        self.changes.iter().all(|change| !change.required)
+    }
+
+    /// Adds the mistakes in a file.
+    pub fn add_mistakes(&mut self, report: &Report) {
+        for violation in &report.violations {
+            let at = violation
+                .span
+                .map(|at| format!(":{}:{}", at.line, at.column));
+            let place = format!("{}{}", violation.file, at.unwrap_or_default());
+            let change = format!("{}: {}", violation.code, violation.message);
+            self.require(&place, change, violation.code.hint());
+        }
+    }
+
+    /// Adds what must be removed from a host. Its volumes stay.
+    pub fn add_host(&mut self, host: &GoHost) {
+        for part in &host.unchecked {
+            let advice = "run this command as root on each node";
+            self.inform(HOST, format!("{part} could not be checked"), advice);
+        }
+        if let Some(directory) = &host.state_directory {
+            let change =
+                format!("{directory} has the Go version's state, which cannot be imported");
+            let advice = format!("stop its daemon, then `mv {directory} {directory}.go`");
+            self.require(HOST, change, &advice);
+        }
+        if !host.containers.is_empty() {
+            let names = host.containers.join(" ");
+            let change = "containers of the Go version would write to the same volumes as new ones";
+            let advice = format!("`docker stop {names} && docker rm {names}`");
+            self.require(HOST, change.to_owned(), &advice);
+        }
+        if !host.networks.is_empty() && !host.is_member {
+            let change = "networks of the Go version have the names and addresses of new ones";
+            let advice = format!("`docker network rm {}`", host.networks.join(" "));
+            self.require(HOST, change.to_owned(), &advice);
+        }
+        if host.has_mesh {
+            let change = "the interface wg-jaco uses the port of the mesh";
+            self.require(HOST, change.to_owned(), "`ip link delete wg-jaco`");
+        }
+    }
+
+    /// Adds what changes for a deployment; `compose` is its resolved compose file.
+    pub fn add_deployment(
+        &mut self,
+        file: &str,
+        spec: &DeploymentSpec,
+        compose: &Value,
+        host: &GoHost,
+    ) {
+        for (name, service) in &spec.services {
+            self.add_data(file, spec, name, host);
+            for demand in demands(spec, service, &Allowed::default()) {
+                let (key, value, right) = (&demand.key, &demand.value, demand.class.as_str());
+                let change = format!("{name}: `{key}: {value}` needs the right `{right}`");
+                let advice = format!("apply on a node, or with a token from `--allow-{right}`");
+                self.inform(file, change, &advice);
+            }
+            if service.placement == Placement::Pack {
+                let change = format!("{name}: `placement: pack` fills one node before the next");
+                self.inform(
+                    file,
+                    change,
+                    "write `placement: spread` to prefer empty nodes",
+                );
+            }
+            if !service.restart.condition.is_always() {
+                let change = format!("{name} is no longer restarted after exit code 0");
+                self.inform(file, change, "write `restart: always` for a server");
+            }
+            let path = format!("/services/{name}/deploy");
+            self.add_keys(
+                file,
+                compose,
+                &path,
+                &["placement", "update_config", "rollback_config"],
+            );
+        }
+        for (key, volume) in &spec.volumes {
+            self.add_keys(
+                file,
+                compose,
+                &format!("/volumes/{key}"),
+                &["driver", "driver_opts"],
+            );
+            for [deployment, own_key, name] in &host.hashed_volumes {
+                let is_used = volume.external && volume.engine_name == *name;
+                if deployment == spec.name.as_str() && own_key == key && !is_used {
+                    let change = format!("volume {key} would start empty: its data is in {name}");
+                    let advice = format!(
+                        "write `external: true` and `name: {name}`, and pin its services to {}",
+                        host.hostname
+                    );
+                    self.require(file, change, &advice);
+                }
+            }
+        }
+    }
+
+    /// An apply finds the node of a volume only by its default name.
+    fn add_data(&mut self, file: &str, spec: &DeploymentSpec, name: &ServiceName, host: &GoHost) {
+        let service = &spec.services[name];
+        let is_pinned = match &service.placement {
+            Placement::Hosts(hosts) => hosts.len() == 1,
+            Placement::Global => true,
+            Placement::Spread | Placement::Pack => false,
+        };
+        let pin = format!("write `placement: hosts` and `hosts: [{}]`", host.hostname);
+        for volume in of_service(spec, service).filter(|it| host.unlabelled_volumes.contains(*it)) {
+            let change = format!("{name} keeps its data in {volume}");
+            match (is_pinned, split_name(volume)) {
+                (true, Some(_)) => self.inform(file, change, "nothing to do"),
+                (true, None) => self.inform(file, change, "apply it with the right `host`"),
+                (false, Some(_)) => {
+                    let advice = format!("if another host has an older volume of that name, {pin}");
+                    self.inform(file, change, &advice);
+                }
+                (false, None) => self.require(file, change + " only if it runs here", &pin),
+            }
+        }
+    }
+
+    /// Adds those of `keys` below a JSON pointer that are set. The Go version ignored them.
+    fn add_keys(&mut self, file: &str, compose: &Value, pointer: &str, keys: &[&str]) {
+        for path in keys.iter().map(|key| format!("{pointer}/{key}")) {
+            if compose.pointer(&path).is_some() {
+                let change = format!("{} has an effect now", path[1..].replace('/', "."));
+                self.inform(file, change, "remove the key to keep the behaviour");
+            }
+        }
+    }
+
+    fn require(&mut self, place: &str, change: String, advice: &str) {
+        let index = self.changes.partition_point(|it| it.required);
+        self.changes
+            .insert(index, Difference::new(place, true, change, advice));
+    }
+
+    fn inform(&mut self, place: &str, change: String, advice: &str) {
+        self.changes
+            .push(Difference::new(place, false, change, advice));
+    }
+}
+
+impl Difference {
+    fn new(place: &str, required: bool, change: String, advice: &str) -> Self {
+        Self {
+            place: place.to_owned(),
+            required,
+            change,
+            advice: advice.to_owned(),
+        }
+    }
+}

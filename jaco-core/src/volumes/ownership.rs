@@ -1,0 +1,64 @@
+//! Which deployment an existing volume of the engine belongs to.
+//!
+//! JACO labels its volumes. The Go version did not, and labels cannot be added later, so a volume
+//! without labels is adopted by its name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster::state::ClusterState;
+use crate::id::{DeploymentName, NodeName, is_dns_label};
+use crate::manifest::host_access::Granted;
+use crate::manifest::is_same_path;
+use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::node::bridges::CLUSTER_LABEL;
+use crate::node::containers::{DEPLOYMENT_LABEL, VOLUME_LABEL};
+use crate::ports::volume_store::LocalVolume;
+
+/// Returns true if a deployment may use the existing volume with these labels as `volume`.
+///
+/// An unlabelled volume whose name is not that of the deployment may belong to another program, so
+/// it takes the right `host`.
+pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: Granted) -> bool {
+    if labels.is_empty() {
+        let deployment = volume.labels.get(DEPLOYMENT_LABEL).map(String::as_str);
+        let named = split_name(&volume.engine_name);
+        return granted.host || named.is_some_and(|(owner, _)| Some(owner) == deployment);
+    }
+    let is_same = |key| labels.get(key) == volume.labels.get(key);
+    let key = |labels: &BTreeMap<_, _>| labels.get(VOLUME_LABEL).cloned().unwrap_or_default();
+    is_same(CLUSTER_LABEL)
+        && is_same(DEPLOYMENT_LABEL)
+        && is_same_path(&key(labels), &key(&volume.labels))
+}
+
+/// Returns the owner of a node's unlabelled volume, by the rules of [`is_own`].
+pub fn adopted(state: &ClusterState, node: &NodeName, name: &str) -> Option<LocalVolume> {
+    let declared = state.deployments.iter().find_map(|(owner, deployment)| {
+        let is_here = state.volumes.get(owner)?.get(name)?.contains_key(node);
+        let mut volumes = deployment.spec().volumes.iter();
+        let (key, _) = volumes.find(|(_, volume)| volume.engine_name == name)?;
+        (is_here && deployment.revision().granted.host).then_some((owner.as_str(), key.as_str()))
+    });
+    let (deployment, key) = declared.or_else(|| split_name(name))?;
+    Some(LocalVolume {
+        name: name.to_owned(),
+        deployment: DeploymentName::new(deployment),
+        key: key.to_owned(),
+    })
+}
+
+/// Returns the engine's names of the managed volumes of `spec` that no node is recorded to have.
+pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
+    let recorded = state.volumes.get(&spec.name);
+    let managed = spec.volumes.values().filter(|volume| !volume.external);
+    let names = managed.map(|volume| volume.engine_name.as_str());
+    names
+        .filter(|name| recorded.is_none_or(|it| !it.contains_key(*name)))
+        .collect()
+}
+
+/// Splits `jaco_<deployment>_<key>`. The name of a deployment has no underscore.
+pub(crate) fn split_name(name: &str) -> Option<(&str, &str)> {
+    let parts = name.strip_prefix("jaco_")?.split_once('_');
+    parts.filter(|(deployment, _)| is_dns_label(deployment, 63))
+}
