@@ -1,4 +1,4 @@
-//! A release's `install.sh` against a web server on loopback. Small scripts stand in for `jaco`.
+//! A release's `install.sh` against a web server on loopback. Small scripts replace `jaco`.
 
 use std::fs;
 use std::net::TcpListener;

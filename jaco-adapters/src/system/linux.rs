@@ -41,7 +41,7 @@ pub fn with_umask<T>(mask: u32, act: impl FnOnce() -> T) -> T {
     done
 }
 
-/// What this host calls a user; its number when it has no name.
+/// Returns the name of a user, or its number if it has no name.
 pub fn user_name(uid: u32) -> String {
     let user = nix::unistd::User::from_uid(uid.into()).ok().flatten();
     user.map_or_else(|| uid.to_string(), |user| user.name)
@@ -50,7 +50,7 @@ pub fn user_name(uid: u32) -> String {
 /// Raises the limit of open files to the host's maximum and returns it.
 ///
 /// # Errors
-/// When the host does not say or does not let.
+/// When the limit cannot be read or set.
 pub fn raise_file_limit() -> std::io::Result<u64> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if soft < hard {
@@ -62,7 +62,7 @@ pub fn raise_file_limit() -> std::io::Result<u64> {
 /// How many files this process may open.
 ///
 /// # Errors
-/// When the host does not say.
+/// When the system call fails.
 pub fn file_limit() -> std::io::Result<u64> {
     Ok(getrlimit(Resource::RLIMIT_NOFILE)?.0)
 }
@@ -80,7 +80,7 @@ pub fn forbid_core_dumps() -> std::io::Result<()> {
 /// The disk of a directory, or of the next one above it that this user can reach.
 ///
 /// # Errors
-/// When the host does not say.
+/// When the system call fails.
 pub fn disk(directory: &Path) -> std::io::Result<Disk> {
     let mut places = directory.ancestors().map(nix::sys::statvfs::statvfs);
     let denied = |seen: &Result<_, _>| !matches!(seen, Err(nix::errno::Errno::EACCES));

@@ -8,7 +8,7 @@ use crate::cli::{Context, Failure, args, exit};
 use crate::daemon::recover;
 use crate::daemon::restore::{self, Restored};
 
-/// Shows what is given up, takes the confirmation from standard input, and goes on alone.
+/// Lists what will be lost, asks for confirmation, and makes this node the only member.
 pub(super) async fn recover(context: &Context, config: Option<&Path>) -> Result<(), Failure> {
     let stopped = recover::examine(config).await?;
     let recovery = stopped.recovery.clone();

@@ -26,7 +26,7 @@ use crate::daemon::wiring;
 
 /// How long a volume is waited for whose containers are being stopped.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long an apply waits for a node's list of volumes.
+/// The time that an apply waits for a node's list of volumes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[async_trait]
