@@ -203,7 +203,7 @@ fn overrides_are_checked() {
     check_jaco(
         "deployment: shop\nservices: [{compose_service: web}]\n",
         &[
-            "jaco.yaml:2:29 validation_failed services[0].compose_service: \
+            "jaco.yaml:2:30 validation_failed services[0].compose_service: \
            compose_service is now called name",
         ],
     );

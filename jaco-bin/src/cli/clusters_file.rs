@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::exit::{self, Failure};
-use super::wiring;
+use super::wiring::ca_file;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -60,7 +60,7 @@ impl ClustersFile {
             token,
             ..
         } = listed;
-        Some(wiring::remote_api(
+        Some(ca_file::remote_api(
             server_addrs.clone(),
             ca_cert_path,
             token,

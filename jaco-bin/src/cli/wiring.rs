@@ -1,4 +1,6 @@
-//! The only file of the command line that names adapters: how a daemon is reached.
+//! The only module of the command line that names adapters: how a daemon is reached.
+
+pub(super) mod ca_file;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -154,7 +156,7 @@ fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
         Error::new(ErrorCode::ValidationFailed, message).with("field", "--token")
     })?;
     let ca = match &global.ca_cert {
-        Some(path) => Some(read_ca(path)?),
+        Some(path) => Some(ca_file::read(path)?),
         None => global
             .known_ca
             .clone()
@@ -162,11 +164,6 @@ fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
     };
     let trust = ca.as_deref().map_or(Trust::Host, Trust::Certificate);
     Ok(Client::remote(&context::listed(addresses), trust, token)?)
-}
-
-fn read_ca(path: &Path) -> Result<String, Failure> {
-    let read = std::fs::read_to_string(path);
-    read.map_err(|error| exit::file("read CA certificate", path, &error))
 }
 
 /// On a node of the cluster that `--server` names, fills in the flags that are missing: the local
@@ -197,24 +194,6 @@ pub(super) async fn complete_server_flags(global: &mut Global) {
             global.socket = Some(socket.display().to_string());
         }
     }
-}
-
-/// Describes a cluster's API, with the CA in this file.
-pub(super) fn remote_api(
-    addresses: Vec<String>,
-    ca: &Path,
-    token: &str,
-) -> Result<Remote, Failure> {
-    let (ca_hash, ca_cert) = pki::authority(&read_ca(ca)?).map_err(|error| {
-        let message = format!("{}: {error}", ca.display());
-        Error::new(ErrorCode::ValidationFailed, message).with("file", ca.display())
-    })?;
-    Ok(Remote::Api(Access {
-        addresses,
-        ca_hash,
-        ca_cert: Some(ca_cert),
-        token: token.to_owned().into(),
-    }))
 }
 
 /// A cluster as a context describes it.
