@@ -1,5 +1,7 @@
 //! The messages of `exec`, which are the same to a daemon and between members.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use jaco_core::id::ReplicaId;
 use jaco_core::ports::RuntimeError;
@@ -18,6 +20,8 @@ use crate::transport::proto::v1 as proto;
 
 /// Messages that wait for a slow reader.
 const BUFFERED_MESSAGES: usize = 16;
+/// The interval at which an open stream checks that its token is still valid.
+pub(super) const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) type Outputs = ReceiverStream<Result<proto::ExecOutput, Status>>;
 
@@ -105,7 +109,7 @@ where
 /// Ends when the caller may not go on.
 async fn refusal<F: Future<Output = Result<(), Status>>>(may_go_on: &impl Fn() -> F) -> Status {
     loop {
-        tokio::time::sleep(super::server::RIGHTS_CHECK_INTERVAL).await;
+        tokio::time::sleep(RIGHTS_CHECK_INTERVAL).await;
         if let Err(refused) = may_go_on().await {
             return refused;
         }

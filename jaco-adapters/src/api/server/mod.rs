@@ -14,7 +14,6 @@ mod traced;
 mod volumes;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use jaco_core::access::{Author, Caller, Role};
 use jaco_core::cluster::{ClusterState, Command, Outcome};
@@ -29,6 +28,7 @@ pub use gate::Gate;
 pub use traced::Traced;
 
 use super::convert::to_status;
+use super::exec::RIGHTS_CHECK_INTERVAL;
 use crate::system::SystemClock;
 use crate::transport::proto::v1::audit_server::AuditServer;
 use crate::transport::proto::v1::cluster_server::ClusterServer;
@@ -67,8 +67,6 @@ const MAX_HEAVY_REQUESTS: usize = 2;
 const MAX_UPLOADS: usize = 4;
 /// Images that are given to nodes at once.
 const MAX_PUSHES: usize = 2;
-/// How often a quiet stream looks whether its token still counts.
-pub(super) const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Everything that a listener serves behind a [`Gate`].
 pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
