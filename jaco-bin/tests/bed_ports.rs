@@ -105,10 +105,12 @@ fn a_udp_port_leads_to_a_replica_through_any_host_and_to_another_when_that_is_go
         .write("compose.yaml", &taken.replace("/udp", ""))
         .unwrap();
     apply(bed.host(2), &other);
-    let response = bed
-        .host(3)
-        .http_get("x", &format!("{}:{PORT}", bed.host(1).address()), "/");
-    assert_eq!(response.unwrap().status, 200);
+    let address = format!("{}:{PORT}", bed.host(1).address());
+    poll_until(SOON, "the TCP port answers", || {
+        let response = bed.host(3).http_get("x", &address, "/");
+        response.is_ok_and(|response| response.status == 200)
+    })
+    .unwrap();
     // Flows whose replica goes move to one that stays.
     deploy(&bed, &project, 1);
     poll_until(SOON, "one replica", || {
@@ -145,8 +147,11 @@ fn a_service_on_the_hosts_network_is_reached_through_any_node() {
     apply(bed.host(1), &project);
     for host in bed.hosts() {
         let address = format!("{}:80", host.address());
-        let response = host.http_get("lights.example.com", &address, "/").unwrap();
-        let said = String::from_utf8_lossy(&response.body);
-        assert!(said.starts_with("web 1 "), "{}: {said}", response.status);
+        // Each node updates its routes a moment after `apply --wait` has seen the replica run.
+        poll_until(SOON, "the route answers", || {
+            let response = host.http_get("lights.example.com", &address, "/");
+            response.is_ok_and(|response| response.body.starts_with(b"web 1 "))
+        })
+        .unwrap();
     }
 }
