@@ -42,7 +42,8 @@ case $target in
         if [ ! -x "$tools/zig/bin/cargo-zigbuild" ]; then
             packaging/install-deps.sh python3-venv
             python3 -m venv "$tools/zig"
-            "$tools/zig/bin/pip" install --quiet cargo-zigbuild==0.24.1 ziglang==0.15.2
+            # The linkers of zig 0.14 and 0.15 crash on the program for macOS.
+            "$tools/zig/bin/pip" install --quiet cargo-zigbuild==0.24.1 ziglang==0.16.0
         fi
         PATH=$tools/zig/bin:$PATH
         cargo[0]="cargo-zigbuild"
