@@ -349,8 +349,11 @@ fn one_command_deploys_a_folder_and_says_where_it_is() {
     let url = said.split_once("web is at http://").unwrap().1;
     let domain = url.split_once('/').unwrap().0;
     assert!(domain.ends_with(".10-99-0-1.sslip.io"), "{said}");
-    let answer = host.http_get(domain, "127.0.0.1:80", "/").unwrap();
-    assert_eq!(answer.status, 200);
+    poll_until(SOON, "the route answers", || {
+        let answer = host.http_get(domain, "127.0.0.1:80", "/");
+        answer.is_ok_and(|answer| answer.status == 200)
+    })
+    .unwrap();
     // The file is there now: it says what the domain is.
     let (is_done, said) = deploy(&[]);
     assert!(is_done && said.contains(domain), "{said}");

@@ -35,10 +35,11 @@ fn a_cluster_of_three_outlives_its_leader_and_its_own_restart() {
         assert_eq!(containers(host).len(), 1, "on {}", host.name());
     }
     for host in bed.hosts() {
-        let answer = host
-            .http_get("web.example.com", "127.0.0.1:80", "/")
-            .unwrap();
-        assert_eq!(answer.status, 200, "through {}", host.name());
+        poll_until(SOON, "the route answers", || {
+            let answer = host.http_get("web.example.com", "127.0.0.1:80", "/");
+            answer.is_ok_and(|answer| answer.status == 200)
+        })
+        .unwrap();
     }
     let before = all_containers(&bed);
 
