@@ -28,11 +28,8 @@ fn web_is_connected(bed: &Bed, deployment: &str) {
     assert_eq!(webs.len(), 3);
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         let to = (webs[to].on("front"), 80).into();
-        assert!(
-            webs[from].connects(to),
-            "{deployment}: {} to {to}",
-            webs[from].name
-        );
+        let what = format!("{} reaches {to}", webs[from].name);
+        poll_until(SOON, &what, || webs[from].connects(to)).unwrap();
     }
 }
 
@@ -58,7 +55,13 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
         Vec::<Value>::new(),
         "nobody touched it"
     );
-    let before = listing(host);
+    // The rules for the control plane are missing while the node knows no leader.
+    let mut before = String::new();
+    poll_until(SOON, "the control plane is closed", || {
+        before = listing(host);
+        before.contains("!= @jaco_welcome")
+    })
+    .unwrap();
     assert!(before.contains("dep_net_other_front"), "{before}");
     let by_others = [
         "flush table inet jaco",
@@ -91,11 +94,11 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
     // A daemon that starts loads the same table, and has nothing to tell.
     host.stop_daemon().unwrap();
     host.start_daemon().unwrap();
-    poll_until(SOON, "the node is verified", || {
-        isolation(host, "node-1")["isolation"] == "verified"
+    // The node's row may be from before the restart; `net check` asks the running daemon.
+    poll_until(SOON, "the same table is verified", || {
+        host.jaco_text(&["net", "check"]).is_ok() && listing(host) == before
     })
     .unwrap();
-    assert_eq!(listing(host), before, "loaded twice");
     assert_eq!(events(host, REPAIRS).len(), by_others.len());
     web_is_connected(&bed, "shop");
     web_is_connected(&bed, "other");

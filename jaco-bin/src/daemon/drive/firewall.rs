@@ -39,6 +39,11 @@ pub(crate) async fn run(member: Arc<Member>) {
             continue;
         };
         let mut limit = resync.left();
+        // Ports that are open for an unknown leader must close soon after it is known, even if the
+        // state does not change.
+        if local != member.config.local_rules() {
+            limit = limit.min(FIREWALL_RETRY_AFTER);
+        }
         if look || verified.as_ref() != Some(&wanted) {
             let outcome = reconcile(&member, &wanted, verified.as_ref()).await;
             let isolation = firewall::isolation(&outcome);
