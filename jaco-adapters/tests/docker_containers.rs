@@ -297,10 +297,13 @@ async fn the_process_gets_its_limits(fixture: &Fixture) {
         ..fixture.running()
     };
     fixture.run("limits", spec).await;
-    let script = "id -u; id -G; hostname; ulimit -n; pwd; grep -c 10.0.0.9 /etc/hosts; \
+    let script = "id -u; id -G; hostname; pwd; grep -c 10.0.0.9 /etc/hosts; \
                   grep CapEff /proc/self/status | cut -f2; touch /x 2>/dev/null || echo sealed";
-    let expected = "1000\n1000 77\nnamed\n123\n/tmp\n1\n0000000000000000\nsealed";
+    let expected = "1000\n1000 77\nnamed\n/tmp\n1\n0000000000000000\nsealed";
     assert_eq!(fixture.exec("limits", script), expected);
+    // `runc exec` sometimes raises the soft limit of its process, so read that of the main one.
+    let files = fixture.exec("limits", "echo $(grep 'open files' /proc/1/limits)");
+    assert_eq!(files, "Max open files 123 456 files");
     let config = &fixture.inspect("limits")["HostConfig"];
     assert_eq!(config["NanoCpus"], 500_000_000);
     assert_eq!(
