@@ -1,12 +1,14 @@
 //! The self-test of the network: tries what the core names, and asks the other members.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use jaco_core::cluster::addresses::Scope;
 use jaco_core::node::checks::{self, Check, CheckOutcome, Tables};
-use jaco_core::node::mesh;
+use jaco_core::node::{bridges, mesh};
 use jaco_core::ports::{HostError, Probe, SelfCheck};
 use jaco_core::view::check::CheckRow;
 
@@ -31,8 +33,9 @@ impl SelfCheck for MemberChecks {
         let mut wanted = checks::desired(&state, node);
         // Without the interface, every echo fails.
         checks::fit(&mut wanted, wiring::mesh_mtu().await.unwrap_or(mesh::MTU));
+        let bridges = &bridges::interfaces(&state);
         let rows = wanted.iter().map(|check| async move {
-            let seen = self.seen(check).await;
+            let seen = self.seen(check, bridges).await;
             checks::row(node, check, &seen)
         });
         join_all(rows).await
@@ -40,7 +43,7 @@ impl SelfCheck for MemberChecks {
 }
 
 impl MemberChecks {
-    async fn seen(&self, check: &Check) -> CheckOutcome {
+    async fn seen(&self, check: &Check, bridges: &BTreeMap<Scope, String>) -> CheckOutcome {
         let failed = |error: HostError| CheckOutcome::Failed(error.to_string());
         match check {
             Check::Echo { address, size, .. } => {
@@ -48,12 +51,14 @@ impl MemberChecks {
                 echoed.map_or_else(failed, |()| CheckOutcome::Fine)
             }
             Check::Name {
+                scope,
                 resolver,
                 name,
                 address,
-                bridge,
-                ..
             } => {
+                let Some(bridge) = bridges.get(scope) else {
+                    return CheckOutcome::Failed("the network has no bridge".to_owned());
+                };
                 let found = self.probe.resolve_as(bridge, *address, *resolver, name);
                 let found = match found.await {
                     Err(HostError::Unavailable(_)) => self.probe.resolve(*resolver, name).await,

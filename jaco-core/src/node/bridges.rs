@@ -112,7 +112,7 @@ pub fn interface_of(state: &ClusterState, scope: &Scope) -> Option<String> {
 
 /// Interface names of all scopes. Two scopes whose short hashes collide get different names, the
 /// same on every node, because all scopes are considered in one order.
-pub(super) fn interfaces(state: &ClusterState) -> BTreeMap<Scope, String> {
+pub fn interfaces(state: &ClusterState) -> BTreeMap<Scope, String> {
     let mut taken = BTreeSet::new();
     let mut names = BTreeMap::new();
     for scope in state.subnets.keys() {

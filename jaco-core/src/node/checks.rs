@@ -36,7 +36,6 @@ pub enum Check {
         resolver: Ipv4Addr,
         name: String,
         address: Ipv4Addr,
-        bridge: String,
     },
     /// From a replica of this node, `from`, to one of another node in the same network.
     Containers {
@@ -85,7 +84,7 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> Vec<Check> {
     let interfaces = bridges::interfaces(state);
     let hosted = bridges::hosted(state, node);
     let names = hosted.iter();
-    let names = names.filter_map(|scope| name(state, node, scope, &interfaces));
+    let names = names.filter_map(|scope| name(state, node, scope));
     let containers = containers(state, node, &hosted, &interfaces);
     let own = [Check::Isolation, Check::Tables];
     echoes.chain(names).chain(containers).chain(own).collect()
@@ -164,12 +163,7 @@ pub fn differences(
 
 /// The name of a replica of this node; none while nothing serves here, since a bridge without a
 /// container need not be up.
-fn name(
-    state: &ClusterState,
-    node: &NodeName,
-    scope: &Scope,
-    interfaces: &BTreeMap<Scope, String>,
-) -> Option<Check> {
+fn name(state: &ClusterState, node: &NodeName, scope: &Scope) -> Option<Check> {
     let resolver = state.subnets.get(scope)?.gateway();
     let deployment = state.deployments.get(&scope.deployment)?;
     let mut here = deployment.replicas.values();
@@ -183,7 +177,6 @@ fn name(
         resolver,
         name,
         address,
-        bridge: interfaces.get(scope)?.clone(),
     })
 }
 
