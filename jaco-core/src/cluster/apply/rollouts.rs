@@ -55,6 +55,12 @@ fn is_whole(deployment: &Deployment, at: Option<Timestamp>) -> bool {
         return false;
     }
     let services = &deployment.spec().services;
+    // This runs for every report of a node, so it stops as soon as too many replicas are down.
+    let counted = services
+        .values()
+        .filter(|it| it.placement != Placement::Global);
+    let needed: usize = counted.map(|service| service.replicas as usize).sum();
+    let mut possible = deployment.replicas.len();
     // How many replicas of each service there are, and how many of them are up.
     let mut counts: BTreeMap<&ServiceName, (usize, usize)> = BTreeMap::new();
     for replica in deployment.replicas.values() {
@@ -67,7 +73,12 @@ fn is_whole(deployment: &Deployment, at: Option<Timestamp>) -> bool {
             *all += 1;
             let runs = replica.is_serving()
                 && at.is_none_or(|at| replica.seen_at + service.update.monitor <= at);
-            *up += usize::from(runs || replica.is_done(service));
+            let is_up = runs || replica.is_done(service);
+            *up += usize::from(is_up);
+            possible -= usize::from(!is_up);
+        }
+        if possible < needed {
+            return false;
         }
     }
     services.iter().all(|(name, service)| {
