@@ -13,7 +13,7 @@ RELEASE := target/release
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
-CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-apple-darwin:darwin-amd64 x86_64-pc-windows-gnu:windows-amd64.exe
+CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
 BENCH := $(RELEASE)/jaco-bench
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait: more tests run at the same time than there are processors.
@@ -112,7 +112,7 @@ test-engines: deps build ## Run the smoke suite on each engine, image store and 
 test-benches: deps ## Run each benchmark for a moment
 	@packaging/install-deps.sh bench parity
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
-	@$(CARGO) bench -p jaco-benches --bench core -- --test
+	@$(CARGO) bench -p jaco-core --bench core -- --test
 	@for bench in apply dns failover ingress mesh scale; do \
 		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 \
 			JACO_BIN_DIR=$(CURDIR)/$(BIN) $(BIN)/jaco-bench $$bench; \
@@ -137,7 +137,7 @@ advisories: ## Look for known holes in dependencies (needs cargo-deny and the ne
 
 .PHONY: bench
 bench: ## Run the benches of the core
-	$(CARGO) bench -p jaco-benches --bench core
+	$(CARGO) bench -p jaco-core --bench core
 
 .PHONY: soak
 soak: deps build ## Kill random daemons under a stream of applies (ROUNDS=200)

@@ -20,7 +20,7 @@ conda_rust=1.94.0
 if [ ! -d "$(rustc --print target-libdir --target "$target")" ]; then
     command -v micromamba >/dev/null ||
         { echo "cross.sh: run \`rustup target add $target\` first, or install micromamba" >&2; exit 1; }
-    packages=(rust rust-src rust-std-{x86_64,aarch64}-{unknown-linux-gnu,apple-darwin})
+    packages=(rust rust-src rust-std-{x86_64,aarch64}-unknown-linux-gnu rust-std-aarch64-apple-darwin)
     [ -x "$tools/rust/bin/cargo" ] || micromamba create --quiet --yes --no-deps \
         --prefix "$tools/rust" --channel conda-forge "${packages[@]/%/=$conda_rust}"
     PATH=$tools/rust/bin:$PATH

@@ -41,7 +41,7 @@ jobs:
         include:
           - {goal: dist, targets: x86_64-unknown-linux-gnu}
           - {goal: dist-arm64, targets: aarch64-unknown-linux-gnu}
-          - {goal: dist-cli, targets: aarch64-apple-darwin x86_64-apple-darwin x86_64-pc-windows-gnu}
+          - {goal: dist-cli, targets: aarch64-apple-darwin x86_64-pc-windows-gnu}
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
