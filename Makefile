@@ -78,7 +78,7 @@ lab: deps build ## Bring up a three-host lab to play with; `jaco-lab down` remov
 # All steps have the same profile and features (`--examples` turns on those of dev-dependencies), so
 # that build scripts, macros and dependencies are compiled once.
 .PHONY: test
-test: deps ## Run every check, and the tests that take less than a minute
+test: deps ## Run every check, and all but the long tests
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --profile test --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --profile test --workspace --lib --bins --examples --no-deps --quiet
@@ -121,7 +121,7 @@ test-benches: deps ## Run each benchmark for a moment
 .PHONY: test-times
 test-times: ## Print the slowest tests of the last run
 	@sed -n 's/.*<testcase name="\([^"]*\)" classname="\([^"]*\)".* time="\([^"]*\)".*/\3 \2 \1/p' \
-		target/nextest/*/junit.xml | sort -rn | sed 40q
+		target/nextest/*/junit.xml | sort -rn | sed -n 1,40p
 
 .PHONY: docs
 docs: ## Build the documentation as a site into target/site/
