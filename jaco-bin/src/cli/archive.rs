@@ -195,7 +195,10 @@ impl Saved {
         let Some(path) = self.path.take() else {
             return Ok(());
         };
-        let named = File::open(partial(&path))
+        // Windows syncs only files that are open for writing.
+        let named = File::options()
+            .write(true)
+            .open(partial(&path))
             .and_then(|file| file.sync_all())
             .and_then(|()| fs::rename(partial(&path), &path));
         named.map_err(|error| exit::file("write", &path, &error))
