@@ -183,6 +183,9 @@ fn placing(criterion: &mut Criterion) {
 /// Places everything evenly and reports it as running. Returns a planner with an empty plan. The
 /// scheduler would need a thousand plans for a million replicas.
 fn at_rest(cluster: &mut Cluster) -> Planner {
+    // The first placement counts the load of the nodes, which later plans only update.
+    let mut planner = Planner::default();
+    planner.plan(&cluster.state, cluster.now);
     let names: Vec<NodeName> = cluster.state.nodes.keys().cloned().collect();
     let mut nodes = names.iter().cycle();
     for deployment in cluster.state.clone().deployments.values() {
@@ -198,7 +201,6 @@ fn at_rest(cluster: &mut Cluster) -> Planner {
         cluster.execute(steps);
     }
     cluster.obey();
-    let mut planner = Planner::default();
     assert_eq!(planner.plan(&cluster.state, cluster.now), []);
     planner
 }
