@@ -23,7 +23,8 @@ pub struct Limits {
     pub connect: Duration,
     /// From the end of the request until the response begins, for routes that do not set it.
     pub response_header: Duration,
-    /// A connection to a published TCP port that carries no byte in either direction.
+    /// A connection to a published TCP port, an upgraded connection or a response in progress
+    /// that carries no byte in either direction.
     pub tcp_idle: Duration,
     /// A UDP flow that its replica has not answered.
     pub unanswered: Duration,

@@ -177,3 +177,30 @@ fn a_route_can_set_the_time_until_its_response_begins() {
     assert_eq!(rig.get("/short").status(), 504);
     assert_eq!(rig.get("/long").text(), "late");
 }
+
+#[test]
+fn response_body_is_cut_off_only_when_idle() {
+    let tcp_idle = Duration::from_secs(1);
+    let upstream = Upstream::raw(move |mut wire| {
+        wire.request();
+        wire.send("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n");
+        for _ in 0..30 {
+            std::thread::sleep(tcp_idle / 20);
+            wire.send("x");
+        }
+        // Closing the connection would end the response too.
+        std::thread::sleep(LONG);
+    });
+    let rig = rig(
+        Limits {
+            tcp_idle,
+            ..patient()
+        },
+        &upstream,
+    );
+    let mut client = rig.client();
+    client.send(&get("a.test", "/"));
+    assert_eq!(client.bodiless().status(), 200);
+    assert_eq!(client.take(30), [b'x'; 30]);
+    assert!(client.ended());
+}

@@ -1,6 +1,9 @@
 //! Connections that change their protocol.
 
 use std::sync::{Mutex, mpsc};
+use std::time::Duration;
+
+use jaco_adapters::ingress::Limits;
 
 use super::support::{DEADLINE, Rig, Upstream, Wire, ok};
 
@@ -117,4 +120,21 @@ fn no_tunnel_is_opened_for_http_2_in_clear_text() {
          Upgrade: H2C\r\nHTTP2-Settings: AAMAAABk\r\n\r\n",
     );
     assert_eq!(answer.text(), "plain");
+}
+
+#[test]
+fn tunnel_is_closed_only_when_idle() {
+    let tcp_idle = Duration::from_secs(1);
+    let rig = Rig::with_limits(Limits {
+        tcp_idle,
+        ..Limits::default()
+    });
+    rig.route("a.test", "", &[&echo()]);
+    let mut client = switched(&rig);
+    for _ in 0..30 {
+        std::thread::sleep(tcp_idle / 20);
+        client.send("ping\n");
+        assert_eq!(client.line().unwrap(), "ping");
+    }
+    assert!(client.ended());
 }

@@ -34,6 +34,7 @@ use attempts::{Answered, Attempts, Message};
 use client::{Client, RequestInProgress};
 use error::ProxyError;
 use headers::Forwarded;
+use response_body::IdleLimit;
 pub(super) use response_body::ResponseBody;
 use upgrade::Tunnel;
 
@@ -116,6 +117,7 @@ async fn forward(
     if upload.is_none() || head.version != Version::HTTP_11 {
         head.headers.remove(EXPECT);
     }
+    let request_body = upload.as_ref().map(Rc::downgrade).unwrap_or_default();
     let attempts = Attempts {
         context,
         client,
@@ -144,7 +146,12 @@ async fn forward(
             None => Err(ProxyError::Unreachable),
         };
     }
-    Ok(respond(context, answered, in_progress))
+    Ok(respond(
+        context,
+        answered,
+        IdleLimit::new(context.limits.tcp_idle, request_body),
+        in_progress,
+    ))
 }
 
 fn find_route<'a>(
@@ -218,6 +225,7 @@ fn convert_headers(
 fn respond(
     context: &Context,
     answered: Answered,
+    idle: IdleLimit,
     in_progress: RequestInProgress,
 ) -> Response<ResponseBody> {
     let Answered {
@@ -229,7 +237,7 @@ fn respond(
     let pool = Rc::clone(&context.pool);
     let lease = Lease::new(connection, pool, upstream.address, upstream_use);
     let mut response =
-        response.map(|incoming| ResponseBody::download(incoming, lease, in_progress));
+        response.map(|incoming| ResponseBody::download(incoming, lease, idle, in_progress));
     *response.version_mut() = Version::HTTP_11;
     headers::to_client(response.headers_mut());
     response

@@ -2,14 +2,20 @@
 //! upstream when the client can receive it.
 
 use std::pin::Pin;
+use std::rc::Weak;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 
 use super::client::RequestInProgress;
+use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::telemetry::Record;
 use crate::ingress::upstream::pool::Lease;
+use crate::ingress::upstream::request_body::Upload;
+
+type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The body of a response, with the record of its request.
 pub(crate) struct ResponseBody {
@@ -27,7 +33,40 @@ struct Download {
     incoming: Incoming,
     lease: Lease,
     error: Option<hyper::Error>,
+    idle: IdleLimit,
     _request: RequestInProgress,
+}
+
+/// The limit on the time for which an upstream sends nothing in the middle of a response.
+pub(super) struct IdleLimit {
+    timeout: Duration,
+    /// The request's body. A call is not idle while the client streams it.
+    upload: Weak<Upload>,
+    waiting_since: Option<Instant>,
+    /// Created at the first wait: most bodies arrive with their head.
+    timer: Option<DeadlineTimer>,
+}
+
+impl IdleLimit {
+    pub(super) fn new(timeout: Duration, upload: Weak<Upload>) -> Self {
+        Self {
+            timeout,
+            upload,
+            waiting_since: None,
+            timer: None,
+        }
+    }
+
+    fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let since = self.waiting_since.get_or_insert_with(Instant::now);
+        if let Some(upload) = self.upload.upgrade() {
+            *since = upload.last_read().max(*since);
+        }
+        let timer = self
+            .timer
+            .get_or_insert_with(|| DeadlineTimer::new(self.timeout));
+        timer.poll(cx, since.checked_add(self.timeout), self.timeout)
+    }
 }
 
 impl ResponseBody {
@@ -39,11 +78,17 @@ impl ResponseBody {
         Source::Text(None).into()
     }
 
-    pub(super) fn download(incoming: Incoming, lease: Lease, request: RequestInProgress) -> Self {
+    pub(super) fn download(
+        incoming: Incoming,
+        lease: Lease,
+        idle: IdleLimit,
+        request: RequestInProgress,
+    ) -> Self {
         let download = Download {
             incoming,
             lease,
             error: None,
+            idle,
             _request: request,
         };
         Source::Upstream(download).into()
@@ -69,9 +114,9 @@ impl Download {
     fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if let Some(error) = self.error.take() {
-            return Poll::Ready(Some(Err(error)));
+            return Poll::Ready(Some(Err(error.into())));
         }
         let frame = self.lease.poll_frame(&mut self.incoming, cx);
         if let Poll::Ready(Some(Err(error))) = frame {
@@ -81,18 +126,23 @@ impl Download {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        frame
+        if frame.is_pending() {
+            let expired = self.idle.poll_expired(cx);
+            return expired.map(|()| Some(Err("the response body timed out".into())));
+        }
+        self.idle.waiting_since = None;
+        frame.map_err(Into::into)
     }
 }
 
 impl HttpBody for ResponseBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let frame = match &mut self.source {
             Source::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Source::Upstream(download) => download.poll_frame(cx),

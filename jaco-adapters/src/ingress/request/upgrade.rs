@@ -1,9 +1,17 @@
 //! Tunnels: what a connection becomes when client and upstream switch to another protocol.
 
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
 use bytes::{Buf, Bytes};
-use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy_bidirectional};
 use tokio::net::TcpStream;
 
+use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::io::Io;
 use crate::ingress::table::UpstreamUse;
 
@@ -16,17 +24,71 @@ pub(crate) struct Tunnel {
 }
 
 impl Tunnel {
-    /// Copies bytes both ways until both sides have ended. `early` is what the client has sent
-    /// already.
-    pub(crate) async fn run(mut self, mut client: impl Io, mut early: impl Buf) {
-        let begun = async {
-            self.upstream.write_all_buf(&mut early).await?;
-            client.write_all(&self.early).await
+    /// Copies bytes both ways until both sides have ended, or there were none for `idle_timeout`.
+    /// `early` is what the client has sent already.
+    pub(crate) async fn run(
+        self,
+        mut client: impl Io,
+        mut early: impl Buf,
+        idle_timeout: Duration,
+    ) {
+        let last_used = Cell::new(Instant::now());
+        let mut upstream = TimedStream {
+            stream: self.upstream,
+            last_used: &last_used,
         };
-        if begun.await.is_ok() {
+        let mut copied = pin!(async {
+            upstream.write_all_buf(&mut early).await?;
+            client.write_all(&self.early).await?;
+            copy_bidirectional(&mut client, &mut upstream).await
+        });
+        let mut timer = DeadlineTimer::new(idle_timeout);
+        poll_fn(|cx| {
             // On an error one side is gone; dropping both closes the other.
-            let _ = copy_bidirectional(&mut client, &mut self.upstream).await;
-        }
+            if copied.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            timer.poll(cx, last_used.get().checked_add(idle_timeout), idle_timeout)
+        })
+        .await;
         drop(self.upstream_use);
+    }
+}
+
+/// A stream that records the time of its last read or write.
+struct TimedStream<'a> {
+    stream: TcpStream,
+    last_used: &'a Cell<Instant>,
+}
+
+impl AsyncRead for TimedStream<'_> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
+        self.last_used.set(Instant::now());
+        Poll::Ready(read)
+    }
+}
+
+impl AsyncWrite for TimedStream<'_> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf));
+        self.last_used.set(Instant::now());
+        Poll::Ready(written)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

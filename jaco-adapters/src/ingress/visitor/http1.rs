@@ -56,7 +56,8 @@ pub(super) async fn serve(context: Rc<Context>, stream: impl Io, peer: Peer, is_
     match tunnel {
         Some(tunnel) => {
             let (stream, ahead) = parts.io.into_inner();
-            tunnel.run(stream, parts.read_buf.chain(ahead)).await;
+            let early = parts.read_buf.chain(ahead);
+            tunnel.run(stream, early, limits.tcp_idle).await;
         }
         None => parts.io.linger().await,
     }
