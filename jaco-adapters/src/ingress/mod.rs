@@ -71,6 +71,8 @@ struct Control {
     sealer: Arc<dyn Sealer>,
     counts: Arc<Counts>,
     is_counting: bool,
+    /// Published ports that the limit of open files has room for.
+    max_ports: usize,
     table: Arc<ArcSwap<Table>>,
     workers: Mutex<Vec<mpsc::UnboundedSender<Opened>>>,
     shutdown: GracefulShutdown,
@@ -165,6 +167,7 @@ impl HyperIngress {
             http: settings.http,
             https: settings.https,
             sealer: settings.sealer,
+            max_ports: shared.room.max_ports(),
             counts: shared.counts,
             is_counting: settings.metered,
             table,
@@ -242,7 +245,19 @@ impl Serving for Control {
             Stage::Closing => BTreeSet::new(),
             Stage::Serving | Stage::Draining => wanted(&self.table.load()),
         };
-        listeners.reconcile(&wanted, |purpose| self.open(purpose));
+        let is_port = |purpose: Purpose| !matches!(purpose, Purpose::Http | Purpose::Https);
+        let open = wanted.iter().filter(|it| listeners.address(**it).is_some());
+        let mut ports = open.filter(|it| is_port(**it)).count();
+        listeners.reconcile(&wanted, |purpose| {
+            if is_port(purpose) && ports >= self.max_ports {
+                return Err(std::io::Error::other(format!(
+                    "the limit of open files allows {ports} published ports; raise LimitNOFILE"
+                )));
+            }
+            let listening = self.open(purpose)?;
+            ports += usize::from(is_port(purpose));
+            Ok(listening)
+        });
     }
 
     fn address(&self, purpose: Purpose) -> SocketAddr {

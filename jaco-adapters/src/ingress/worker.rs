@@ -43,8 +43,8 @@ struct Worker {
     tls: Arc<ServerConfig>,
     trusted: Arc<TrustedPeers>,
     slots: Arc<ConnectionSlots>,
-    /// UDP flows of all published ports together.
-    max_flows: usize,
+    /// The share of this worker, including its listening sockets.
+    room: ConnectionLimits,
     fd_store: Arc<FdStore>,
 }
 
@@ -111,7 +111,7 @@ async fn serve_listener(worker: Rc<Worker>, mut opened: Opened) {
     let purpose = opened.purpose;
     if let Purpose::Udp { port, .. } = purpose {
         let (context, socket) = (Rc::clone(&worker.context), opened.socket.into());
-        let served = udp::serve(context, worker.max_flows, socket, port, &mut opened.open).await;
+        let served = udp::serve(context, worker.room, socket, port, &mut opened.open).await;
         return served.unwrap_or_else(|error| tracing::error!(%error, port, "UDP port lost"));
     }
     let serve = |stream, peer| worker.serve(purpose, stream, peer);
@@ -136,7 +136,7 @@ impl Worker {
             tls: shared.tls,
             trusted: shared.trusted,
             slots: ConnectionSlots::new(shared.room.visitors),
-            max_flows: shared.room.flows,
+            room: shared.room,
             fd_store: shared.fd_store,
         }
     }
@@ -151,6 +151,8 @@ impl Worker {
     }
 
     fn serve(self: &Rc<Self>, purpose: Purpose, stream: TcpStream, peer: SocketAddr) {
+        let ports = self.context.table().routes.ports.len();
+        self.slots.resize(self.room.with_ports(ports).visitors);
         let stream = self.slots.take(stream);
         let context = Rc::clone(&self.context);
         if let Purpose::Tcp { port, .. } = purpose {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
@@ -17,7 +17,7 @@ const CANDIDATE_DIVISOR: usize = 16;
 
 /// The slots of one listener, or of one worker's listeners.
 pub(crate) struct ConnectionSlots {
-    size: usize,
+    size: AtomicUsize,
     /// Grows whenever something comes or goes over any of them. No clock is asked for that, and
     /// two that grow it at once may find the same number.
     beat: AtomicU64,
@@ -52,10 +52,15 @@ pub struct LimitedStream<S> {
 impl ConnectionSlots {
     pub(crate) fn new(size: usize) -> Arc<Self> {
         Arc::new(Self {
-            size,
+            size: AtomicUsize::new(size),
             beat: AtomicU64::new(0),
             taken: Mutex::default(),
         })
+    }
+
+    /// Changes the number of slots. Surplus connections are closed when the next one arrives.
+    pub(crate) fn resize(&self, size: usize) {
+        self.size.store(size, Ordering::Relaxed);
     }
 
     fn beat(&self) -> u64 {
@@ -69,7 +74,7 @@ impl ConnectionSlots {
         let slot = Arc::new(ConnectionSlot::default());
         slot.heard.store(self.beat(), Ordering::Relaxed);
         let mut taken = self.taken.lock();
-        if taken.slots.len() >= self.size
+        while taken.slots.len() >= self.size.load(Ordering::Relaxed)
             && let Some(slot) = taken.give_up()
         {
             slot.is_lost.store(true, Ordering::Release);

@@ -219,3 +219,27 @@ fn an_address_that_is_wanted_again_at_once_is_no_failure() {
         rig.change(|table| table.ports.clear());
     }
 }
+
+#[test]
+fn ports_beyond_the_open_file_limit_stay_closed() {
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let room = ConnectionLimits {
+        visitors: 4,
+        ..ConnectionLimits::of(0)
+    };
+    let rig = Rig::start(Settings {
+        workers: 1,
+        room,
+        ..Settings::new(any, any, Arc::new(sealer()))
+    });
+    for _ in 0..=room.max_ports() {
+        rig.change(|table| drop(table.ports.insert(tcp(free_port()), port(&[]))));
+    }
+    let failed = rig.ingress.failed_listeners();
+    assert!(
+        failed.len() == 1 && failed[0].1.contains("LimitNOFILE"),
+        "{failed:?}"
+    );
+    rig.route("a.test", "", &[&Upstream::text("one")]);
+    assert_eq!(rig.get("/").text(), "one");
+}

@@ -11,6 +11,8 @@ use std::time::Duration;
 pub const CONTROL_PLANE: usize = 512;
 /// More callers than this are no operators.
 const API: usize = 1_024;
+/// Listening sockets of one published port on one ingress worker: IPv4 and IPv6.
+const SOCKETS_PER_PORT: usize = 2;
 /// The longest that a listener waits before it tries again.
 pub const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -46,6 +48,28 @@ impl ConnectionLimits {
             ..self
         }
     }
+
+    /// Returns how many published ports a worker with this share opens. A quarter of its
+    /// descriptors stays for connections.
+    pub fn max_ports(self) -> usize {
+        self.ingress_descriptors() / 4 * 3 / SOCKETS_PER_PORT
+    }
+
+    /// Returns the share of a worker after subtracting the listening sockets of published ports.
+    pub fn with_ports(self, ports: usize) -> Self {
+        let sockets = ports.min(self.max_ports()) * SOCKETS_PER_PORT;
+        // The same proportions as in `of`.
+        let eighth = sockets.div_ceil(8);
+        Self {
+            visitors: self.visitors.saturating_sub(3 * eighth).max(1),
+            flows: self.flows.saturating_sub(2 * eighth).max(1),
+            ..self
+        }
+    }
+
+    fn ingress_descriptors(self) -> usize {
+        self.visitors.saturating_mul(2).saturating_add(self.flows)
+    }
 }
 
 /// How long a listener that failed to open so many times in a row waits: 1 s, 2 s, 4 s, …
@@ -69,6 +93,19 @@ mod tests {
             assert!(taken >= (descriptors - CONTROL_PLANE) / 10 * 9, "{room:?}");
         }
         assert!(ConnectionLimits::of(0).visitors > 0);
+    }
+
+    #[test]
+    fn listening_sockets_count_against_the_open_file_limit() {
+        for (descriptors, workers) in [(1_024, 2), (20_000, 4), (1 << 20, 64)] {
+            let share = ConnectionLimits::of(descriptors).per_worker(workers);
+            for ports in [0, 1, 100, 5_000, 60_000] {
+                let sockets = ports.min(share.max_ports()) * SOCKETS_PER_PORT;
+                let each = share.with_ports(ports).ingress_descriptors() + sockets;
+                assert!(share.api + workers * each <= descriptors - CONTROL_PLANE);
+            }
+        }
+        assert!(ConnectionLimits::of(1 << 20).per_worker(64).max_ports() >= 5_000);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::balance;
+use jaco_core::node::listeners::ConnectionLimits;
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, send, sendmsg,
@@ -35,7 +36,7 @@ const BATCH: usize = 64;
 struct Port {
     context: Rc<Context>,
     /// Of all published ports of this worker together.
-    max_flows: usize,
+    room: ConnectionLimits,
     socket: UdpSocket,
     number: u16,
     flows: RefCell<HashMap<Ends, Flow>>,
@@ -71,7 +72,7 @@ impl Drop for Flow {
 /// Forwards until the port is closed; its flows end with it.
 pub(crate) async fn serve(
     context: Rc<Context>,
-    max_flows: usize,
+    room: ConnectionLimits,
     socket: StdUdpSocket,
     number: u16,
     open: &mut watch::Receiver<bool>,
@@ -82,7 +83,7 @@ pub(crate) async fn serve(
         flows: RefCell::default(),
         unanswered: RefCell::default(),
         context,
-        max_flows,
+        room,
     });
     let limits = port.context.limits;
     let mut sweep = tokio::time::interval(limits.unanswered.min(limits.idle) / 4);
@@ -140,7 +141,7 @@ impl Port {
             }
             flows.remove(&ends);
         }
-        while flows.len() >= self.max_flows(table.udp_ports) {
+        while flows.len() >= self.max_flows(table) {
             self.make_room(&mut flows);
         }
         let load = |upstream: &_| table.load(upstream);
@@ -165,8 +166,9 @@ impl Port {
     }
 
     /// The share of one port.
-    fn max_flows(&self, udp_ports: usize) -> usize {
-        let share = self.max_flows / udp_ports.max(1);
+    fn max_flows(&self, table: &Table) -> usize {
+        let room = self.room.with_ports(table.routes.ports.len());
+        let share = room.flows / table.udp_ports.max(1);
         share.clamp(1, self.context.limits.flows.max(1))
     }
 
