@@ -87,10 +87,10 @@ fn deployments_meet_on_a_shared_network_and_nowhere_else() {
         found(&cluster, proxy, "web.blog.jaco.internal"),
         Some(vec![blog])
     );
-    let both = found(&cluster, proxy, "web").unwrap();
-    assert!(
-        both.len() == 2 && both.contains(&shop) && both.contains(&blog),
-        "{both:?}"
+    assert_eq!(
+        found(&cluster, proxy, "web"),
+        None,
+        "two deployments have it"
     );
     // One's own services come first.
     assert_eq!(found(&cluster, shop, "web"), Some(vec![shop]));
@@ -121,4 +121,32 @@ fn deployments_meet_on_a_shared_network_and_nowhere_else() {
         Err(ErrorCode::UnknownNetwork)
     );
     assert!(cluster.state.subnets.is_empty());
+}
+
+#[test]
+fn short_name_of_two_deployments_resolves_to_neither() {
+    let mut cluster = Cluster::of(1);
+    for name in ["a", "b"] {
+        cluster.must(Command::NetworkCreate { name: name.into() });
+    }
+    let add = |cluster: &mut Cluster, name: &str, service: &str, networks: &str| {
+        let compose = format!(
+            "services: {{{service}: {{image: i, networks: [{networks}]}}}}\n\
+             networks: {{a: {{external: true}}, b: {{external: true}}}}\n"
+        );
+        let spec = Project::default().spec(&format!("deployment: {name}\n"), &compose);
+        cluster.deploy(spec).unwrap();
+        cluster.settle();
+    };
+    add(&mut cluster, "shop", "app", "a, b");
+    add(&mut cluster, "data", "postgres", "a");
+    let app = address(&cluster, "shop", "app", "@a");
+    let postgres = Some(vec![address(&cluster, "data", "postgres", "@a")]);
+    assert_eq!(found(&cluster, app, "postgres"), postgres);
+    for network in ["a", "b"] {
+        let mut cluster = cluster.clone();
+        add(&mut cluster, "blog", "postgres", network);
+        assert_eq!(found(&cluster, app, "postgres"), None, "{network}");
+        assert_eq!(found(&cluster, app, "postgres.data"), postgres);
+    }
 }

@@ -89,13 +89,19 @@ impl Zones {
     }
 }
 
-/// The addresses of a name in all of the zones; `None` when no zone has it.
+/// The addresses of a name in all of the zones; `None` when no zone has it, or when several
+/// deployments do: a client would send its password to any of them.
 fn find(zones: &[&Zone], name: &str) -> Option<Vec<Ipv4Addr>> {
     let mut found: Option<Vec<Ipv4Addr>> = None;
+    let mut first_owner = None;
     for zone in zones {
         let short = name.strip_suffix(zone.suffix.as_str());
         for name in [Some(name), short].into_iter().flatten() {
             if let Some(addresses) = zone.names.get(name) {
+                let mut owners = zone.owners.get(name).into_iter().flatten();
+                if owners.any(|owner| *first_owner.get_or_insert(owner) != owner) {
+                    return None;
+                }
                 found.get_or_insert_default().extend(addresses);
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
-use crate::id::{NetworkName, NodeName, ServiceName};
+use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, ServiceSpec};
 use crate::node::blocks::Block;
 use crate::node::{bridges, containers};
@@ -39,6 +39,8 @@ pub(super) struct Zone {
     pub(super) suffix: String,
     /// Addresses by what stands before the suffix or the domain; none while nothing serves.
     pub(super) names: BTreeMap<String, Vec<Ipv4Addr>>,
+    /// The deployments that have each short name; empty unless the network is shared.
+    pub(super) owners: BTreeMap<String, Vec<DeploymentName>>,
     /// Full names by address.
     pub(super) pointers: BTreeMap<Ipv4Addr, String>,
 }
@@ -181,6 +183,7 @@ impl Zone {
         let mut zone = Self {
             suffix: format!(".{network}"),
             names: BTreeMap::new(),
+            owners: BTreeMap::new(),
             pointers: BTreeMap::new(),
         };
         let own = asker.map(own_names).unwrap_or_default();
@@ -193,6 +196,8 @@ impl Zone {
                 if is_own || (asker.is_some() && !own.contains(name)) {
                     let short = zone.names.entry(name.clone()).or_default();
                     short.extend(addresses);
+                    let owners = zone.owners.entry(name.clone()).or_default();
+                    owners.push(deployment.name.clone());
                 }
             }
             zone.pointers.extend(theirs.pointers.clone());
@@ -205,6 +210,7 @@ impl Zone {
         let mut zone = Self {
             suffix: format!(".{name}"),
             names: BTreeMap::new(),
+            owners: BTreeMap::new(),
             pointers: BTreeMap::new(),
         };
         // A service without replicas keeps its name: they will come.
@@ -266,14 +272,15 @@ impl Zone {
     }
 }
 
-/// What a deployment calls its services, on any network.
+/// Returns the names of a deployment's services and replicas, on any network.
 fn own_names(deployment: &Deployment) -> BTreeSet<String> {
     let services = deployment.spec().services.iter();
     let names = services.flat_map(|(name, service)| {
         let aliases = service.networks.values().flat_map(|it| &it.aliases);
         std::iter::once(name.as_str()).chain(aliases.map(String::as_str))
     });
-    names.map(str::to_ascii_lowercase).collect()
+    let replicas = deployment.replicas.keys().map(|id| id.as_str());
+    names.chain(replicas).map(str::to_ascii_lowercase).collect()
 }
 
 /// What stands before [`DOMAIN`].
