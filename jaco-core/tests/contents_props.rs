@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::Content;
-use jaco_core::node::contents::{StoredContent, is_safe, named_by, plan};
+use jaco_core::node::contents::{StoredContent, is_safe, may_upload, named_by, plan};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
@@ -27,6 +27,24 @@ fn cluster(revisions: &[BTreeSet<u8>]) -> Cluster {
         cluster.deploy(spec).unwrap();
     }
     cluster
+}
+
+#[test]
+fn each_identity_keeps_a_share_of_the_upload_space() {
+    let state = Cluster::of(1).state;
+    let (size, since) = (16 << 20, state.clock);
+    let mut held = BTreeMap::new();
+    let accepted = ["a", "b", "c"].map(|identity| {
+        let mut sent = BTreeSet::new();
+        for hash in (0..20).map(|number| format!("{identity}{number}")) {
+            if may_upload(&state, &held, &sent, &hash, size) {
+                held.insert(hash.clone(), StoredContent { size, since });
+                sent.insert(hash);
+            }
+        }
+        sent.len()
+    });
+    assert_eq!(accepted, [8, 8, 2]);
 }
 
 proptest! {

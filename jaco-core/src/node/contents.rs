@@ -16,6 +16,10 @@ use crate::time::Timestamp;
 const UNNAMED_KEPT: Duration = Duration::from_secs(3600);
 /// Bytes that are kept of it; the oldest go first.
 const MAX_UNNAMED: u64 = 256 << 20;
+/// Bytes of unused uploads that one identity may have.
+const MAX_SHARE: u64 = MAX_UNNAMED / 2;
+/// Bytes that an identity may upload even when others have used up the space: two full applies.
+const GUARANTEED_SHARE: u64 = 32 << 20;
 
 /// A content on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +85,25 @@ pub fn has_room(state: &ClusterState, held: &BTreeMap<String, StoredContent>, si
     let unnamed = held.iter().filter(|(hash, _)| !named.contains(*hash));
     let bytes: u64 = unnamed.map(|(_, held)| on_disk(held.size)).sum();
     bytes + on_disk(size) <= MAX_UNNAMED
+}
+
+/// Returns true if an identity that has recently uploaded `sent` may upload the content `hash`.
+pub fn may_upload(
+    state: &ClusterState,
+    held: &BTreeMap<String, StoredContent>,
+    sent: &BTreeSet<String>,
+    hash: &str,
+    size: u64,
+) -> bool {
+    let named = named(state);
+    let unused = sent.difference(&named).filter(|other| *other != hash);
+    let sizes = unused
+        .filter_map(|other| held.get(other))
+        .map(|it| on_disk(it.size));
+    let own = sizes.sum::<u64>() + on_disk(size);
+    named.contains(hash)
+        || own <= GUARANTEED_SHARE
+        || (own <= MAX_SHARE && (held.contains_key(hash) || has_room(state, held, size)))
 }
 
 /// What a file takes, however little is in it.

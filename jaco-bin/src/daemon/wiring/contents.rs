@@ -18,7 +18,7 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity, NodeName};
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{Content, DeploymentSpec};
-use jaco_core::node::contents::{StoredContent, has_room, is_safe, named_by, plan};
+use jaco_core::node::contents::{StoredContent, is_safe, may_upload, named_by, plan};
 use jaco_core::ports::{Clock, Consensus, ConsensusError};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
@@ -79,10 +79,12 @@ impl Contents {
             jaco_adapters::system::require_room(&self.config.data_dir, size + MIN_FREE_BYTES);
         room.map_err(|error| self.failed(&error))?;
         let held = self.held().await?;
-        let is_here = held.contains_key(&sha256_hex(&bytes));
-        if !is_here && !has_room(&self.consensus.snapshot(), &held, size) {
-            let message = "too many uploads are not used by any deployment; unused ones are \
-                           deleted after an hour";
+        let (state, hash) = (self.consensus.snapshot(), sha256_hex(&bytes));
+        if !may_upload(&state, &held, &self.sent_by(by), &hash, size) {
+            let message = format!(
+                "too many uploads of \"{by}\" are not used by any deployment; unused ones are \
+                 deleted after an hour"
+            );
             let error = Error::new(ErrorCode::ValidationFailed, message);
             return Err(error.with("field", "contents"));
         }
@@ -93,6 +95,12 @@ impl Contents {
         sent.retain(|_, at| now.since(*at) < UPLOAD_LIFETIME);
         sent.insert((by.clone(), hash.clone()), now);
         Ok(hash)
+    }
+
+    fn sent_by(&self, by: &Identity) -> BTreeSet<String> {
+        let sent = self.sent.lock();
+        let own = sent.keys().filter(|(sender, _)| sender == by);
+        own.map(|(_, hash)| hash.clone()).collect()
     }
 
     async fn held(&self) -> Result<BTreeMap<String, StoredContent>, Error> {
