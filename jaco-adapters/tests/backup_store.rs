@@ -133,3 +133,17 @@ async fn a_store_that_checks_signatures_keeps_only_what_is_whole() {
     let refused = nowhere.names().await.unwrap_err();
     assert_eq!(refused, "it answers 404, NoSuchBucket");
 }
+
+#[tokio::test]
+async fn store_cannot_return_more_than_was_written() {
+    let (place, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let bucket = bucket(listener.local_addr().unwrap(), "");
+    store::serve(listener, place.path());
+    let open = || ObjectStore::new(&bucket, USER.1, scratch.path()).unwrap();
+    let store = open();
+    store.put("a", whole("short")).await.unwrap();
+    open().put("a", whole("much longer")).await.unwrap();
+    let refused = read(&store, "a").await.unwrap_err();
+    assert!(refused.contains("more than the 5 bytes"), "{refused}");
+}

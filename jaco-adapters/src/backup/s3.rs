@@ -1,5 +1,6 @@
 //! Scheduled backups in an S3-compatible store (ADR 0019).
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use hyper::body::{Frame, Incoming};
 use jaco_core::cluster::backup::destination::Bucket as Settings;
 use jaco_core::ports::container_runtime::Archive;
 use md5::{Digest, Md5};
+use parking_lot::Mutex;
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
@@ -32,6 +34,10 @@ const MIN_RATE: u64 = 50_000;
 const SIGNED_FOR: Duration = Duration::from_secs(3_600);
 /// Bytes of a list, or of the words for a refusal.
 const MAX_TEXT_BYTES: usize = 4 << 20;
+/// Pages of one list; stores return up to 1,000 objects on each.
+const MAX_LIST_PAGES: usize = 1_000;
+/// Bytes of all pages of one list.
+const MAX_LIST_BYTES: usize = 128 << 20;
 /// Bytes that are read from the disk at once.
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -53,6 +59,8 @@ pub struct ObjectStore {
     /// Where archives are on their way.
     scratch: PathBuf,
     client: web::WebClient<Body>,
+    /// The size of each archive that was written, which is the limit for reading it back.
+    written: Mutex<BTreeMap<String, u64>>,
 }
 
 impl ObjectStore {
@@ -79,6 +87,7 @@ impl ObjectStore {
             },
             scratch: scratch.to_owned(),
             client: web::client(TIMEOUT),
+            written: Mutex::default(),
         })
     }
 
@@ -154,10 +163,13 @@ impl Store for ObjectStore {
         let checksum = BASE64_STANDARD.encode(checksum.finalize());
         put.headers_mut().insert(CONTENT_MD5, checksum);
         self.send(put, (content(file), size)).await?;
+        self.written.lock().insert(name.to_owned(), size);
         Ok(size)
     }
 
     async fn get(&self, name: &str) -> Result<File, String> {
+        let size = *self.written.lock().get(name).ok_or(NOT_FOUND)?;
+        let mut received = 0;
         let key = self.key(name);
         let get = self.bucket.get_object(Some(&self.credentials), &key);
         let mut body = self.send(get, nothing()).await?.into_body();
@@ -169,6 +181,12 @@ impl Store for ObjectStore {
                 break;
             };
             if let Ok(piece) = frame.map_err(|error| error.to_string())?.into_data() {
+                received += piece.len() as u64;
+                if received > size {
+                    return Err(format!(
+                        "it returns more than the {size} bytes that were written"
+                    ));
+                }
                 file.write_all(&piece).await.map_err(words)?;
             }
         }
@@ -187,9 +205,15 @@ impl Store for ObjectStore {
         let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
         list.with_prefix(self.folder.clone());
         list.with_delimiter("/");
-        loop {
+        let mut bytes = 0;
+        for _ in 0..MAX_LIST_PAGES {
             let answer = self.send(list.clone(), nothing()).await?;
-            let page = parse_list(&text(answer).await?)?;
+            let text = text(answer).await?;
+            bytes += text.len();
+            if bytes > MAX_LIST_BYTES {
+                break;
+            }
+            let page = parse_list(&text)?;
             let keys = page.contents.iter();
             names.extend(keys.filter_map(|it| Some(it.key.strip_prefix(&self.folder)?.to_owned())));
             match page.next_continuation_token {
@@ -197,6 +221,10 @@ impl Store for ObjectStore {
                 None => return Ok(names),
             }
         }
+        Err(format!(
+            "its list exceeds {MAX_LIST_PAGES} pages or {} MiB",
+            MAX_LIST_BYTES >> 20
+        ))
     }
 
     async fn remove(&self, name: &str) -> Result<(), String> {

@@ -5,6 +5,19 @@
 
 use std::net::IpAddr;
 
+/// Networks that are not routed on the Internet: RFC 1918, RFC 6598, loopback; unique local
+/// and link-local addresses of IPv6.
+const PRIVATE: [&str; 8] = [
+    "10.0.0.0/8",
+    "172.16.0.0/12",
+    "192.168.0.0/16",
+    "100.64.0.0/10",
+    "127.0.0.0/8",
+    "::1",
+    "fc00::/7",
+    "fe80::/10",
+];
+
 /// The addresses that begin with the first `length` bits of `base`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Block {
@@ -91,4 +104,9 @@ pub fn apart(blocks: impl IntoIterator<Item = Block>) -> Vec<Block> {
         }
     }
     apart
+}
+
+/// Returns the blocks that are not routed on the Internet.
+pub(crate) fn private() -> impl Iterator<Item = Block> {
+    PRIVATE.into_iter().filter_map(Block::read)
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::backup::schedule::{Attempts, BackupSchedule, Rhythm};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
+use crate::node::blocks;
 use crate::time::Timestamp;
 
 /// `jaco backup schedule`.
@@ -100,4 +101,26 @@ fn member(
         bytes: last.as_ref().map(|last| last.bytes),
         file: last.map(|last| last.name),
     }
+}
+
+/// Returns a warning for the URL of a store that is reached without TLS outside a private network.
+pub fn cleartext_warning(endpoint: &str) -> Option<String> {
+    let authority = endpoint.strip_prefix("http://")?.split('/').next()?;
+    let host = match authority.strip_prefix('[') {
+        Some(rest) => rest.split(']').next()?,
+        None => authority.split(':').next()?,
+    };
+    let is_private = match host.parse() {
+        Ok(address) => blocks::private().any(|block| block.contains(address)),
+        Err(_) => {
+            let suffixes = [".internal", ".local", ".localhost", ".home.arpa"];
+            !host.contains('.') || suffixes.iter().any(|suffix| host.ends_with(suffix))
+        }
+    };
+    (!is_private).then(|| {
+        format!(
+            "Warning: requests to {host} are not encrypted. Backups are, but an eavesdropper can \
+             replay each request for an hour. Use an https:// endpoint."
+        )
+    })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_core::time::{Timestamp, in_words};
-use jaco_core::view::backup::ScheduledBackups;
+use jaco_core::view::backup::{ScheduledBackups, cleartext_warning};
 use serde_json::{Value, json};
 
 use super::file;
@@ -37,6 +37,9 @@ async fn schedule(context: &Context, args: BackupSchedule) -> Result<(), Failure
         let shown: ScheduledBackups = with_retries(|| client.backup_schedule(request)).await?;
         return context.printer.document(&shown, render);
     };
+    if let Some(warning) = args.endpoint.as_deref().and_then(cleartext_warning) {
+        context.printer.note(&warning);
+    }
     let secret_key = match destination.starts_with("s3://") {
         // Never an argument: others could read it there.
         true => file::typed("Secret access key (not shown): ")?,

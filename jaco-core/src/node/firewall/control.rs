@@ -12,18 +12,6 @@ use crate::cluster::state::ClusterState;
 use crate::node::blocks::{self, Block};
 use crate::node::mesh::resolved;
 
-/// Networks that are nobody's but their operator's: RFC 1918, RFC 6598, loopback; unique local
-/// and link-local addresses of IPv6.
-const PRIVATE: [&str; 8] = [
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-    "127.0.0.0/8",
-    "::1",
-    "fc00::/7",
-    "fe80::/10",
-];
 /// Who finds the API and raft open, by family: the set, its type, and the header of its addresses.
 const WELCOME: [(&str, &str, &str); 2] = [
     ("jaco_welcome", "ipv4_addr", "ip"),
@@ -122,7 +110,7 @@ pub(super) fn welcome(
     let tokens = tokens.filter(|it| it.used.is_none() && it.expires_at > state.clock);
     let invited = tokens.flat_map(|token| token.sans.iter().filter_map(|san| san.parse().ok()));
     let single = members.chain(invited).map(Block::from);
-    let private = PRIVATE.iter().filter_map(|text| Block::read(text));
+    let private = blocks::private();
     blocks::apart(private.chain(single).chain(local.allow.iter().copied()))
 }
 
