@@ -212,6 +212,7 @@ fn a_backup_under_writes_brings_the_cluster_back_on_a_new_host() {
     assert!(output.status.success(), "{said}");
     let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(restored["former_nodes"].as_array().unwrap().len(), 3);
+    assert!(restored["active_tokens"].to_string().contains("before"));
     second.start_daemon().unwrap();
     poll_until(SOON, "the one member leads", || {
         let status = cluster_status(second).unwrap_or_default();

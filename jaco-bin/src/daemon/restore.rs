@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::backup::{BackupMeta, restored};
+use jaco_core::cluster::backup::{BackupMeta, active_tokens, restored, without_tokens};
 use jaco_core::cluster::command::NewNode;
 use jaco_core::cluster::keys::{CA_KEY, state_keys_in};
 use jaco_core::error::{Error, ErrorCode};
@@ -30,6 +30,8 @@ pub struct Restore<'a> {
     pub name: Option<&'a str>,
     /// The daemon's configuration file.
     pub config: Option<&'a Path>,
+    /// Revokes all tokens in the backup.
+    pub revoke_tokens: bool,
 }
 
 /// What a host has become.
@@ -42,6 +44,8 @@ pub struct Restored {
     pub deployments: usize,
     /// The members that there were, with the `host:port` of their API.
     pub former: Vec<(NodeName, String)>,
+    /// The names of the tokens that work.
+    pub tokens: Vec<String>,
 }
 
 /// Checks the whole backup, then makes this host a member from its daemon's next start on.
@@ -83,7 +87,11 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
         serial,
         key_hash: wiring::key_hash(&leaf)?,
     };
-    let (state, member) = restored(&backup.state, &node, SystemClock.now())?;
+    let (mut state, member) = restored(&backup.state, &node, SystemClock.now())?;
+    if wanted.revoke_tokens {
+        state = without_tokens(state);
+    }
+    let tokens = active_tokens(&state);
     let chain = leaf + &cluster.chain();
     let identity = Identity {
         cluster_id: cluster.id.to_string(),
@@ -109,6 +117,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
         node: node.name,
         deployments: backup.state.deployments.len(),
         former,
+        tokens: tokens.iter().map(ToString::to_string).collect(),
         backup: backup.meta,
     })
 }

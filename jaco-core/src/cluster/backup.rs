@@ -9,11 +9,11 @@ pub mod schedule;
 
 use serde::{Deserialize, Serialize};
 
-use super::apply::replace_members;
+use super::apply::{replace_members, revoke_all_tokens};
 use super::command::NewNode;
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::error::{Error, ErrorCode};
-use crate::id::{ClusterId, MemberId};
+use crate::id::{ClusterId, Identity, MemberId};
 use crate::time::Timestamp;
 
 /// Terms by which a restored cluster is ahead of the backup: what members of the former cluster
@@ -90,4 +90,19 @@ pub fn restored(
     state.restored_at = Some(state.clock);
     let member = replace_members(&mut state, node)?;
     Ok((state, member))
+}
+
+/// Returns the names of the tokens that work in a restored state, sorted. They include those that
+/// were revoked after the backup.
+pub fn active_tokens(state: &ClusterState) -> Vec<Identity> {
+    let active = state.tokens.values().filter(|it| it.is_active(state.clock));
+    let mut names: Vec<Identity> = active.map(|token| token.identity.clone()).collect();
+    names.sort();
+    names
+}
+
+/// Returns a restored state in which no operator token or join token works.
+pub fn without_tokens(mut state: ClusterState) -> ClusterState {
+    revoke_all_tokens(&mut state);
+    state
 }

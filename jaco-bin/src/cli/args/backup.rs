@@ -86,6 +86,9 @@ pub(in crate::cli) struct Restore {
     /// Refuse unless this host has this name
     #[arg(long, value_name = "HOSTNAME")]
     pub(in crate::cli) name: Option<String>,
+    /// Revoke all tokens in the backup; otherwise those revoked since then work again
+    #[arg(long)]
+    pub(in crate::cli) revoke_tokens: bool,
     /// Configuration file of jacod
     #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
     pub(in crate::cli) config: Option<PathBuf>,

@@ -56,12 +56,14 @@ pub(in crate::cli) async fn restore(
         state_key: args.state_key.as_deref(),
         name: args.name.as_deref(),
         config: args.config.as_deref(),
+        revoke_tokens: args.revoke_tokens,
     };
     let Restored {
         backup,
         node,
         deployments,
         former,
+        tokens,
     } = restore::restore(&wanted).await?;
     let names: Vec<&str> = former.iter().map(|(name, _)| name.as_str()).collect();
     let document = json!({
@@ -72,6 +74,7 @@ pub(in crate::cli) async fn restore(
         "taken_at": backup.taken_at,
         "deployments": deployments,
         "former_nodes": names,
+        "active_tokens": tokens,
     });
     context.printer.document(&document, |_| {
         format!(
@@ -87,5 +90,14 @@ pub(in crate::cli) async fn restore(
          4. Schedule backups again (jaco backup schedule)",
         names.join(", ")
     ));
+    context.printer.note(&if tokens.is_empty() {
+        "5. No token works: issue new ones on this host (jaco token issue)".to_owned()
+    } else {
+        format!(
+            "5. These tokens work, even if they were revoked after the backup: {}\n   \
+             Revoke those again (jaco token revoke); a restore with --revoke-tokens revokes all",
+            tokens.join(", ")
+        )
+    });
     Ok(())
 }

@@ -28,6 +28,7 @@ pub(crate) use files::users as file_users;
 pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
 pub use tokens::check_join;
+pub(crate) use tokens::revoke_all as revoke_all_tokens;
 pub use volumes::{is_granted, users as volume_users};
 
 use std::collections::BTreeSet;

@@ -140,6 +140,24 @@ pub(super) fn revoke(
     Ok(Outcome::Done)
 }
 
+/// Revokes every active operator token, and deletes the join tokens.
+pub(crate) fn revoke_all(state: &mut ClusterState) {
+    let (now, local) = (state.clock, Identity::new("local"));
+    for (hash, mut token) in state.tokens.clone() {
+        if token.is_active(now) {
+            record(
+                state,
+                &local,
+                EventType::TokenRevoke,
+                &[("name", &token.identity)],
+            );
+            token.revoked_at = Some(now);
+            state.tokens.insert(hash, token);
+        }
+    }
+    state.join_tokens.clear();
+}
+
 /// Whether nobody but the unix sockets would run the cluster without this token.
 fn is_last(state: &ClusterState, caller: &Caller, hash: &str) -> bool {
     let counts = |token: &OperatorToken| {
