@@ -162,6 +162,7 @@ purge() {
         quietly sh /usr/lib/jaco/install.sh --purge
     fi
     # What stays.
+    [ ! -f /var/backups/jaco-state.key ] || echo /var/backups/jaco-state.key
     ! has docker || docker volume ls --quiet --filter label=jaco.cluster_id 2>/dev/null || true
 }
 

@@ -105,3 +105,9 @@ pub fn exposed(state: &ClusterState) -> ExposedSecrets {
     exposed.certificates = served.map(|it| it.domain.clone()).collect();
     exposed
 }
+
+/// Returns the cluster's secrets and configs, such as `secret/api-key`. Every member can read them,
+/// even if no deployment uses them.
+pub fn exposed_files(state: &ClusterState) -> Vec<String> {
+    state.files.keys().cloned().collect()
+}

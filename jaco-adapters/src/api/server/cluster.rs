@@ -172,6 +172,7 @@ impl Cluster for Api {
         let mut removed = json!({"hostname": node, "removed": true});
         if request.compromised {
             removed["exposed"] = json!(view::keys::exposed(&state));
+            removed["exposed"]["cluster_files"] = json!(view::keys::exposed_files(&state));
         }
         answer(&removed)
     }

@@ -56,17 +56,19 @@ pub(super) async fn run(
     }
     let answer = removed?;
     let exposed = serde_json::from_value(answer["exposed"].clone()).unwrap_or_default();
+    let files = answer["exposed"]["cluster_files"].clone();
+    let files: Vec<String> = serde_json::from_value(files).unwrap_or_default();
     context.printer.document(&answer, |_| match compromised {
         false => go_output::either(
             format!("{hostname} removed\n"),
             format!("Removed node {hostname}\n"),
         ),
-        true => format!("{hostname} removed\n{}", advice(&exposed)),
+        true => format!("{hostname} removed\n{}", advice(&exposed, &files)),
     })
 }
 
 /// What that node could read and only a person can replace.
-fn advice(exposed: &ExposedSecrets) -> String {
+fn advice(exposed: &ExposedSecrets, cluster_files: &[String]) -> String {
     let mut text = "\nJACO is replacing the CA, the state key and all certificate keys; `jaco \
                     cluster status` shows the progress.\n"
         .to_owned();
@@ -81,6 +83,9 @@ fn advice(exposed: &ExposedSecrets) -> String {
         if !names.is_empty() {
             text += &format!("The node had access to the {what} {}.\n", names.join(", "));
         }
+    }
+    for (kind, name) in cluster_files.iter().filter_map(|it| it.split_once('/')) {
+        text += &format!("It had the {kind} {name}: replace it with `jaco {kind} set {name}`.\n");
     }
     for registry in &exposed.registries {
         text += &format!(

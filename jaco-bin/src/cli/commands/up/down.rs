@@ -82,29 +82,51 @@ struct BareHost {
     host: String,
     /// Those that hold data of deployments.
     volumes: Vec<String>,
+    /// The path of the state key, which is kept if the host has backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state_key: Option<String>,
+}
+
+impl BareHost {
+    /// Parses the output of `purge`: names of volumes, and the absolute path of a kept state key.
+    fn parse(host: &str, output: &str) -> Self {
+        let lines = output.lines().map(str::to_owned);
+        let (mut paths, volumes): (Vec<_>, _) = lines.partition(|line| line.starts_with('/'));
+        Self {
+            host: host.to_owned(),
+            volumes,
+            state_key: paths.pop(),
+        }
+    }
+
+    fn render(&self) -> String {
+        let host = &self.host;
+        let mut text = format!("{host}: JACO is removed");
+        if !self.volumes.is_empty() {
+            let volumes = self.volumes.join(" ");
+            text += ", and data stays in Docker volumes\n";
+            text += &format!("  -> to delete it: docker volume rm {volumes}");
+        }
+        if let Some(path) = &self.state_key {
+            text += &format!(
+                "\n{host}: backups stay in /var/backups/jaco, with the unencrypted state key that \
+                 opens them\n  -> copy the key to a safe place, then: rm {path}"
+            );
+        }
+        text + "\n"
+    }
 }
 
 fn render(bare: &BareHosts) -> String {
-    let line = |BareHost { host, volumes }: &BareHost| match volumes.is_empty() {
-        true => format!("{host}: JACO is removed\n"),
-        false => {
-            let volumes = volumes.join(" ");
-            format!(
-                "{host}: JACO is removed, and data stays in Docker volumes\n  \
-                 -> to delete it: docker volume rm {volumes}\n"
-            )
-        }
-    };
-    bare.hosts.iter().map(line).collect()
+    bare.hosts.iter().map(BareHost::render).collect()
 }
 
 async fn purge(host: &Host) -> Result<BareHost, Finding> {
-    let volumes = host.run(&["purge"], &[]).await?;
-    let volumes = String::from_utf8_lossy(&volumes);
-    Ok(BareHost {
-        host: host.name().to_owned(),
-        volumes: volumes.lines().map(str::to_owned).collect(),
-    })
+    let output = host.run(&["purge"], &[]).await?;
+    Ok(BareHost::parse(
+        host.name(),
+        &String::from_utf8_lossy(&output),
+    ))
 }
 
 /// Removes the node, and waits until its daemon has handed over what it had.
@@ -161,4 +183,17 @@ fn forget(context: &Context, hosts: &[Host], goes_on: bool) -> Result<(), Failur
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn down_reports_a_state_key_that_stays_on_the_host() {
+        let text = BareHost::parse("n1", "/var/backups/jaco-state.key\njaco_shop_db\n").render();
+        assert!(text.contains("docker volume rm jaco_shop_db\n"), "{text}");
+        assert!(text.ends_with("rm /var/backups/jaco-state.key\n"), "{text}");
+        assert_eq!(BareHost::parse("n1", "").render(), "n1: JACO is removed\n");
+    }
 }
