@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, precheck};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower, MAX_ENTRY};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, Measured, Meter};
@@ -46,6 +46,8 @@ pub(super) struct Shared {
     pub(super) state: watch::Receiver<Arc<ClusterState>>,
     /// When this member led, or heard the one that leads.
     pub(super) leader_seen: parking_lot::Mutex<std::time::Instant>,
+    /// Held from the check of a command that may publish ports until it is applied.
+    pub(super) publishing: tokio::sync::Mutex<()>,
     /// The term that was last looked at, and since when.
     pub(super) term_began: parking_lot::Mutex<(u64, std::time::Instant)>,
 }
@@ -92,6 +94,16 @@ impl Shared {
         author: &Author,
         command: Command,
     ) -> Result<Applied, Refusal> {
+        let _publishing = if precheck::may_publish_ports(&command) {
+            Some(self.publishing.lock().await)
+        } else {
+            None
+        };
+        let state = Arc::clone(&self.state.borrow());
+        if let Err(refused) = precheck::check_on_leader(&state, author, &command) {
+            return Ok(Err(refused));
+        }
+        drop(state);
         let proposal = Proposal {
             at: self.clock.now(),
             identity: author.identity(&self.state.borrow()),

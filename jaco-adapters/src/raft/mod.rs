@@ -84,6 +84,7 @@ pub async fn open(
         peers,
         state,
         leader_seen: parking_lot::Mutex::new(Instant::now()),
+        publishing: tokio::sync::Mutex::new(()),
         term_began: parking_lot::Mutex::new((0, Instant::now())),
     });
     tokio::spawn(Arc::clone(&shared).follow_leader());

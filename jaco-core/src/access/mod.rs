@@ -11,6 +11,7 @@ pub mod entry;
 pub mod logins;
 mod rights;
 pub mod rpc;
+pub mod workloads;
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::Role;
+use super::{Role, workloads};
 
 /// What lets a caller in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,6 +189,7 @@ pub fn page() -> String {
     }
     section("The unix socket of the host itself", Need::Socket);
     section("A join token", Need::JoinToken);
+    workloads::describe(&mut page);
     page
 }
 

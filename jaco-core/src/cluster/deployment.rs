@@ -1,6 +1,6 @@
 //! Deployments: their revisions, rollouts and replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -125,6 +125,18 @@ impl Deployment {
             .spec
             .services
             .get(&replica.service)
+    }
+
+    /// Returns the revisions that can run without another command of a caller: the current one,
+    /// those of replicas, and those that a failed rollout would return to.
+    pub(crate) fn active_revisions(&self) -> impl Iterator<Item = &Arc<Revision>> {
+        let mut numbers = BTreeSet::from([self.current]);
+        numbers.extend(self.replicas.values().map(|replica| replica.revision));
+        let moving = self.rollouts.values().filter(|rollout| rollout.is_moving());
+        numbers.extend(moving.map(|rollout| rollout.from));
+        numbers
+            .into_iter()
+            .filter_map(|number| self.revisions.get(&number))
     }
 
     /// What the next replica of a service is, and the revision that it is made from.

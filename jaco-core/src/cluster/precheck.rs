@@ -1,26 +1,42 @@
 //! What a caller's command is refused for before it is written. `apply` cannot refuse it: an entry
 //! that one version has taken has to mean the same in the next one.
 
+mod deployments;
+mod host;
+
+use std::time::Duration;
+
 use super::apply::volume_users;
+use super::audit::EventType;
 use super::command::Command;
 use super::state::ClusterState;
 use super::volumes::VolumeId;
-use crate::access::{Caller, Role};
+use crate::access::{Author, Caller, Rights, Role};
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
+pub use deployments::{MAX_CLUSTER_PORTS, check_revision, may_publish_ports};
+
+/// Failed logins may fill one in this many places of the audit log.
+const LOGIN_SHARE_DIVISOR: usize = 10;
+/// The time between two `login_failed` events once that share is used up.
+const LOGIN_INTERVAL_BEYOND_SHARE: Duration = Duration::from_secs(86_400);
 
 /// Checks a command as the caller's node sees the cluster.
 ///
 /// # Errors
 /// `node_hosts_pinned_replicas` for a node that would take the latest copy of a volume along;
-/// `validation_failed` for the removal of something that does not exist.
+/// `validation_failed` for the removal of something that does not exist, and for failed logins
+/// beyond their share of the audit log; the errors of [`check_revision`].
 pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result<(), Error> {
-    let is_repeated = match command {
-        Command::Once { id, .. } => state.written.contains_key(id),
-        _ => false,
-    };
+    if is_repeated(state, command) {
+        return Ok(());
+    }
+    if matches!(command, Command::LoginFailed { .. }) {
+        return check_login_share(state);
+    }
+    deployments::check(state, &caller.rights, command.plain())?;
     // Who may not write the command learns that from `apply`, and nothing here.
-    if is_repeated || !caller.rights.has(Role::Admin, None) {
+    if !caller.rights.has(Role::Admin, None) {
         return Ok(());
     }
     let unknown = |field: &str, message: String| {
@@ -54,6 +70,56 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
         }
         _ => Ok(()),
     }
+}
+
+/// Checks the rules for deployments again on the leader: the caller's node may have a stale state
+/// or an older version.
+///
+/// # Errors
+/// Those of [`check_revision`].
+pub fn check_on_leader(
+    state: &ClusterState,
+    author: &Author,
+    command: &Command,
+) -> Result<(), Error> {
+    let rights = match author {
+        Author::Local { .. } => Some(Rights::every()),
+        Author::Token(hash) => {
+            let token = state.authenticate(hash, state.clock).ok();
+            token.map(|token| token.rights.clone())
+        }
+        Author::Member(_) => None,
+    };
+    match rights {
+        Some(rights) if !is_repeated(state, command) => {
+            deployments::check(state, &rights, command.plain())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn is_repeated(state: &ClusterState, command: &Command) -> bool {
+    matches!(command, Command::Once { id, .. } if state.written.contains_key(id))
+}
+
+/// Keeps unauthenticated clients from pushing other events out of the audit log.
+fn check_login_share(state: &ClusterState) -> Result<(), Error> {
+    let logins = || {
+        state
+            .audit
+            .iter()
+            .filter(|event| event.kind == EventType::LoginFailed)
+    };
+    let age = logins()
+        .next_back()
+        .map(|newest| state.clock.since(newest.at));
+    if age.is_none_or(|age| age >= LOGIN_INTERVAL_BEYOND_SHARE)
+        || logins().count() < state.audit_retention / LOGIN_SHARE_DIVISOR
+    {
+        return Ok(());
+    }
+    let message = "failed logins have used up their share of the audit log";
+    Err(Error::new(ErrorCode::ValidationFailed, message))
 }
 
 /// `apply` looks after the replicas that are there. The data of a service that is scaled to 0 or

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::spec::{
     ContainerSpec, DeploymentSpec, Hook, MountSource, NetworkMode, ServiceSpec, VolumeSpec,
 };
-use crate::id::DeploymentName;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, ServiceName};
 
 /// How far a service reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,11 +51,34 @@ pub struct Demand {
     pub value: String,
 }
 
+impl Demand {
+    /// Creates a demand for the right `host`.
+    pub(crate) fn host(key: &str, value: String) -> Self {
+        Self {
+            class: Class::Host,
+            key: key.to_owned(),
+            value,
+        }
+    }
+
+    /// Returns the error for a caller that lacks the right.
+    pub(crate) fn refusal(&self, service: &ServiceName) -> Error {
+        let (right, key, value) = (self.class.as_str(), &self.key, &self.value);
+        let message = format!(
+            "service \"{service}\" asks for {key}: {value}, which needs the right \"{right}\""
+        );
+        Error::new(ErrorCode::PermissionDenied, message)
+            .with("right", right)
+            .with("service", service)
+            .with("key", key)
+    }
+}
+
 /// What the nodes where a service may run let every workload have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allowed {
-    /// Host directories that may be mounted, with all below them.
+    /// Host directories that may be mounted. Paths below them start only in existing revisions.
     pub allow_binds: Vec<String>,
     /// Devices, by their path on the host.
     pub allow_devices: Vec<String>,
@@ -133,8 +157,62 @@ const SYSCTLS: [&str; 10] = [
 /// Log drivers that stay on the host and dial nobody.
 const LOG_DRIVERS: [&str; 4] = ["json-file", "local", "none", "journald"];
 
+/// A longer chain of `network_mode: service:` is not followed, and counts as the host's network.
+const MAX_NETWORK_HOPS: usize = 32;
+
 /// Everything that a service asks of its host.
 pub fn demands(spec: &DeploymentSpec, service: &ServiceSpec, allowed: &Allowed) -> Vec<Demand> {
+    let mut demands = replicated_demands(spec, service, allowed);
+    demands.extend(prechecked_demands(spec, service));
+    demands
+}
+
+/// Returns the demands that are checked only before a command is written. Earlier versions accepted
+/// them: their log entries must replay, and their containers must start again.
+pub(crate) fn prechecked_demands(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Demand> {
+    let mut demands = Vec::new();
+    if let NetworkMode::Service(with) = &service.network_mode
+        && leads_to_host_network(spec, with)
+    {
+        demands.push(Demand::host("network_mode", format!("service:{with}")));
+    }
+    for mount in &service.container.mounts {
+        if let MountSource::Volume { key, .. } = &mount.source
+            && let Some(volume) = spec.volumes.get(key)
+            && volume.external
+            && owner(volume).is_none()
+        {
+            demands.push(external_volume(key, volume));
+        }
+    }
+    // Other drivers, such as `cdi`, hand out any kind of device.
+    let drivers = service
+        .container
+        .gpus
+        .iter()
+        .filter_map(|gpu| gpu.driver.as_deref());
+    for driver in drivers.filter(|driver| !matches!(*driver, "" | "nvidia")) {
+        demands.push(Demand::host("gpus", format!("driver {driver}")));
+    }
+    demands
+}
+
+fn leads_to_host_network<'a>(spec: &'a DeploymentSpec, mut name: &'a ServiceName) -> bool {
+    for _ in 0..MAX_NETWORK_HOPS {
+        match spec.services.get(name).map(|service| &service.network_mode) {
+            Some(NetworkMode::Service(next)) => name = next,
+            mode => return mode == Some(&NetworkMode::Host),
+        }
+    }
+    true
+}
+
+/// Returns the demands that `apply` checks. The result for an existing log entry must not change.
+pub(crate) fn replicated_demands(
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    allowed: &Allowed,
+) -> Vec<Demand> {
     let mut demands = of_container(&service.container, allowed, &RESERVED_PATHS);
     if service.network_mode == NetworkMode::Host {
         demands.push(host_network());
@@ -151,11 +229,7 @@ pub fn demands(spec: &DeploymentSpec, service: &ServiceSpec, allowed: &Allowed) 
 }
 
 fn host_network() -> Demand {
-    Demand {
-        class: Class::Host,
-        key: "network_mode".to_owned(),
-        value: "host".to_owned(),
-    }
+    Demand::host("network_mode", "host".to_owned())
 }
 
 /// The furthest that demands reach.
@@ -261,12 +335,16 @@ pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<De
 
 /// An external volume that is named like those of another deployment.
 fn of_owner(deployment: &DeploymentName, key: &str, volume: &VolumeSpec) -> Option<Demand> {
-    let owner = volume.engine_name.strip_prefix("jaco_")?.split_once('_')?.0;
-    (volume.external && owner != deployment.as_str()).then(|| Demand {
-        class: Class::Host,
-        key: "volumes".to_owned(),
-        value: format!("{key}: external {}", volume.engine_name),
-    })
+    (volume.external && owner(volume)? != deployment.as_str()).then(|| external_volume(key, volume))
+}
+
+/// Returns the deployment in a name of the form `jaco_<deployment>_<key>`.
+fn owner(volume: &VolumeSpec) -> Option<&str> {
+    Some(volume.engine_name.strip_prefix("jaco_")?.split_once('_')?.0)
+}
+
+fn external_volume(key: &str, volume: &VolumeSpec) -> Demand {
+    Demand::host("volumes", format!("{key}: external {}", volume.engine_name))
 }
 
 /// The absolute paths in a volume's options: `/a` of `device: /a` and of `o: lowerdir=/b:/a,ro`.
@@ -301,7 +379,7 @@ fn is_safe_sysctl(name: &str) -> bool {
 }
 
 /// A path without empty, `.` and `..` names. `..` of the root is the root, as for the kernel.
-fn normal(path: &str) -> String {
+pub(crate) fn normal(path: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     for name in path.split('/') {
         match name {

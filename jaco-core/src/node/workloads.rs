@@ -14,7 +14,7 @@ use crate::manifest::spec::{ContainerSpec, Logging};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workloads {
-    /// Host directories that may be mounted, with all below them.
+    /// Host directories that may be mounted. Paths below them start only in existing revisions.
     pub allow_binds: Vec<String>,
     /// Devices, by their path on the host.
     pub allow_devices: Vec<String>,

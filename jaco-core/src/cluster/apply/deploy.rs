@@ -24,6 +24,7 @@ use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind};
 use crate::time::Timestamp;
 
+mod claims;
 mod rules;
 
 use rules::{check, may_use_files};

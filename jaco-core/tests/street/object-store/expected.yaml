@@ -6,6 +6,7 @@ volumes:
   disk2: {engine_name: disk2, external: true}
 services:
   store:
+    needs: host # an external volume
     image: quay.io/bucketful/store:RELEASE.2024-08-17
     command: [server, --console-address, ":9001", "/disk{1...2}"]
     environment:

@@ -130,6 +130,8 @@ impl Starts {
         }
         member.isolation_ready().await?;
         member.dns_ready().await;
+        // A path may have become a link during the waits above.
+        self.check_host_access(&request)?;
         tracing::info!(subsystem = "runtime", %replica, "starting container");
         member.runtime.start(&request).await?;
         member.meter.record(Measured::ContainerStarted);

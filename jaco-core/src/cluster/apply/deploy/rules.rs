@@ -1,8 +1,8 @@
 //! Rules of a deployment that only the whole cluster can check (spec 02).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use super::claims::{Claims, HostPort, host_ports};
 use crate::access::Rights;
 use crate::access::entry::Caller;
 use crate::cluster::addresses::{ADDRESSES_PER_NETWORK, Scope};
@@ -13,9 +13,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{NetworkName, NodeName, ServiceName};
 use crate::manifest::bounds::{self, MAX_CLUSTER_REPLICAS};
 use crate::manifest::host_access::{self, Allowed, Class};
-use crate::manifest::spec::{
-    DeploymentSpec, FileKind, NetworkMode, Placement, Protocol, ServiceSpec,
-};
+use crate::manifest::spec::{DeploymentSpec, FileKind, Placement, ServiceSpec};
 use crate::manifest::{BindKind, Bundle};
 
 /// Says whether the cluster as it is now can take this deployment.
@@ -36,15 +34,16 @@ pub(in crate::cluster) fn check(
     check_hosts(state, spec)?;
     check_network_sizes(spec)?;
     check_shared_networks(state, spec)?;
-    check_ports(spec, spec)?;
+    let claims = Claims::of(spec);
+    claims.check_ports(spec)?;
     for other in state
         .deployments
         .values()
         .filter(|other| other.name != spec.name)
     {
-        check_ports(spec, other.spec())?;
-        check_domains(spec, other)?;
-        check_replica_ids(spec, other)?;
+        claims.check_ports(other.spec())?;
+        claims.check_domains(other.spec())?;
+        claims.check_replica_ids(other.spec())?;
     }
     Ok(())
 }
@@ -118,19 +117,11 @@ pub(in crate::cluster) fn may_run(
         Class::Privileged => rights.allow_privileged,
     };
     if let Some(service) = spec.services.get(name) {
-        let demands = host_access::demands(spec, service, &allowed(state, service));
+        let demands = host_access::replicated_demands(spec, service, &allowed(state, service));
         let Some(first) = demands.iter().find(|demand| !has(demand.class)) else {
             return Ok(());
         };
-        let right = first.class.as_str();
-        let (key, value) = (&first.key, &first.value);
-        let message = format!(
-            "service \"{name}\" asks for {key}: {value}, which needs the right \"{right}\""
-        );
-        return Err(Error::new(ErrorCode::PermissionDenied, message)
-            .with("right", right)
-            .with("service", name)
-            .with("key", key));
+        return Err(first.refusal(name));
     }
     Ok(())
 }
@@ -187,15 +178,15 @@ fn check_hosts(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error>
 }
 
 fn check_network_sizes(spec: &DeploymentSpec) -> Result<(), Error> {
-    for network in spec.networks.keys() {
-        let wanted: usize = spec
-            .services
-            .values()
-            .filter(|service| service.networks.contains_key(network))
-            .filter(|service| service.placement != Placement::Global)
-            .map(|service| service.replicas as usize)
-            .sum();
-        if wanted > ADDRESSES_PER_NETWORK {
+    let mut addresses: BTreeMap<&NetworkName, usize> = BTreeMap::new();
+    let services = spec.services.values();
+    for service in services.filter(|service| service.placement != Placement::Global) {
+        for network in service.networks.keys() {
+            *addresses.entry(network).or_default() += service.replicas as usize;
+        }
+    }
+    for (network, wanted) in addresses {
+        if wanted > ADDRESSES_PER_NETWORK && spec.networks.contains_key(network) {
             return Err(network_full(spec, network, wanted));
         }
     }
@@ -211,124 +202,6 @@ fn network_full(spec: &DeploymentSpec, network: &NetworkName, wanted: usize) -> 
     Error::new(ErrorCode::SubnetPoolExhausted, message)
         .with("pool", format!("{}/{network}", spec.name))
         .with("allocated", ADDRESSES_PER_NETWORK)
-}
-
-/// A port of the host that a service needs.
-struct HostPort<'a> {
-    service: &'a ServiceName,
-    port: u16,
-    protocol: Protocol,
-    /// The service itself, if it listens where it runs and nowhere else.
-    listener: Option<&'a ServiceSpec>,
-}
-
-impl HostPort<'_> {
-    /// Whether both may want it on one node. Who sets constraints knows.
-    fn meets(&self, other: &Self) -> bool {
-        let may_share_node = |(ours, theirs): (&ServiceSpec, &ServiceSpec)| match (
-            &ours.placement,
-            &theirs.placement,
-        ) {
-            (Placement::Hosts(ours), Placement::Hosts(theirs)) => {
-                ours.iter().any(|host| theirs.contains(host))
-            }
-            _ => ours.constraints.is_empty() && theirs.constraints.is_empty(),
-        };
-        (self.port, self.protocol) == (other.port, other.protocol)
-            && self.listener.zip(other.listener).is_none_or(may_share_node)
-    }
-
-    fn verb(&self) -> &'static str {
-        match self.listener {
-            None => "publishes",
-            Some(_) => "is routed on",
-        }
-    }
-}
-
-/// The ports that a deployment publishes, and those on which routes expect its services on the
-/// host's network.
-fn host_ports(spec: &DeploymentSpec) -> impl Iterator<Item = HostPort<'_>> {
-    let routed = spec.routes.iter().filter_map(|route| {
-        let service = spec.services.get(&route.service)?;
-        (service.network_mode == NetworkMode::Host).then_some(HostPort {
-            service: &route.service,
-            port: route.port,
-            protocol: Protocol::Tcp,
-            listener: Some(service),
-        })
-    });
-    let published = spec.services.iter().flat_map(|(service, of)| {
-        of.ports.iter().map(move |port| HostPort {
-            service,
-            port: port.host,
-            protocol: port.protocol,
-            listener: None,
-        })
-    });
-    published.chain(routed)
-}
-
-/// No port of a node belongs to two services. Visitors of the second one would reach the first.
-fn check_ports(spec: &DeploymentSpec, other: &DeploymentSpec) -> Result<(), Error> {
-    for ours in host_ports(spec) {
-        let is_itself = |it: &HostPort<'_>| (&spec.name, ours.service) == (&other.name, it.service);
-        let mut theirs = host_ports(other).filter(|it| !is_itself(it));
-        if let Some(HostPort { service: owner, .. }) = theirs.find(|it| ours.meets(it)) {
-            let message = format!(
-                "service \"{}\" {} host port {}/{}, which service \"{owner}\" of deployment \
-                 \"{}\" owns",
-                ours.service,
-                ours.verb(),
-                ours.port,
-                ours.protocol,
-                other.name
-            );
-            return Err(Error::new(ErrorCode::PortConflict, message)
-                .with("owner", format!("{}/{owner}", other.name))
-                .with("port", ours.port));
-        }
-    }
-    Ok(())
-}
-
-fn check_domains(spec: &DeploymentSpec, other: &Arc<Deployment>) -> Result<(), Error> {
-    for route in &spec.routes {
-        if other
-            .spec()
-            .routes
-            .iter()
-            .any(|theirs| theirs.domain == route.domain)
-        {
-            let message = format!(
-                "domain \"{}\" belongs to deployment \"{}\"",
-                route.domain, other.name
-            );
-            return Err(Error::new(ErrorCode::ValidationFailed, message)
-                .with("field", "routes")
-                .with("owner", &other.name));
-        }
-    }
-    Ok(())
-}
-
-/// `a-b` with service `c` and `a` with service `b-c` would name the same containers.
-fn check_replica_ids(spec: &DeploymentSpec, other: &Arc<Deployment>) -> Result<(), Error> {
-    for name in spec.services.keys() {
-        let prefix = format!("{}-{name}", spec.name);
-        let theirs = other.spec().services.keys();
-        let mut theirs = theirs.filter(|theirs| format!("{}-{theirs}", other.name) == prefix);
-        if let Some(theirs) = theirs.next() {
-            let message = format!(
-                "replicas of service \"{name}\" would be named like those of service \
-                 \"{theirs}\" of deployment \"{}\"",
-                other.name
-            );
-            return Err(Error::new(ErrorCode::ValidationFailed, message)
-                .with("field", format!("services.{name}")));
-        }
-    }
-    Ok(())
 }
 
 /// The networks that the cluster does not make for the deployment exist already.

@@ -1,0 +1,133 @@
+//! Rules for commands that change a deployment or enter its containers.
+//!
+//! `restart` and the scheduler are exempt, so that a revision of an earlier version keeps running.
+
+use super::host;
+use crate::access::{Rights, Role};
+use crate::cluster::command::Command;
+use crate::cluster::state::ClusterState;
+use crate::error::{Error, ErrorCode};
+use crate::id::DeploymentName;
+use crate::manifest::spec::DeploymentSpec;
+
+/// Published ports of all deployments together. Every node listens on each of them, and Linux does
+/// not use such a port for outgoing connections, which have about 28,000.
+pub const MAX_CLUSTER_PORTS: usize = 5_000;
+
+/// Checks a command. A missing role, deployment or replica is left for `apply` to report.
+pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) -> Result<(), Error> {
+    let may_deploy = |name: &DeploymentName| rights.has(Role::Deploy, Some(name));
+    let find = |name: &DeploymentName| state.deployments.get(name).filter(|_| may_deploy(name));
+    let checked = match command {
+        Command::Apply { spec, .. } => {
+            may_deploy(&spec.name).then(|| check_revision(state, spec, rights))
+        }
+        Command::Rollback { deployment, to } => find(deployment)
+            .and_then(|it| it.revisions.get(&to.or_else(|| it.previous())?))
+            .map(|revision| check_revision(state, &revision.spec, rights)),
+        _ if rights.allow_host => None,
+        Command::Scale { deployment, .. } => {
+            find(deployment).map(|it| host::check(state, it.spec(), it.spec().services.keys()))
+        }
+        Command::OneOff {
+            deployment,
+            service,
+            ..
+        }
+        | Command::RunNow {
+            deployment,
+            service,
+        } => find(deployment).map(|it| host::check(state, it.spec(), [service])),
+        Command::Exec {
+            deployment,
+            replica,
+            ..
+        } => find(deployment)
+            .and_then(|it| Some(host::check_replica(state, it, it.replicas.get(replica)?))),
+        _ => None,
+    };
+    checked.unwrap_or(Ok(()))
+}
+
+/// Checks a spec that a caller with these rights would make the current revision.
+///
+/// # Errors
+/// `permission_denied`; `validation_failed` beyond [`MAX_CLUSTER_PORTS`].
+pub fn check_revision(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    rights: &Rights,
+) -> Result<(), Error> {
+    if !rights.allow_host {
+        host::check(state, spec, spec.services.keys())?;
+    }
+    if rights.deployments.is_some() {
+        check_shared_networks(state, spec)?;
+    }
+    check_port_count(state, spec)
+}
+
+/// Returns true if a command may publish ports. The leader checks and commits such commands one at
+/// a time: concurrent ones would each pass the limit, and exceed it together.
+pub fn may_publish_ports(command: &Command) -> bool {
+    match command.plain() {
+        Command::Apply { spec, .. } => port_count(spec) > 0,
+        Command::Rollback { .. } => true,
+        _ => false,
+    }
+}
+
+/// Refuses to join a shared network, where a service reaches those of other deployments.
+fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    let current = current_spec(state, &spec.name);
+    let mut shared = spec.networks.keys().filter(|network| network.is_shared());
+    let new = shared.find(|network| current.is_none_or(|it| !it.networks.contains_key(*network)));
+    let Some(network) = new else {
+        return Ok(());
+    };
+    let network = network.as_str().trim_start_matches('@');
+    let message = format!(
+        "\"{}\" is not on the shared network \"{network}\" yet: only a token for all deployments \
+         can add it",
+        spec.name
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message)
+        .with("right", "deploy, all deployments")
+        .with("network", network))
+}
+
+fn check_port_count(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    let own = port_count(spec);
+    if own <= current_spec(state, &spec.name).map_or(0, port_count) {
+        return Ok(());
+    }
+    let others = state
+        .deployments
+        .values()
+        .filter(|it| it.name != spec.name && !it.deleting);
+    let counts = others.filter_map(|other| {
+        other
+            .active_revisions()
+            .map(|it| port_count(&it.spec))
+            .max()
+    });
+    let all = own + counts.sum::<usize>();
+    if all <= MAX_CLUSTER_PORTS {
+        return Ok(());
+    }
+    let message =
+        format!("the cluster would publish {all} ports; at most {MAX_CLUSTER_PORTS} are allowed");
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "ports"))
+}
+
+fn current_spec<'a>(state: &'a ClusterState, name: &DeploymentName) -> Option<&'a DeploymentSpec> {
+    let deployment = state.deployments.get(name).filter(|it| !it.deleting)?;
+    Some(deployment.spec())
+}
+
+fn port_count(spec: &DeploymentSpec) -> usize {
+    spec.services
+        .values()
+        .map(|service| service.ports.len())
+        .sum()
+}

@@ -1,0 +1,122 @@
+//! Host access that needs the right `host` although `apply` accepts it.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::state::ClusterState;
+use crate::error::Error;
+use crate::id::ServiceName;
+use crate::manifest::host_access::{Demand, normal, prechecked_demands};
+use crate::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec};
+
+/// Checks services of a deployment for a caller without the right `host`.
+pub(super) fn check<'a>(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    names: impl IntoIterator<Item = &'a ServiceName>,
+) -> Result<(), Error> {
+    let mut protected = None;
+    for (name, service) in names
+        .into_iter()
+        .filter_map(|it| spec.services.get_key_value(it))
+    {
+        if let Some(demand) = prechecked_demands(spec, service).first() {
+            return Err(demand.refusal(name));
+        }
+        // The engine resolves a path again after the node has checked it. In between, a container
+        // that can write to a parent directory could replace it with a link to anywhere.
+        let listed = listed_directories(state, service);
+        for (path, is_writable) in binds(service) {
+            let reason = if let Some(parent) = parents(&path).find(|it| listed.contains(*it)) {
+                format!("workloads.allow_binds covers {parent}, but no path below it")
+            } else if is_writable
+                && listed.contains(&path)
+                && protected
+                    .get_or_insert_with(|| parents_of_binds(state))
+                    .contains(&path)
+            {
+                "writable, and a running service mounts a path below it".to_owned()
+            } else {
+                continue;
+            };
+            return Err(Demand::host("volumes", format!("{path} ({reason})")).refusal(name));
+        }
+    }
+    Ok(())
+}
+
+/// Checks a replica that a caller without the right `host` is about to enter.
+pub(super) fn check_replica(
+    state: &ClusterState,
+    deployment: &Deployment,
+    replica: &Replica,
+) -> Result<(), Error> {
+    let name = replica.service.base();
+    if let Some(revision) = deployment.revisions.get(&replica.revision) {
+        check(state, &revision.spec, [&name])?;
+    }
+    // During a rollout, it may share the network of a replica of another revision.
+    let (mut pending, mut seen) = (vec![replica], BTreeSet::new());
+    while let Some(holder) = pending.pop() {
+        match deployment.service_of(holder).map(|it| &it.network_mode) {
+            Some(NetworkMode::Service(with)) if seen.insert(with) => {
+                let local = deployment
+                    .replicas_of(with)
+                    .filter(|it| it.node == replica.node);
+                pending.extend(local.map(|it| &**it));
+            }
+            Some(NetworkMode::Host) if holder.id != replica.id => {
+                let value = format!("service:{}", holder.service);
+                return Err(Demand::host("network_mode", value).refusal(&name));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Returns `workloads.allow_binds` of all nodes where a service may run.
+fn listed_directories(state: &ClusterState, service: &ServiceSpec) -> BTreeSet<String> {
+    let nodes = state
+        .nodes
+        .values()
+        .filter(|node| match &service.placement {
+            Placement::Hosts(hosts) => hosts.contains(&node.name),
+            _ => true,
+        });
+    let reports = nodes.filter_map(|node| node.report.as_ref());
+    let listed = reports.flat_map(|report| &report.workloads.allow_binds);
+    listed.map(|path| normal(path)).collect()
+}
+
+/// Returns the directories above the binds of revisions that run without the right `host`. Earlier
+/// versions accepted paths below a listed directory.
+fn parents_of_binds(state: &ClusterState) -> BTreeSet<String> {
+    let revisions = state
+        .deployments
+        .values()
+        .flat_map(|it| it.active_revisions());
+    let services = revisions
+        .filter(|it| !it.granted.host)
+        .flat_map(|it| it.spec.services.values());
+    let mut all = BTreeSet::new();
+    for (path, _) in services.flat_map(binds) {
+        all.extend(parents(&path).map(str::to_owned));
+    }
+    all
+}
+
+/// Returns the normalized host path of each bind, and true if it is writable.
+fn binds(service: &ServiceSpec) -> impl Iterator<Item = (String, bool)> {
+    let mounts = service.container.mounts.iter();
+    mounts.filter_map(|mount| match &mount.source {
+        MountSource::Bind(bind) => Some((normal(&bind.path), !mount.read_only)),
+        _ => None,
+    })
+}
+
+/// Returns `/` and `/a` for `/a/b`.
+fn parents(path: &str) -> impl Iterator<Item = &str> {
+    let parents = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
+    parents.filter(|parent| parent.len() < path.len())
+}

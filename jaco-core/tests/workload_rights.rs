@@ -1,0 +1,228 @@
+//! The rules of `docs/reference/rights.md` for compose keys, checked as a leader checks them.
+
+use std::sync::Arc;
+
+use jaco_core::access::workloads::{ExtraRight, WORKLOAD_RULES};
+use jaco_core::access::{Author, Rights, Role};
+use jaco_core::cluster::one_off::OneOffRequest;
+use jaco_core::cluster::precheck::check_on_leader;
+use jaco_core::cluster::{Command, Entry, Proposal, apply};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
+use jaco_core::manifest::spec::FileKind;
+use jaco_core::manifest::{Bundle, parse};
+use jaco_testkit::builders::{Cluster, capacity, node_report};
+
+/// Creates a cluster with the tokens `plain` and `all`, and one without each extra right.
+fn cluster(allow_binds: &[&str]) -> Cluster {
+    let mut cluster = Cluster::of(1);
+    let mut report = Box::new(node_report("n1", capacity()));
+    report.workloads.allow_binds = allow_binds.iter().map(ToString::to_string).collect();
+    cluster.must(Command::NodeReport {
+        node: NodeName::new("n1"),
+        report,
+    });
+    cluster.must(Command::NetworkCreate {
+        name: "backend".into(),
+    });
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "key".into(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+    let mut issue = |name: &str, change: fn(&mut Rights)| {
+        let mut rights = Rights {
+            role: Role::Deploy,
+            ..Rights::every()
+        };
+        change(&mut rights);
+        cluster.must(Command::TokenIssue {
+            hash: name.to_owned(),
+            name: Identity::new(name),
+            rights,
+            ttl: None,
+        });
+    };
+    issue("all", |_| {});
+    issue("plain", |it| it.allow_host = false);
+    issue("unprivileged", |it| it.allow_privileged = false);
+    issue("bound", |it| {
+        it.deployments = Some([DeploymentName::new("shop")].into());
+    });
+    cluster
+}
+
+fn manifests(example: &str, declared: &str) -> Command {
+    let has_agent = example.contains("service:agent");
+    let agent = if has_agent {
+        "  agent: {image: a, network_mode: host}\n"
+    } else {
+        ""
+    };
+    compose(&format!(
+        "services:\n{agent}  web:\n    image: a\n    {example}\n{declared}\n"
+    ))
+}
+
+fn compose(text: &str) -> Command {
+    let bundle = Bundle {
+        jaco: "deployment: shop\nservices: [{name: web, allow_privileged: true}]\n".to_owned(),
+        compose: text.to_owned(),
+        ..Bundle::default()
+    };
+    let spec = parse(&bundle).unwrap_or_else(|report| panic!("{text}: {:?}", report.to_error()));
+    Command::Apply {
+        bundle: Arc::new(bundle),
+        spec: Arc::new(spec),
+        privileged: true,
+    }
+}
+
+/// Applies an entry that is in the log already.
+fn replay(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
+    let proposal = Proposal {
+        at: cluster.now,
+        identity: Identity::new(token),
+        author: Some(Author::Token(token.to_owned())),
+        command,
+    };
+    let index = cluster.state.index + 1;
+    apply(&mut cluster.state, &Entry { index, proposal }).map(drop)
+}
+
+fn write(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
+    check_on_leader(&cluster.state, &Author::Token(token.to_owned()), &command)?;
+    replay(cluster, token, command)
+}
+
+/// Deploys what a command of `jaco` needs, and returns the command.
+fn prepare(cluster: &mut Cluster, word: &str, example: Command) -> Command {
+    if word == "apply" {
+        return example;
+    }
+    write(cluster, "all", example).unwrap();
+    cluster.settle();
+    let (deployment, service) = (DeploymentName::new("shop"), ServiceName::new("web"));
+    match word {
+        "rollback" => {
+            write(cluster, "all", manifests("", "")).unwrap();
+            Command::Rollback {
+                deployment,
+                to: Some(1),
+            }
+        }
+        "scale" => Command::Scale {
+            deployment,
+            service,
+            replicas: 0,
+        },
+        "exec" => Command::Exec {
+            deployment,
+            replica: "shop-web-1".into(),
+            port: None,
+        },
+        "run" => Command::OneOff {
+            deployment,
+            service,
+            wanted: OneOffRequest::default(),
+            attendant: NodeName::new("n1"),
+        },
+        other => panic!("no test for `jaco {other}`"),
+    }
+}
+
+#[test]
+fn every_documented_rule_is_enforced_for_its_commands() {
+    for rule in WORKLOAD_RULES {
+        let lacking = match rule.right {
+            ExtraRight::Host => "plain",
+            ExtraRight::Privileged => "unprivileged",
+            ExtraRight::AllDeployments => "bound",
+        };
+        for word in ExtraRight::Host.commands() {
+            let mut cluster = cluster(&["/srv"]);
+            let command = prepare(&mut cluster, word, manifests(rule.example, rule.declared));
+            let refusal = write(&mut cluster.clone(), lacking, command.clone()).err();
+            let expected = rule
+                .right
+                .commands()
+                .contains(word)
+                .then_some(ErrorCode::PermissionDenied);
+            assert_eq!(refusal.map(|it| it.code), expected, "{word}: {rule:?}");
+            assert_eq!(
+                write(&mut cluster, "all", command),
+                Ok(()),
+                "{word}: {rule:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn revisions_of_earlier_versions_replay_and_restart() {
+    for (token, example, declared) in [
+        ("plain", "volumes: [/srv/www:/www]", ""),
+        (
+            "plain",
+            "volumes: [db:/db]",
+            "volumes: {db: {external: true}}",
+        ),
+        ("plain", "gpus: [{driver: cdi}]", ""),
+        (
+            "bound",
+            "networks: [backend]",
+            "networks: {backend: {external: true}}",
+        ),
+    ] {
+        let mut cluster = cluster(&["/srv"]);
+        replay(&mut cluster, token, manifests(example, declared)).unwrap();
+        let restart = Command::Restart {
+            deployment: DeploymentName::new("shop"),
+            service: None,
+        };
+        write(&mut cluster, token, restart).unwrap();
+        // A deployment stays on its shared networks; host access needs the right again.
+        let again = write(&mut cluster, token, manifests(example, declared));
+        assert_eq!(again.is_ok(), token == "bound", "{example}");
+    }
+}
+
+#[test]
+fn bind_needs_host_if_a_container_could_replace_its_path() {
+    let bind = |text: &str| manifests(&format!("volumes: ['{text}']"), "");
+    let is_accepted =
+        |cluster: &Cluster, text| write(&mut cluster.clone(), "plain", bind(text)).is_ok();
+    let mut cluster = cluster(&["/srv/", "/srv/nested", "/mnt/a"]);
+    for text in ["/srv:/x", "/srv/a/..:/x", "/mnt/a/:/x"] {
+        assert!(is_accepted(&cluster, text), "{text}");
+    }
+    for text in ["/srv/a:/x:ro", "//srv/./a:/x", "/srv/nested:/x", "/mnt:/x"] {
+        assert!(!is_accepted(&cluster, text), "{text}");
+    }
+    replay(&mut cluster, "plain", bind("/srv/old:/x")).unwrap();
+    assert!(!is_accepted(&cluster, "/srv:/x"));
+    assert!(is_accepted(&cluster, "/srv:/x:ro"));
+}
+
+#[test]
+fn sidecar_needs_host_while_the_old_host_replica_runs() {
+    let mut cluster = cluster(&[]);
+    let exec = prepare(
+        &mut cluster,
+        "exec",
+        manifests("network_mode: service:agent", ""),
+    );
+    let off_host = "services: {agent: {image: a}, web: {image: a, network_mode: 'service:agent'}}";
+    write(&mut cluster, "plain", compose(off_host)).unwrap();
+    let refused = write(&mut cluster, "plain", exec).unwrap_err();
+    assert_eq!(refused.details["key"], "network_mode");
+}
+
+#[test]
+fn volumes_named_like_the_deployment_need_no_right() {
+    for declared in ["{}", "{external: true, name: jaco_shop_db}"] {
+        let command = manifests("volumes: [db:/db]", &format!("volumes: {{db: {declared}}}"));
+        write(&mut cluster(&[]), "plain", command).unwrap();
+    }
+}
