@@ -23,6 +23,7 @@ mod ending_props;
 mod engine_features;
 mod error_pages;
 mod examples_are_valid;
+mod exposure;
 mod failed_runs;
 mod failure_reasons;
 mod firewall_props;

@@ -3,15 +3,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::Request;
 use jaco_core::cluster::state::CertificateStatus;
+use jaco_core::cluster::vouching::{UnknownKey, unknown_key};
 use jaco_core::id::NodeName;
 use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;
 
 use super::consensus::Shared;
+use super::inquiries::{self, Inquiry};
 use crate::transport::gate::Gate;
 use crate::transport::incoming::Connection;
 
@@ -26,7 +29,14 @@ pub struct MemberGate {
     /// Keys of no known member that were accepted while there was no leader: this copy of the state
     /// was too old to know them.
     pub(super) newer: Arc<Mutex<BTreeSet<String>>>,
+    /// Keys that other members are being asked about.
+    pub(super) inquiring: Arc<Mutex<BTreeSet<String>>>,
 }
+
+/// Unknown keys that other members are asked about at once.
+const MAX_INQUIRIES: usize = 64;
+/// The pause before the next inquiry about a key that no member vouched for.
+const INQUIRY_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Calls allowed to members that this copy does not know yet: without them it would stay outdated.
 const CONSENSUS: [&str; 5] = ["Append", "Vote", "PreVote", "TransferLeader", "Snapshot"];
@@ -63,14 +73,49 @@ impl MemberGate {
                 refused("this certificate belongs to a member that was removed")
             }
             CertificateStatus::Unknown => {
-                let is_let = newer.contains(key) || !self.shared.hears_leader();
-                if is_let && is_consensus {
+                if is_consensus && (newer.contains(key) || self.accepts(key, &shown.serial)) {
                     newer.insert(key.to_owned());
                     return Ok(None);
                 }
                 refused("this certificate does not belong to a member")
             }
         }
+    }
+
+    /// Returns true if an unknown key needs no member to vouch for it.
+    fn accepts(&self, key: &str, serial: &str) -> bool {
+        let shared = &self.shared;
+        let response = unknown_key(&shared.state.borrow(), shared.me, shared.hears_leader());
+        let UnknownKey::Ask(addresses) = response else {
+            return response == UnknownKey::Accept;
+        };
+        let mut inquiring = self.inquiring.lock();
+        if inquiring.len() < MAX_INQUIRIES && inquiring.insert(key.to_owned()) {
+            // An inquiry can take longer than the sender waits; raft repeats the message.
+            tokio::spawn(
+                self.clone()
+                    .inquire(addresses, key.to_owned(), serial.to_owned()),
+            );
+        }
+        false
+    }
+
+    async fn inquire(self, addresses: Vec<String>, key_hash: String, serial: String) {
+        let inquiry = Inquiry::IsMember {
+            key_hash: &key_hash,
+            serial: &serial,
+        };
+        if inquiries::any(&self.shared.peers, &addresses, inquiry).await {
+            self.newer.lock().insert(key_hash.clone());
+        } else {
+            tracing::warn!(
+                subsystem = "raft",
+                key_hash,
+                "refused a key that no member vouches for"
+            );
+            tokio::time::sleep(INQUIRY_RETRY_AFTER).await;
+        }
+        self.inquiring.lock().remove(&key_hash);
     }
 }
 

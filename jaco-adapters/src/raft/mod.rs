@@ -3,6 +3,7 @@
 mod consensus;
 mod disk;
 mod gate;
+mod inquiries;
 mod log_store;
 mod network;
 mod recover;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use jaco_core::cluster::Command;
 use jaco_core::id::MemberId;
 use jaco_core::ports::{Clock, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
@@ -36,6 +38,7 @@ pub use types::{Peer, Record, Types};
 use crate::transport::proto::internal::raft_server::RaftServer;
 use consensus::Shared;
 use disk::{Disk, LOG_FILE};
+use inquiries::Inquiry;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
@@ -153,12 +156,26 @@ impl RaftConsensus {
         MemberGate {
             shared: Arc::clone(&self.shared),
             newer: Arc::default(),
+            inquiring: Arc::default(),
         }
     }
 
     /// Whether this member leads, or has recently heard from the leader.
     pub fn hears_leader(&self) -> bool {
         self.shared.hears_leader()
+    }
+
+    /// Returns true if a reachable member could not decode this command in the log.
+    pub async fn is_too_new(&self, command: &Command) -> bool {
+        let addresses: Vec<String> = {
+            let state = self.shared.state.borrow();
+            let others = state
+                .nodes
+                .values()
+                .filter(|it| it.member != self.shared.me);
+            others.map(|node| node.cluster_address.clone()).collect()
+        };
+        inquiries::any(&self.shared.peers, &addresses, Inquiry::IsTooNew(command)).await
     }
 
     /// Channels to the other members, for everything besides consensus.

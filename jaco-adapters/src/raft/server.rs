@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, Command};
+use jaco_core::cluster::{Applied, Command, vouching};
 use openraft::raft::AppendEntriesResponse;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -160,6 +160,19 @@ impl Service for Handler {
 
     async fn read_index(&self, _: Request<Frame>) -> Reply<Frame> {
         encode(&self.shared.read_index().await)
+    }
+
+    async fn vouch(&self, request: Request<Frame>) -> Reply<Frame> {
+        let (key_hash, serial): (String, String) = decode(request.get_ref())?;
+        encode(&vouching::vouches(
+            &self.shared.state.borrow(),
+            &key_hash,
+            &serial,
+        ))
+    }
+
+    async fn understands(&self, request: Request<Frame>) -> Reply<Frame> {
+        encode(&decode::<Command>(request.get_ref()).is_ok())
     }
 }
 

@@ -32,6 +32,7 @@ pub mod traffic;
 pub mod usage;
 pub mod volumes;
 pub mod voters;
+pub mod vouching;
 
 pub use apply::apply;
 pub use command::{Applied, Command, Entry, Outcome, Proposal};
