@@ -17,6 +17,7 @@ mod mail;
 mod member_tls;
 mod otlp;
 mod raft_frames;
+mod raft_inquiries;
 mod raft_store;
 mod release;
 mod rights;

@@ -129,6 +129,10 @@ fn regression_images_that_nothing_needs_go_and_foreign_ones_never() {
     assert!(named(&list).contains(ours.as_str()), "{list}");
     let pruned = host.jaco_json(&["image", "prune"]).unwrap();
     assert_eq!(named(&pruned), BTreeSet::new(), "all is needed");
+    poll_until(SOON, "the audit event in the daemon's log", || {
+        host.daemon().log_tail(1_000).contains("image_prune")
+    })
+    .unwrap();
 
     host.jaco_text(&["delete", "web"]).unwrap();
     poll_until(SOON, "the deployment is gone", || {

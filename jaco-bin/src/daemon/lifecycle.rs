@@ -77,7 +77,7 @@ pub fn run(args: &Args) -> Result<(), Failure> {
 /// Logs to the journal with fields, to a terminal as text, and else as JSON.
 fn start_logging(level: &str, spans: Option<&wiring::Spans>) {
     let filter = EnvFilter::new(format!(
-        "{level},openraft=off,bollard=warn,hyper=warn,h2=warn,opentelemetry=off,{}=off",
+        "{level},audit=info,openraft=off,bollard=warn,hyper=warn,h2=warn,opentelemetry=off,{}=off",
         wiring::SPANS
     ));
     let registry = tracing_subscriber::registry().with(spans.map(wiring::Spans::layer));

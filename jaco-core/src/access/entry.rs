@@ -74,6 +74,8 @@ pub fn need(command: &Command) -> Need<'_> {
         | Command::RegistryLogout { .. }
         | Command::ReceiverSet { .. }
         | Command::ReceiverRemove { .. }
+        | Command::ImagePush { .. }
+        | Command::ImagePrune
         | Command::CertificateRenew { .. } => Need::Role(Role::Admin, None),
         Command::TokenRevoke { name, .. } => Need::Named(name),
         Command::Apply { spec, .. } => deploy(&spec.name),

@@ -58,6 +58,8 @@ pub enum EventType {
     RestoreCompleted,
     UpgradeSucceeded,
     UpgradeFailed,
+    ImagePush,
+    ImagePrune,
     /// One of a newer version, which this node ran before.
     #[serde(other)]
     Newer,
@@ -113,6 +115,8 @@ impl EventType {
         EventType::RestoreCompleted,
         EventType::UpgradeSucceeded,
         EventType::UpgradeFailed,
+        EventType::ImagePush,
+        EventType::ImagePrune,
     ];
 
     /// The lower snake_case name.
@@ -165,6 +169,8 @@ impl EventType {
             EventType::RestoreCompleted => "restore_completed",
             EventType::UpgradeSucceeded => "upgrade_succeeded",
             EventType::UpgradeFailed => "upgrade_failed",
+            EventType::ImagePush => "image_push",
+            EventType::ImagePrune => "image_prune",
             EventType::Newer => "newer",
         }
     }

@@ -304,6 +304,10 @@ pub enum Command {
         node: NodeName,
         observations: Vec<Observed>,
     },
+    /// Records that a caller is about to load an image on nodes.
+    ImagePush { image: String, id: String },
+    /// Records that a caller is about to remove unused images.
+    ImagePrune,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // as serde calls it
@@ -320,6 +324,12 @@ impl Command {
         }
     }
 
+    /// Returns true for an audit record that earlier versions cannot decode. It is left out of the
+    /// log while a member runs such a version.
+    pub fn is_optional_record(&self) -> bool {
+        matches!(self, Self::ImagePush { .. } | Self::ImagePrune)
+    }
+
     /// Whether this only lets the caller do something, and records it.
     pub(crate) fn only_admits(&self) -> bool {
         matches!(
@@ -330,6 +340,8 @@ impl Command {
                 | Self::ShowSecrets { .. }
                 | Self::Volume { .. }
                 | Self::Exec { .. }
+                | Self::ImagePush { .. }
+                | Self::ImagePrune
         )
     }
 

@@ -320,7 +320,9 @@ impl Cluster for Api {
         answer(&self.control_plane.images(false).await.map_err(refuse)?)
     }
 
-    async fn prune_images(&self, _: Request<proto::Empty>) -> Answer {
+    async fn prune_images(&self, request: Request<proto::Empty>) -> Answer {
+        let (caller, _) = self.open(request)?;
+        self.write(&caller, Command::ImagePrune).await?;
         answer(&self.control_plane.images(true).await.map_err(refuse)?)
     }
 }

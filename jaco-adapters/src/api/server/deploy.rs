@@ -113,7 +113,7 @@ impl Deploy for Api {
         request: Request<Streaming<proto::ImagePiece>>,
     ) -> Reply<Self::PushImageStream> {
         // Who may load an archive may give any image any name: that is for admins.
-        let (_, mut pieces) = self.open(request)?;
+        let (caller, mut pieces) = self.open(request)?;
         let first = pieces.next().await.transpose()?.unwrap_or_default();
         let image = PushedImage {
             name: first.name,
@@ -121,6 +121,11 @@ impl Deploy for Api {
             arch: first.arch,
             to: first.to.into_iter().map(NodeName::new).collect(),
         };
+        let record = Command::ImagePush {
+            image: image.name.clone(),
+            id: image.id.clone(),
+        };
+        self.write(&caller, record).await?;
         let (sender, receiver) = mpsc::channel(1);
         let control_plane = Arc::clone(&self.control_plane);
         let turns = Arc::clone(&self.pushes);

@@ -23,6 +23,15 @@ impl ActiveMember {
     pub(super) async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
         let command = caller.once(command);
         precheck::check(&self.services.consensus.snapshot(), caller, &command)?;
+        if command.is_optional_record() && self.services.consensus.is_too_new(&command).await {
+            tracing::warn!(
+                subsystem = "audit",
+                identity = %caller.identity,
+                ?command,
+                "skipped an audit event that an older member cannot decode"
+            );
+            return Ok(Outcome::Done);
+        }
         let id = match &command {
             Command::Once { id, .. } => Some(id.clone()),
             _ => None,

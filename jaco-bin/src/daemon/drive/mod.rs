@@ -1,6 +1,7 @@
 //! The drivers: each waits for a change, takes a snapshot of the state, asks the core what to do,
 //! does it through ports, and reports the result. None of them decides anything.
 
+mod audit;
 mod backups;
 mod certs;
 mod clock;
@@ -32,6 +33,7 @@ pub(super) fn start(member: &Arc<Member>, services: &MemberServices) {
     let member = || Arc::clone(member);
     let node_keys = || Arc::clone(&services.keys);
     let store = || Arc::clone(&services.contents);
+    tokio::spawn(audit::run(member(), member().state().index));
     tokio::spawn(scheduler::run(member()));
     tokio::spawn(membership::run(member()));
     tokio::spawn(heartbeat::run(member(), node_keys()));

@@ -109,6 +109,10 @@ pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, comm
             EventType::BackupTaken,
             &[("node", node), ("file", &saved.name)],
         ),
+        Command::ImagePush { image, id } => {
+            event(EventType::ImagePush, &[("image", image), ("id", id)]);
+        }
+        Command::ImagePrune => event(EventType::ImagePrune, &[]),
         Command::ShowSecrets { deployment } => {
             event(EventType::SecretsShown, &[("deployment", deployment)]);
         }

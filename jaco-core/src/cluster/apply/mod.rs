@@ -246,7 +246,9 @@ fn run(state: &mut ClusterState, caller: &Caller, command: &Command) -> Applied 
             deployment,
             replica,
         } => one_offs::end(state, deployment, replica),
-        Command::LoginFailed { .. } => Ok(Outcome::Done),
+        Command::LoginFailed { .. } | Command::ImagePush { .. } | Command::ImagePrune => {
+            Ok(Outcome::Done)
+        }
         Command::Delete { deployment } => deploy::delete(state, identity, deployment),
         Command::Rollback { deployment, to } => deploy::rollback(state, caller, deployment, *to),
         Command::Scale {
