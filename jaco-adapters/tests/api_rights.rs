@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use http_body_util::{BodyExt, Full};
 use jaco_adapters::api::client::messages as proto;
-use jaco_adapters::api::server::{Authentication, Gate, routes};
+use jaco_adapters::api::server::{Authentication, Gate, MANIFEST_TURNS, routes};
 use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming::Connection;
 use jaco_core::access::rpc::{Need, RPCS, Rpc};
@@ -18,11 +19,13 @@ use jaco_core::cluster::{Command, Entry, Proposal, apply};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity, NodeName};
+use jaco_core::node::backlog::{MAX_BYTES_PER_IDENTITY, MAX_THREADS};
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::StateCalls;
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use prost::Message;
+use tokio::sync::oneshot;
 use tonic::body::Body;
 use tower::{Layer, ServiceExt};
 
@@ -186,19 +189,14 @@ async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<Stri
     };
     let plane = || Arc::clone(daemon) as Arc<dyn ControlPlane>;
     let service = Gated(Gate::new(plane(), entrance)).layer(routes(plane()));
-    let message = request(rpc);
-    let mut framed = vec![0];
-    framed.extend(u32::try_from(message.len()).unwrap().to_be_bytes());
-    framed.extend(message);
+    let body = framed(request(rpc));
     let mut request = http::Request::post(format!("http://daemon/jaco.v1.{}", rpc.path))
         .header("content-type", "application/grpc")
         .header("te", "trailers");
     if let Some(token) = who {
         request = request.header("authorization", format!("Bearer {token}"));
     }
-    let mut request = request
-        .body(Body::new(Full::new(Bytes::from(framed))))
-        .unwrap();
+    let mut request = request.body(body).unwrap();
     request.extensions_mut().insert(Connection {
         address: Some(SocketAddr::from(([192, 0, 2, 1], 9))),
         certificate: None,
@@ -218,12 +216,20 @@ async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<Stri
     let status = tonic::Status::from_header_map(&trailers);
     match status.filter(|status| status.code() != tonic::Code::Ok) {
         None => Ok(told),
-        Some(status) => {
-            let error = status.metadata().get_bin("jaco-error-bin");
-            let json = error.unwrap().to_bytes().unwrap();
-            Err(serde_json::from_slice::<Error>(&json).unwrap().code)
-        }
+        Some(status) => Err(error_in(&status).code),
     }
+}
+
+fn framed(message: Vec<u8>) -> Body {
+    let mut framed = vec![0];
+    framed.extend(u32::try_from(message.len()).unwrap().to_be_bytes());
+    framed.extend(message);
+    Body::new(Full::new(Bytes::from(framed)))
+}
+
+fn error_in(status: &tonic::Status) -> Error {
+    let error = status.metadata().get_bin("jaco-error-bin");
+    serde_json::from_slice(&error.unwrap().to_bytes().unwrap()).unwrap()
 }
 
 const REFUSALS: [ErrorCode; 3] = [
@@ -350,4 +356,76 @@ async fn a_stranger_is_refused_before_its_body_is_read() {
     let answer = answer.expect("it does not wait for the body").unwrap();
     let status = tonic::Status::from_header_map(answer.headers()).unwrap();
     assert_eq!(status.code(), tonic::Code::Unauthenticated);
+}
+
+fn rpc(path: &str) -> &'static Rpc {
+    RPCS.iter().find(|rpc| rpc.path == path).unwrap()
+}
+
+#[tokio::test]
+async fn image_push_and_prune_are_audited() {
+    let daemon = daemon();
+    for (path, kind) in [
+        ("Deploy/PushImage", "image_push"),
+        ("Cluster/PruneImages", "image_prune"),
+    ] {
+        // The event comes first, whatever the outcome.
+        let _ = call(&daemon, Some("admin"), rpc(path)).await;
+        let state = daemon.state(false).await.unwrap();
+        let event = state.audit.last().unwrap();
+        assert_eq!(
+            (event.kind.as_str(), event.identity.as_str()),
+            (kind, "admin")
+        );
+    }
+}
+
+#[tokio::test]
+async fn waiting_plans_are_bounded_and_do_not_block_status() {
+    let mut releases = Vec::new();
+    for _ in 0..MAX_THREADS {
+        let (started, has_started) = oneshot::channel();
+        let (release, released) = oneshot::channel::<()>();
+        tokio::spawn(MANIFEST_TURNS.run(move || {
+            started.send(()).unwrap();
+            Ok(released.blocking_recv())
+        }));
+        has_started.await.unwrap();
+        releases.push(release);
+    }
+    let daemon = daemon();
+    let plane = || Arc::clone(&daemon) as Arc<dyn ControlPlane>;
+    let service = Gated(Gate::new(plane(), Authentication::Remote)).layer(routes(plane()));
+    let size = 3 << 20;
+    let plan = |token: &str| {
+        let message = proto::PlanRequest {
+            bundle: vec![b'x'; size],
+            ..proto::PlanRequest::default()
+        };
+        let request = http::Request::post("http://daemon/jaco.v1.Deploy/Plan")
+            .header("content-type", "application/grpc")
+            .header("authorization", format!("Bearer {token}"))
+            .body(framed(message.encode_to_vec()));
+        let answer = service.clone().oneshot(request.unwrap());
+        Box::pin(async {
+            let status = tonic::Status::from_header_map(answer.await.unwrap().headers());
+            error_in(&status.unwrap()).details["field"].clone()
+        })
+    };
+    let mut waiting: Vec<_> = (0..MAX_BYTES_PER_IDENTITY / size)
+        .map(|_| plan("read"))
+        .collect();
+    waiting.push(plan("deploy"));
+    for request in &mut waiting {
+        assert_eq!(request.now_or_never(), None);
+    }
+    assert_eq!(plan("read").await, "backlog");
+    call(&daemon, Some("read"), rpc("Cluster/Status"))
+        .await
+        .unwrap();
+    drop(releases);
+    for field in futures::future::join_all(waiting).await {
+        assert_eq!(field, "bundle");
+    }
+    assert_eq!(plan("read").await, "bundle");
 }

@@ -4,6 +4,7 @@
 //! `diff(desired, observed)`. Both are pure; an empty diff means that nothing is to be done.
 
 pub mod advertise;
+pub mod backlog;
 pub mod balance;
 pub mod blocks;
 pub mod bridges;

@@ -16,6 +16,7 @@ use serde_json::json;
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
+use super::turns::STATUS_TURNS;
 use super::{Api, refuse};
 use crate::api::convert::{Answer, answer, invalid};
 use crate::transport::Reply;
@@ -68,8 +69,8 @@ impl Cluster for Api {
             Some(_) => BTreeSet::new(),
             None => self.control_plane.unreachable_nodes().await,
         };
-        let status = self.apart(move || Ok(view::cluster::status(&state, &consensus)));
-        answer(&status.await?.without(&unreachable))
+        let status = STATUS_TURNS.run(move || Ok(view::cluster::status(&state, &consensus)));
+        answer(&status.await.map_err(refuse)?.without(&unreachable))
     }
 
     async fn issue_join_token(

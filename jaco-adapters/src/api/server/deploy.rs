@@ -6,7 +6,7 @@ use futures::StreamExt;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::apply::{admits, rollback_target};
-use jaco_core::cluster::{ClusterState, Command, Outcome};
+use jaco_core::cluster::{ClusterState, Command, Outcome, precheck};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 use jaco_core::images::push::PushedImage;
@@ -23,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::streams::Documents;
-use super::{Api, given, refuse};
+use super::{Api, backlog, given, refuse};
 use crate::api::archive::Received;
 use crate::api::convert::{Answer, answer, document, invalid};
 use crate::transport::Reply;
@@ -47,12 +47,14 @@ fn readable(
     let spec = parse(&bundle)?;
     caller.require(state, Role::Read, Some(&spec.name))?;
     admits(state, &spec, &caller.rights)?;
+    precheck::check_revision(state, &spec, &caller.rights)?;
     Ok((bundle, spec))
 }
 
 #[async_trait]
 impl Deploy for Api {
     async fn apply(&self, request: Request<proto::ApplyRequest>) -> Answer {
+        let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.open(request)?;
         let options = DeployOptions {
             dry_run: request.dry_run,
@@ -142,6 +144,7 @@ impl Deploy for Api {
     }
 
     async fn plan(&self, request: Request<proto::PlanRequest>) -> Answer {
+        let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.open(request)?;
         let proto::PlanRequest { bundle, lose, pull } = request;
         let state = self.seen(&caller, false).await?;

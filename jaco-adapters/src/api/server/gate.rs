@@ -12,6 +12,7 @@ use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::Identity;
+use jaco_core::node::backlog::carries_manifests;
 use jaco_core::ports::{Clock, ControlPlane};
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
@@ -21,6 +22,7 @@ use tonic::body::Body;
 use tonic::transport::server::UdsConnectInfo;
 
 use super::Authentication;
+use super::backlog::Backlog;
 use crate::api::convert::{WRITE_ID, to_status};
 use crate::system::{SystemClock, user_name};
 use crate::transport::{gate, incoming};
@@ -34,6 +36,7 @@ pub struct Gate {
     control_plane: Arc<dyn ControlPlane>,
     entrance: Authentication,
     logins: Arc<Mutex<Logins>>,
+    backlog: Arc<Backlog>,
 }
 
 impl Gate {
@@ -43,6 +46,7 @@ impl Gate {
             control_plane,
             entrance,
             logins: Arc::default(),
+            backlog: Arc::new(Backlog::new()),
         }
     }
 
@@ -181,6 +185,12 @@ impl gate::Gate for Gate {
         match self.caller(&head).await.map_err(|it| to_status(&it))? {
             Some(mut caller) => {
                 caller.write_id = write_id(&head);
+                if rpc::of_path(head.uri.path()).is_some_and(|rpc| carries_manifests(rpc.path)) {
+                    let counted = self
+                        .backlog
+                        .enter(&caller.identity, &mut head.extensions, body);
+                    body = counted.map_err(|error| to_status(&error))?;
+                }
                 head.extensions.insert(caller);
             }
             None => body = Body::new(Limited::new(body, MAX_JOIN_REQUEST)),

@@ -1,6 +1,7 @@
 //! The services of a daemon, over its unix socket and over TLS.
 
 mod archives;
+mod backlog;
 mod cluster;
 mod deploy;
 mod exec;
@@ -11,6 +12,7 @@ mod notify;
 mod streams;
 mod tokens;
 mod traced;
+mod turns;
 mod volumes;
 
 use std::sync::Arc;
@@ -26,6 +28,7 @@ use tonic::{Request, Status};
 
 pub use gate::Gate;
 pub use traced::Traced;
+pub use turns::{MANIFEST_TURNS, Turns};
 
 use super::convert::to_status;
 use super::exec::RIGHTS_CHECK_INTERVAL;
@@ -54,15 +57,12 @@ pub enum Authentication {
 #[derive(Clone)]
 pub struct Api {
     control_plane: Arc<dyn ControlPlane>,
-    turns: Arc<Semaphore>,
     /// For those who send contents, which are in memory until they are whole.
     uploads: Arc<Semaphore>,
     /// For images, which take long.
     pushes: Arc<Semaphore>,
 }
 
-/// Plans and manifests that are worked on at once.
-const MAX_HEAVY_REQUESTS: usize = 2;
 /// Streams of contents that are taken at once.
 const MAX_UPLOADS: usize = 4;
 /// Images that are given to nodes at once.
@@ -70,11 +70,9 @@ const MAX_PUSHES: usize = 2;
 
 /// Everything that a listener serves behind a [`Gate`].
 pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
-    let turns = Arc::new(Semaphore::new(MAX_HEAVY_REQUESTS));
     let uploads = Arc::new(Semaphore::new(MAX_UPLOADS));
     let api = Api {
         control_plane,
-        turns,
         uploads,
         pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
     };
@@ -162,10 +160,7 @@ impl Api {
         &self,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Status> {
-        let _turn = self.turns.acquire().await;
-        let done = tokio::task::spawn_blocking(work).await;
-        done.unwrap_or_else(|error| Err(Error::internal(error)))
-            .map_err(refuse)
+        MANIFEST_TURNS.run(work).await.map_err(refuse)
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::files::bind;
-use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
+use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::images::push::PushedImage;
@@ -21,7 +21,7 @@ use jaco_core::view::changes::Applied;
 use jaco_core::view::image::ImagePush;
 
 use super::Daemon;
-use crate::daemon::wiring::SystemClock;
+use crate::daemon::wiring::{MANIFEST_TURNS, SystemClock};
 
 #[async_trait]
 impl DeploymentCalls for Daemon {
@@ -89,6 +89,7 @@ impl DeploymentCalls for Daemon {
         // Which digests stay is in the revision before, which this node may not have yet.
         let state = self.state(!options.dry_run).await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
+        precheck::check_revision(&state, &spec, &caller.rights)?;
         let (notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
         found?;
         take_bytes(&mut bundle.contents);
@@ -99,18 +100,27 @@ impl DeploymentCalls for Daemon {
                 .await?;
             self.find_existing_volumes(caller, &state, &spec).await?;
         }
-        let spec = bind(&state.files, &Arc::new(spec))?;
-        let old = state.deployments.get(&spec.name).filter(|d| !d.deleting);
-        let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
+        let before = Arc::clone(&state);
+        let compare = move || {
+            let spec = bind(&before.files, &Arc::new(spec))?;
+            let old = before.deployments.get(&spec.name).filter(|d| !d.deleting);
+            let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
+            Ok((spec, changes))
+        };
+        let (spec, changes) = MANIFEST_TURNS.run(compare).await?;
         let privileged = caller.rights.allow_privileged;
         let command = Command::Apply {
             bundle: Arc::new(bundle),
             spec,
             privileged,
         };
-        let outcome = match options.dry_run {
-            true => dry_run(&state, caller, command)?,
-            false => membership.write(caller, command).await?,
+        let outcome = if options.dry_run {
+            let caller = caller.clone();
+            MANIFEST_TURNS
+                .run(move || dry_run(&state, &caller, command))
+                .await?
+        } else {
+            membership.write(caller, command).await?
         };
         Applied::new(outcome, changes, notices)
     }
@@ -146,8 +156,7 @@ async fn parsed(bundle: Bundle) -> Result<(Bundle, DeploymentSpec), Error> {
         let spec = parse(&bundle)?;
         Ok((bundle, spec))
     };
-    let read = tokio::task::spawn_blocking(read).await;
-    read.unwrap_or_else(|error| Err(Error::internal(error)))
+    MANIFEST_TURNS.run(read).await
 }
 
 /// What a command would give, tried on a copy of the state.

@@ -28,7 +28,14 @@ pub(crate) async fn run(member: Arc<Member>) {
             announce(&member, status.term).await;
         } else if status.is_leader() {
             let begun = Instant::now();
-            let steps = decide(&mut planner, &state, now);
+            // A large plan takes longer than a heartbeat of raft may wait.
+            let basis = Arc::clone(&state);
+            let work = move || (decide(&mut planner, &basis, now), planner);
+            let Ok((steps, used)) = tokio::task::spawn_blocking(work).await else {
+                // The daemon is stopping, or the panic was reported on that thread.
+                return;
+            };
+            planner = used;
             if !steps.is_empty() {
                 commit(&member, &state, steps).await;
             }

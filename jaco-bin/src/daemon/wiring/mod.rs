@@ -21,6 +21,7 @@ pub(super) use host::{
     check_disk, environment, harden, host_limits, interfaces, is_managed, sealer,
     take_inherited_sockets, user,
 };
+pub(super) use jaco_adapters::api::server::MANIFEST_TURNS;
 pub(super) use jaco_adapters::backup::Backup;
 pub(super) use jaco_adapters::netlink::mesh_mtu;
 pub(super) use jaco_adapters::raft::{Peers, RaftConsensus, StoppedMember};
