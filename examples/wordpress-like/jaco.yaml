@@ -1,4 +1,4 @@
-# How JACO runs the compose file beside this one.
+# How JACO runs the compose file next to this one.
 deployment: wordpress-like
 routes:
   - domain: blog.localhost # the compose file publishes port 80 or 443

@@ -19,8 +19,6 @@ pub mod contents;
 pub mod dns;
 #[cfg(target_os = "linux")]
 pub mod docker;
-#[cfg(test)]
-mod fuzz;
 #[cfg(target_os = "linux")]
 pub mod ingress;
 #[cfg(target_os = "linux")]

@@ -78,3 +78,54 @@ fn init_writes_what_a_compose_file_lacks_and_never_overwrites() {
     assert!(validate(&project, &[]).status.success());
     assert_eq!(init(&[]).status.code(), Some(1));
 }
+
+#[test]
+fn compose_file_variable_selects_files_in_any_encoding() {
+    let project = Project::new("listed").unwrap();
+    project
+        .write(".env", "COMPOSE_FILE=a.yaml:b.yaml\n")
+        .unwrap();
+    project
+        .write("a.yaml", "services: {web: {image: 'w:1', user: $UNSET}}\n")
+        .unwrap();
+    let units = "\u{feff}services: {web: {image: 'w:2'}}\r\n".encode_utf16();
+    let bytes: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+    std::fs::write(project.path("b.yaml"), bytes).unwrap();
+    let output = validate(&project, &["--print"]);
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("w:2"),
+        "{output:?}"
+    );
+    assert!(String::from_utf8_lossy(&output.stderr).contains("\"UNSET\" is not set"));
+}
+
+#[test]
+fn link_out_of_the_project_is_reported_or_refused() {
+    let (project, home) = (
+        Project::new("linked").unwrap(),
+        Project::new("home").unwrap(),
+    );
+    home.write("key", "A=1\n")
+        .unwrap()
+        .write("other.yaml", "{}")
+        .unwrap();
+    std::os::unix::fs::symlink(home.dir(), project.path("conf")).unwrap();
+    for (keys, more) in [
+        ("env_file: conf/key", ""),
+        ("volumes: ['./conf/key:/key:ro']", ""),
+        ("secrets: [key]", "secrets: {key: {file: conf/key}}"),
+        ("", "include: [conf/other.yaml]"),
+    ] {
+        let compose = format!("services: {{web: {{image: w, {keys}}}}}\n{more}");
+        project.write("compose.yaml", &compose).unwrap();
+        for (flags, code) in [(&[][..], 0), (&["--strict"], 1)] {
+            let output = validate(&project, flags);
+            let message = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                message.contains("leads through a link"),
+                "{compose}: {message}"
+            );
+            assert_eq!(output.status.code(), Some(code), "{compose}");
+        }
+    }
+}

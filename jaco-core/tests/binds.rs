@@ -116,8 +116,6 @@ fn contradictions_are_refused_and_slips_told() {
         "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./data\" and \"data\" \
          would be the same volume on a node; rename one"
     );
-    let refused = project.refused(JACO, &service("read_only: true\nvolumes: ['./a.conf:/a']"));
-    assert!(refused.contains("mount it with `:ro`"), "{refused}");
     let resolved = project.resolve(
         &saying("./b.conf", "config"),
         &service("volumes: ['./a.conf:/a']"),
@@ -130,7 +128,7 @@ fn contradictions_are_refused_and_slips_told() {
     assert_eq!(
         told,
         [
-            "no active service has the relative bind \"./b.conf\"",
+            "no active service has the bind \"./b.conf\"",
             "each container of \"web\" gets its own copy of \"./a.conf\"; changes to it are lost \
              at each restart (`binds:` in jaco.yaml makes a folder a volume)",
         ]

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::{Command, Entry, Proposal, apply};
-use jaco_core::error::ErrorCode;
+use jaco_core::error::{ErrorCode, Report};
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::manifest::bounds::{self, MAX_CLUSTER_REPLICAS, MAX_REPLICAS};
 use jaco_core::manifest::spec::{Content, NetworkMode};
 use jaco_core::manifest::{Bundle, parse, redacted};
+use jaco_core::scheduler::forecast::{Scenario, predict};
 use jaco_testkit::builders::{Cluster, bundle, deployment, service};
+use jaco_testkit::manifests::oversized;
 
-use crate::support::{JACO, Project};
+use crate::support::{JACO, Project, lines};
 
 fn bundle_of(compose: &str) -> Bundle {
     Bundle {
@@ -32,13 +34,65 @@ fn refusal(compose: &str) -> String {
 }
 
 #[test]
+fn input_beyond_each_limit_is_refused_by_name() {
+    for case in oversized::all() {
+        let check = |report: Report, expected: &str| {
+            let (name, text) = (&case.sample.name, lines(&report));
+            assert!(text.contains(expected), "{name}: {text:.500}");
+            assert!(report.violations.len() <= bounds::MAX_VIOLATIONS + 1);
+        };
+        check(case.sample.resolve().report, case.by_client);
+        if let Some(expected) = case.by_daemon
+// The API refuses a larger request before it parses anything.
+&& case.sample.bytes() < 4 << 20
+        {
+            check(
+                parse(&case.sample.unchecked_bundle()).unwrap_err(),
+                expected,
+            );
+        }
+    }
+}
+
+#[test]
+fn plan_refuses_too_many_replicas_and_bytes() {
+    let cluster = Cluster::of(1);
+    let expected = ["at most 20000", "at most 1048576"];
+    for (sample, expected) in oversized::growing(1_050).iter().zip(expected) {
+        let bundle = sample.unchecked_bundle();
+        let apply = Command::Apply {
+            spec: Arc::new(parse(&bundle).unwrap()),
+            bundle: Arc::new(bundle),
+            privileged: false,
+        };
+        let scenario = Scenario {
+            change: Some(("reader".into(), apply)),
+            loss: None,
+        };
+        let error = predict(&cluster.state, &scenario, cluster.now).unwrap_err();
+        assert!(error.message.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn ports_are_counted_across_services() {
+    let compose = |extra: &str| {
+        let range = "ports: ['10001-15000:10001-15000', '[::]:10001-15000:10001-15000']";
+        format!("services: {{a: {{image: a, {range}}}, b: {{image: b, ports: [{extra}]}}}}")
+    };
+    let spec = parse(&bundle_of(&compose(""))).unwrap();
+    assert_eq!(spec.services["a"].ports.len(), bounds::MAX_PORTS);
+    assert!(refusal(&compose("'81:81'")).contains("more than 5000 ports"));
+}
+
+#[test]
 fn a_yaml_bomb_by_bytes_is_refused() {
     let text = format!(
         "x-a: &a \"{}\"\nx-b: [{}]\nservices: {{w: {{image: a}}}}\n",
         "A".repeat(1 << 20),
         "*a,".repeat(100_000)
     );
-    assert!(refusal(&text).contains("without reasonable bound"));
+    assert!(refusal(&text).contains("expand to more than"));
     // A thousand services that share a block of a few hundred bytes are no bomb.
     let services: String = (0..1_000).map(|n| format!("  s{n}: *a\n")).collect();
     let shared = format!(
@@ -258,6 +312,8 @@ fn the_reference_lists_the_limits_of_deployments() {
         ("services of a deployment", bounds::MAX_SERVICES as u64),
         ("networks of a deployment", bounds::MAX_NETWORKS as u64),
         ("routes of a deployment", bounds::MAX_ROUTES as u64),
+        ("published ports of a deployment", bounds::MAX_PORTS as u64),
+        ("keys and values after expansion", bounds::MAX_ITEMS as u64),
     ] {
         let row = format!("| {what} | {},{:03} |", limit / 1_000, limit % 1_000);
         assert!(page.contains(&row), "{row}");

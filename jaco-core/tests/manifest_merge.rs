@@ -25,7 +25,7 @@ fn regression_every_key_with_two_spellings_merges_them() {
         (
             "environment: [A=1]",
             "environment: {A: }",
-            "environment: {A: ''}",
+            "environment: {}",
         ),
         ("labels: [a=1]", "labels: {b: 1}", "labels: {a: 1, b: 1}"),
         (

@@ -4,8 +4,9 @@ use std::fmt::Write;
 
 use jaco_core::manifest::classify::{
     DEPLOY_KEYS, HONOURED_SERVICE_KEYS, IGNORED_DEPLOY_KEYS, IGNORED_SERVICE_KEYS,
-    IGNORED_TOP_KEYS, LEGACY_SERVICE_KEYS, REFUSED_SERVICE_KEYS, TOP_KEYS,
+    IGNORED_TOP_KEYS, LEGACY_SERVICE_KEYS, REFUSED_SERVICE_KEYS, REFUSED_TOP_KEYS, TOP_KEYS,
 };
+use jaco_core::manifest::nested_keys::SECTIONS;
 use jaco_testkit::docs::assert_page_ends_with;
 
 use crate::support::{JACO, Project, service};
@@ -82,6 +83,26 @@ fn the_page_of_compose_keys_is_that_of_the_tables() {
     page.push_str("\n## Keys of the file\n");
     keys(&mut page, "Honoured:", "note", TOP_KEYS);
     keys(&mut page, "Ignored:", "why", IGNORED_TOP_KEYS);
+    keys(&mut page, "Refused:", "instead", REFUSED_TOP_KEYS);
+    page.push_str("\n## Nested keys\n\n| below | key | class |\n|---|---|---|\n");
+    let mut sections = SECTIONS.to_vec();
+    sections.sort_by_key(|section| section.paths);
+    for section in sections {
+        let below = section.paths.join("`, `").replace("services.*.", "");
+        let honoured = section.honoured.replace(' ', "`, `");
+        let _ = writeln!(page, "| `{below}` | `{honoured}` | honoured |");
+        for (class, notes) in [("ignored", section.ignored), ("refused", section.refused)] {
+            for group in notes.chunk_by(|a, b| a.1 == b.1) {
+                let keys: Vec<&str> = group.iter().map(|(key, _)| *key).collect();
+                let _ = writeln!(
+                    page,
+                    "| | `{}` | {class}: {} |",
+                    keys.join("`, `"),
+                    group[0].1
+                );
+            }
+        }
+    }
     assert_page_ends_with("reference/compose.md", &page);
 }
 

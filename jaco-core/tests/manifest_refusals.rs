@@ -293,9 +293,11 @@ fn compose_documents_are_closed_too() {
         &[],
     );
     check_service(
-        "scale: 3",
-        &["compose.yaml:4:5 validation_failed services.web.scale: \
-           unsupported key \"scale\" (use deploy.replicas) at services.web.scale"],
+        "mac_address: a",
+        &[
+            "compose.yaml:4:5 validation_failed services.web.mac_address: \
+           unsupported key \"mac_address\" (JACO assigns addresses) at services.web.mac_address",
+        ],
     );
     check_service(
         "deploy:\n  ports: {}",

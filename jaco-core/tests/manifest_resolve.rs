@@ -59,7 +59,7 @@ fn regression_interpolation_errors_name_line_and_column_of_the_original_file() {
         "compose.yaml:3:19 validation_failed services.web.image: interpolate compose.yaml: \
          interpolate ${VAR} at line 3 col 19: required variable TAG is missing a value: set it\n\
          compose.yaml:6:14 validation_failed services.web.command: interpolate compose.yaml: \
-         interpolate ${VAR} at line 6 col 14: invalid template \"one two $$ ${A\n\"\n\
+         interpolate ${VAR} at line 6 col 14: invalid template \"${A\"; write $$ for a literal $\n\
          compose.yaml:7:11 validation_failed services.web.user: interpolate compose.yaml: \
          interpolate ${VAR} at line 7 col 11: required variable U is missing a value\n\
          compose.yaml:8:11 validation_failed services.web.cpus: interpolate compose.yaml: \
@@ -96,13 +96,13 @@ fn env_files_have_an_order() {
         .file("raw.env", "R='$X'\n");
     let keys = "env_file:\n- one.env\n- {path: two.env}\n- {path: none.env, required: false}\n\
                 - {path: raw.env, format: raw}\n";
-    let expect = "A=1 B=2 C=own D=x EMPTY= R='$X'";
+    let expect = "A=1 B=2 C=own D=x R='$X'";
     let compose = service(&format!("{keys}environment: {{C: own}}"));
     assert_eq!(environment(&project, WITH_ENV, &compose), expect);
     let compose = service(&format!("{keys}environment: [C=own]"));
     assert_eq!(environment(&project, WITH_ENV, &compose), expect);
     let compose = service("env_file: one.env\nenvironment: [C]");
-    assert_eq!(environment(&project, WITH_ENV, &compose), "A=1 B=1 C= D=x");
+    assert_eq!(environment(&project, WITH_ENV, &compose), "A=1 B=1 D=x");
 }
 
 #[test]
@@ -167,6 +167,8 @@ fn a_tampered_bundle_is_refused() {
 
     let mut other = bundle;
     other.files.get_mut("s.txt").unwrap()[0].path = "../../etc/cron.d/x".to_owned();
+    assert!(lines(&parse(&other).unwrap_err()).contains("it is not one file"));
+    other.compose = service("volumes: [{type: bind, source: s.txt, target: /s}]");
     assert!(lines(&parse(&other).unwrap_err()).contains("leaves its directory"));
 }
 
@@ -444,8 +446,6 @@ fn include_can_be_wrong() {
          load compose file none.yaml: no such file or directory\n\
          self.yaml:1:11 validation_failed include[0]: include: self.yaml includes itself in a \
          circle\n\
-         same.yaml:2:3 validation_failed services.web: \
-         services.web is also declared by compose.yaml, which includes this\n\
          bad.yaml:2:19 validation_failed services.bad.foo: \
          unknown key \"foo\" at services.bad.foo"
     );

@@ -34,17 +34,17 @@ fn ports_are_checked() {
         ],
     );
     check_service(
-        "ports: ['8080:80/sctp', '0:80', '1-2:3', 'a:b', ':80', '70000:1']",
+        "ports: ['8080:80/sctp', '81:0', '1-2:3', 'a:b', '80:', '70000:1']",
         &[
             "compose.yaml:4:13 validation_failed services.web.ports[0]: \
              protocol \"sctp\" must be tcp or udp",
-            "compose.yaml:4:29 validation_failed services.web.ports[1]: port \"0:80\" is not \
+            "compose.yaml:4:29 validation_failed services.web.ports[1]: port \"81:0\" is not \
              [HOST:]CONTAINER[/PROTOCOL] with ports from 1 to 65535",
             "compose.yaml:4:37 validation_failed services.web.ports[2]: \
              port ranges of \"1-2:3\" differ in length",
             "compose.yaml:4:46 validation_failed services.web.ports[3]: port \"a:b\" is not \
              [HOST:]CONTAINER[/PROTOCOL] with ports from 1 to 65535",
-            "compose.yaml:4:53 validation_failed services.web.ports[4]: port \":80\" is not \
+            "compose.yaml:4:53 validation_failed services.web.ports[4]: port \"80:\" is not \
              [HOST:]CONTAINER[/PROTOCOL] with ports from 1 to 65535",
             "compose.yaml:4:60 validation_failed services.web.ports[5]: port \"70000:1\" is not \
              [HOST:]CONTAINER[/PROTOCOL] with ports from 1 to 65535",
@@ -128,8 +128,6 @@ fn networks_and_modes_are_checked() {
         "services:\n  web: {image: w, networks: {n: {ipv4_address: 10.0.0.2}}}\n\
          networks: {n: {external: true, name: 'a/b'}}\n",
         &[
-            "compose.yaml:2:48 validation_failed services.web.networks.n.ipv4_address: \
-             services.web.networks.n.ipv4_address is not supported: JACO assigns addresses",
             "compose.yaml:3:38 validation_failed networks.n.name: networks.n.name must be the \
              name of a network that `jaco network create` made",
         ],
@@ -173,8 +171,8 @@ fn dependencies_are_checked() {
 #[test]
 fn volumes_are_checked() {
     check_service(
-        "volumes:\n- data:/data\n- data:/src\n- data:relative\n- ~/x:/x:ro\n- a:/b:c:d\n\
-         - {type: npipe, target: /p}\n- /h:/one\n- /h:/one/",
+        "volumes:\n- data:/data\n- data:/src\n- data:relative\n- ~u/x:/x:ro\n- a:/b:c:d\n\
+         - {type: npipe, target: /p}\n- /h:/one\ntmpfs: /one/",
         &[
             "compose.yaml:5:7 validation_failed services.web.volumes[0]: \
              service \"web\" uses volume \"data\", which is not declared; declared volumes: none",
@@ -183,22 +181,20 @@ fn volumes_are_checked() {
             "compose.yaml:7:7 validation_failed services.web.volumes[2]: \
              service \"web\" uses volume \"data\", which is not declared; declared volumes: none",
             "compose.yaml:8:7 validation_failed services.web.volumes[3]: \
-             bind \"~/x\": a node has no home directory to mount",
+             bind \"~u/x\": write ~/ or an absolute path",
             "compose.yaml:9:7 validation_failed services.web.volumes[4]: \
              volume \"a:/b:c:d\" has too many colons",
             "compose.yaml:10:14 validation_failed services.web.volumes[5].type: \
              services.web.volumes[5].type must be one of volume, bind, tmpfs, not \"npipe\"",
-            "compose.yaml:12:7 validation_failed services.web.volumes[7]: \
+            "compose.yaml:12:12 validation_failed services.web.tmpfs: \
              service \"web\" mounts two things at \"/one\"",
         ],
     );
     check_service(
-        "volumes: ['/h:rel', '/h:/t:wat']",
+        "volumes: ['/h:rel']",
         &[
             "compose.yaml:4:15 validation_failed services.web.volumes[0]: \
              mount target \"rel\" must be an absolute path",
-            "compose.yaml:4:25 validation_failed services.web.volumes[1]: \
-             unknown volume option \"wat\"",
         ],
     );
 }
@@ -276,10 +272,10 @@ fn values_have_types() {
         check_service(keys, &[&expect]);
     };
     check(
-        "pull_policy: daily",
+        "pull_policy: often",
         "4:18",
         "services.web.pull_policy must be one of always, missing, if_not_present, never, build, \
-         not \"daily\"",
+         not \"often\"",
     );
     check("tty: maybe", "4:10", "services.web.tty must be a boolean");
     check(

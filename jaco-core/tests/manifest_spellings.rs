@@ -33,7 +33,7 @@ fn spellings_of_one_meaning_are_one_service() {
     same(&[
         "environment: {A: 1, B: }",
         "environment: [A=1, B]",
-        "environment: [B=, 'A=1']",
+        "environment: ['A=1']",
     ]);
     same(&[
         "labels: [a=b]",

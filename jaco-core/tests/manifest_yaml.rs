@@ -32,7 +32,7 @@ fn scalars_keep_their_spelling() {
         .values()
         .map(String::as_str)
         .collect();
-    assert_eq!(values, ["017", "1.10", "yes", "0x1F", "", "", "~", "true"]);
+    assert_eq!(values, ["017", "1.10", "yes", "0x1F", "~", "true"]);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn bombs_and_pits_are_refused() {
     }
     let got = Project::default().refused(JACO, &bomb);
     assert!(
-        got.contains("the aliases of the document expand without reasonable bound"),
+        got.contains("the files expand to more than 500000 keys and values"),
         "{got}"
     );
 

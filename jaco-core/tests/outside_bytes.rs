@@ -73,6 +73,13 @@ fn bundle() -> Vec<u8> {
     serde_json::to_vec(&resolved.bundle.expect("it is valid")).unwrap()
 }
 
+#[test]
+fn mutated_manifests_break_no_parser() {
+    for (_, run) in jaco_testkit::manifests::fuzz::TARGETS {
+        run();
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 

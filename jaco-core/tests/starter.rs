@@ -110,12 +110,12 @@ fn what_proxies_are_told_becomes_routes() {
 #[test]
 fn a_path_that_a_proxy_strips_is_stripped() {
     let rule = "traefik.http.routers.a.rule: 'Host(`a.test`) && PathPrefix(`/api`)', \
-                traefik.http.routers.a.middlewares: 'auth, cut@docker'";
+                traefik.http.routers.a.middlewares: 'zip, cut@docker', \
+                traefik.http.middlewares.zip.compress: true";
     let cut = |of: &str| format!("traefik.http.middlewares.cut.stripprefix.prefixes: {of}");
     for (service, is_stripped) in [
         (format!("labels: {{{rule}, {}}}", cut("/api")), true),
         (format!("labels: {{{rule}, {}}}", cut("/other")), false),
-        (format!("labels: {{{rule}}}"), false),
         (
             "environment: [VIRTUAL_HOST=a.test, VIRTUAL_PATH=/api, VIRTUAL_DEST=/]".to_owned(),
             true,

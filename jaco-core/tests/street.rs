@@ -18,10 +18,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use jaco_core::error::{ErrorCode, Violation};
-use jaco_core::manifest::classify::{
-    IGNORED_DEPLOY_KEYS, IGNORED_SERVICE_KEYS, IGNORED_TOP_KEYS, LEGACY_SERVICE_KEYS,
-    REFUSED_SERVICE_KEYS, honoured_keys,
-};
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::{
     Builds, Notice, ResolveRequest, Resolved, Source, parse, resolve, settings, starter,
@@ -50,33 +46,13 @@ fn thirty_stacks_are_what_they_should_be() {
     assert_eq!(stacks.len(), 30);
 }
 
-/// A new key of compose needs a place in the corpus.
 #[test]
-fn the_corpus_uses_every_key_and_every_code() {
-    let (mut keys, mut codes) = (BTreeSet::new(), BTreeSet::new());
+fn the_corpus_uses_every_code() {
+    let mut codes = BTreeSet::new();
     for stack in stacks() {
         let resolved = stack.resolve();
         codes.extend(resolved.report.violations.iter().map(|it| it.code.as_str()));
-        for used in resolved.keys {
-            let parts: Vec<&str> = used.path.split('.').collect();
-            keys.insert(match parts[..] {
-                ["services", _, ref key @ ..] => key.join("."),
-                _ => format!("{}:", used.path),
-            });
-        }
     }
-    let services = [
-        IGNORED_SERVICE_KEYS,
-        LEGACY_SERVICE_KEYS,
-        REFUSED_SERVICE_KEYS,
-    ];
-    let services = services.into_iter().flatten().map(|it| it.0.to_owned());
-    let deploy = IGNORED_DEPLOY_KEYS.iter();
-    let deploy = deploy.map(|(key, _)| format!("deploy.{key}"));
-    let top = IGNORED_TOP_KEYS.iter().map(|(key, _)| format!("{key}:"));
-    let known = honoured_keys().chain(services).chain(deploy).chain(top);
-    let unused: Vec<String> = known.filter(|key| !keys.contains(key)).collect();
-    assert!(unused.is_empty(), "no stack uses {}", unused.join(", "));
     // Those of manifests that can be judged without a cluster.
     for code in [
         ErrorCode::LegacyComposeField,

@@ -6,6 +6,8 @@ pub mod collector;
 pub mod contract;
 pub mod docs;
 pub mod fakes;
+pub mod fuzz;
+pub mod manifests;
 pub mod project;
 pub mod sim;
 pub mod smoke;

@@ -15,6 +15,18 @@ services:
       net.core.somaxconn: 1024
       net.ipv4.ip_unprivileged_port_start: "0"
 
+  tuned:
+    image: ${IMAGE}
+    scale: 1
+    cpu_period: 100000
+    cpu_quota: 50000
+    mem_limit: 64m
+    memswap_limit: 128m
+    mem_swappiness: 10
+    oom_kill_disable: true
+    oom_score_adj: 500
+    device_cgroup_rules: ["c 1:3 mr"]
+
   deployed:
     image: ${IMAGE}
     sysctls: [net.core.somaxconn=512]

@@ -3,10 +3,10 @@
 use http::Response;
 use instant_acme::{Error, Problem};
 use jaco_core::cluster::certs::Stage;
+use jaco_testkit::fuzz::each;
 
 use super::convert;
 use super::error::{LastProblem, refusal};
-use crate::fuzz::each;
 use crate::transport::pki;
 
 #[test]

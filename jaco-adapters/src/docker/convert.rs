@@ -6,10 +6,11 @@ use std::time::Duration;
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, EndpointIpamConfig, EndpointSettings,
     HealthConfig, HostConfig, HostConfigCgroupnsModeEnum, HostConfigLogConfig, NetworkingConfig,
-    ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
+    ResourcesBlkioWeightDevice, ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
+    ThrottleDevice,
 };
 use jaco_core::manifest::spec::{
-    ContainerSpec, Device, GpuRequest, Healthcheck, Limits, Logging, Ulimit,
+    ContainerSpec, Device, GpuRequest, Healthcheck, Limits, Logging, Tuning, Ulimit,
 };
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, Endpoint};
@@ -44,7 +45,7 @@ pub(super) fn create_body(
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: spec.stop_grace_period.map(whole_seconds),
         host_config: Some(host_config(request, mounts)?),
-        networking_config: networking(&request.network),
+        networking_config: networking(request),
         ..Default::default()
     })
 }
@@ -67,7 +68,7 @@ fn host_config(request: &ContainerRequest, mounts: Mounts) -> Result<HostConfig,
         runtime: spec.runtime.clone(),
         ..Default::default()
     };
-    let config = with_namespaces(config, spec)?;
+    let config = with_tuning(with_namespaces(config, spec)?, &spec.tuning);
     Ok(with_limits(with_privileges(config, spec), &spec.limits))
 }
 
@@ -114,6 +115,43 @@ fn with_limits(config: HostConfig, limits: &Limits) -> HostConfig {
     }
 }
 
+fn with_tuning(config: HostConfig, tuning: &Tuning) -> HostConfig {
+    let block_io = &tuning.blkio_config;
+    let rates = |rates: &BTreeMap<String, u64>| {
+        let devices = rates.iter().map(|(path, rate)| ThrottleDevice {
+            path: Some(path.clone()),
+            rate: Some(signed(*rate)),
+        });
+        some(devices.collect())
+    };
+    let weights = block_io
+        .weight_device
+        .iter()
+        .map(|(path, weight)| ResourcesBlkioWeightDevice {
+            path: Some(path.clone()),
+            weight: Some((*weight).into()),
+        });
+    HostConfig {
+        cpu_period: tuning.cpu_period,
+        cpu_quota: tuning.cpu_quota,
+        cpu_realtime_period: tuning.cpu_rt_period,
+        cpu_realtime_runtime: tuning.cpu_rt_runtime,
+        memory_swap: tuning.memswap_limit,
+        memory_swappiness: tuning.mem_swappiness,
+        oom_kill_disable: tuning.oom_kill_disable.then_some(true),
+        oom_score_adj: tuning.oom_score_adj,
+        blkio_weight: block_io.weight,
+        blkio_weight_device: some(weights.collect()),
+        blkio_device_read_bps: rates(&block_io.device_read_bps),
+        blkio_device_write_bps: rates(&block_io.device_write_bps),
+        blkio_device_read_iops: rates(&block_io.device_read_iops),
+        blkio_device_write_iops: rates(&block_io.device_write_iops),
+        device_cgroup_rules: some(tuning.device_cgroup_rules.clone()),
+        storage_opt: Some(map(&tuning.storage_opt)).filter(|all| !all.is_empty()),
+        ..config
+    }
+}
+
 /// The scheduler decides what is restarted.
 fn never_restart() -> RestartPolicy {
     RestartPolicy {
@@ -133,20 +171,23 @@ fn network_mode(network: &ContainerNetwork) -> String {
     }
 }
 
-fn networking(network: &ContainerNetwork) -> Option<NetworkingConfig> {
-    let ContainerNetwork::Endpoints(endpoints) = network else {
+fn networking(request: &ContainerRequest) -> Option<NetworkingConfig> {
+    let ContainerNetwork::Endpoints(endpoints) = &request.network else {
         return None;
     };
     let first = endpoints.first()?;
-    let endpoints = HashMap::from([(first.network.clone(), endpoint(first))]);
+    let endpoints = HashMap::from([(first.network.clone(), endpoint(first, &request.spec))]);
     Some(NetworkingConfig {
         endpoints_config: Some(endpoints),
     })
 }
 
 /// One attachment with its fixed address.
-pub(super) fn endpoint(endpoint: &Endpoint) -> EndpointSettings {
+pub(super) fn endpoint(endpoint: &Endpoint, spec: &ContainerSpec) -> EndpointSettings {
+    const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
+    let name = spec.tuning.interface_names.get(&endpoint.network);
     EndpointSettings {
+        driver_opts: name.map(|name| HashMap::from([(INTERFACE_NAME.to_owned(), name.clone())])),
         ipam_config: Some(EndpointIpamConfig {
             ipv4_address: Some(endpoint.address.to_string()),
             ..Default::default()

@@ -164,7 +164,7 @@ impl Lifecycle {
         for further in endpoints.iter().skip(1) {
             let config = NetworkConnectRequest {
                 container: id.to_owned(),
-                endpoint_config: Some(endpoint(further)),
+                endpoint_config: Some(endpoint(further, &request.spec)),
             };
             let connected = docker.connect_network(&further.network, config);
             self.engine.within(SHORT, connected).await?;

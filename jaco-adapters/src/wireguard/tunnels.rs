@@ -332,7 +332,7 @@ mod tests {
 
     mod fuzz {
         use super::*;
-        use crate::fuzz::each;
+        use jaco_testkit::fuzz::each;
 
         #[test]
         fn no_datagram_and_no_packet_makes_it_panic() {

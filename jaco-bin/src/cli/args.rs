@@ -251,7 +251,7 @@ pub(super) struct ComposeFiles {
     /// file); repeat it to merge later files over earlier ones
     #[arg(long)]
     pub(super) compose: Vec<PathBuf>,
-    /// Compose profile to enable; can be repeated
+    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
     #[arg(long = "profile")]
     pub(super) profiles: Vec<String>,
 }
@@ -273,6 +273,9 @@ pub(super) struct Deploy {
     /// Folder with the compose file
     #[arg(default_value = ".")]
     pub(super) directory: PathBuf,
+    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
+    #[arg(long = "profile")]
+    pub(super) profiles: Vec<String>,
     /// Domain for services that publish port 80 or 443, if there is no jaco.yaml yet
     #[arg(long, value_parser = domain)]
     pub(super) domain: Option<String>,

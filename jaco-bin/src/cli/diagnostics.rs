@@ -1,11 +1,16 @@
 //! Mistakes in manifests, each with its source line underlined.
 
+use std::ops::Range;
+
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
-use jaco_core::error::{ErrorCode, Report, Violation};
+use jaco_core::error::{ErrorCode, Report, Span, Violation};
 
 use super::context::Context;
 use super::exit::Failure;
 use super::files::Manifests;
+
+/// Longer lines are named by their position only.
+const MAX_LINE: usize = 2_000;
 
 /// Every violation, for people.
 pub(super) fn render(report: &Report, manifests: &Manifests, color: bool) -> String {
@@ -42,23 +47,36 @@ fn one(violation: &Violation, manifests: &Manifests, renderer: &Renderer) -> Str
     let hint = (violation.code != ErrorCode::ValidationFailed).then(|| violation.code.hint());
     let help = hint.map(|hint| Level::HELP.message(hint));
     let source = manifests.text(&violation.file);
-    let (Some(span), Some(source)) = (violation.span, &source) else {
-        let at = format!("in {} at {}", violation.file, violation.path);
+    let line = violation.span.zip(source.as_deref());
+    let Some((number, line, marked)) = line.and_then(|(span, source)| marked_line(span, source))
+    else {
+        let file = &violation.file;
+        let at = match (violation.span, &*violation.path) {
+            (Some(span), _) => format!("in {file}:{}:{}", span.line, span.column),
+            (None, "") => format!("in {file}"),
+            (None, path) => format!("in {file} at {path}"),
+        };
         let group = group.element(Level::NOTE.message(at)).elements(help);
         return renderer.render(&[group]);
     };
-    let start = usize::try_from(span.start).unwrap_or(0).min(source.len());
-    let end = usize::try_from(span.end)
-        .unwrap_or(0)
-        .clamp(start, source.len());
-    // A value of several lines is marked at its first one.
-    let line_end = source[start..]
-        .find('\n')
-        .map_or(source.len(), |at| start + at);
-    let end = end.min(line_end.max(start));
-    let snippet = Snippet::source(source.as_str())
+    let snippet = Snippet::source(line)
+        .line_start(number)
         .path(&violation.file)
-        .annotation(AnnotationKind::Primary.span(start..end));
+        .annotation(AnnotationKind::Primary.span(marked));
     let group: Group<'_> = group.element(snippet).elements(help);
     renderer.render(&[group])
+}
+
+/// Returns the number and text of the first line of a span, and the span within it.
+fn marked_line(span: Span, source: &str) -> Option<(usize, &str, Range<usize>)> {
+    let index = |number: u32| usize::try_from(number).ok();
+    let (before, after) = source.split_at_checked(index(span.start)?)?;
+    let first = before.rfind('\n').map_or(0, |newline| newline + 1);
+    let line = &source[first..before.len() + after.find('\n').unwrap_or(after.len())];
+    let line = line.trim_end_matches('\r');
+    let within = |offset: usize| line.floor_char_boundary(offset.saturating_sub(first));
+    let marked = within(before.len())..within(index(span.end)?);
+    (1..=MAX_LINE)
+        .contains(&line.len())
+        .then_some((index(span.line)?, line, marked))
 }

@@ -6,8 +6,8 @@ use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 use jaco_core::error::{Error, ErrorCode, Report};
 use jaco_core::manifest::bounds::{MAX_CONTENTS, MAX_MANIFEST};
 use jaco_core::manifest::{
-    Build, Builds, ResolveRequest, Resolved, Source, Starter, builds, deployment_name, resolve,
-    starter,
+    Build, Builds, ResolveRequest, Resolved, Source, Starter, builds, compose_files, decode_text,
+    deployment_name, resolve, starter,
 };
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 
@@ -32,8 +32,6 @@ pub(super) struct Manifests {
 
 /// What commands take when they are not told of another.
 pub(super) const JACO: &str = "jaco.yaml";
-/// Stands in for a `jaco.yaml` that is not there, so that a compose file can be judged alone.
-const NO_JACO: &str = "deployment: unnamed\n";
 
 /// Reads `jaco.yaml` and the compose file that belongs to it.
 pub(super) fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Failure> {
@@ -56,28 +54,27 @@ pub(super) fn read_what_is_there(
     if jaco.is_some() || default.exists() {
         return read(jaco.unwrap_or(default), compose);
     }
-    let nothing = Source {
-        name: JACO.to_owned(),
-        text: NO_JACO.to_owned(),
-    };
-    with_compose(nothing, default, compose)
+    with_compose(smallest_jaco("unnamed"), default, compose)
 }
 
 /// The compose files alone, for a `jaco.yaml` to come. The deployment is named after this folder if
 /// they have no name.
 pub(super) fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Failure> {
-    let name = name_of_folder();
+    with_compose(smallest_jaco(&name_of_folder()), Path::new(JACO), compose)
+}
+
+/// Returns the stand-in for a missing `jaco.yaml`.
+fn smallest_jaco(name: &str) -> Source {
     let has_variables = Path::new(".env").is_file();
     let environment = if has_variables {
         "environment: .env\n"
     } else {
         ""
     };
-    let jaco = Source {
+    Source {
         name: JACO.to_owned(),
         text: format!("deployment: {name}\n{environment}"),
-    };
-    with_compose(jaco, Path::new(JACO), compose)
+    }
 }
 
 /// What a deployment of this folder is called.
@@ -93,7 +90,10 @@ fn with_compose(
     compose: &[PathBuf],
 ) -> Result<Manifests, Failure> {
     let discovered = match compose {
-        [] => discover(jaco)?,
+        [] => match &compose_files(&jaco_source, &Disk::beside(&jaco_source.name))?[..] {
+            [] => discover(jaco)?,
+            listed => listed.iter().map(|path| located(path)).collect(),
+        },
         _ => Vec::new(),
     };
     let (first, others) = compose
@@ -103,10 +103,11 @@ fn with_compose(
     let from_stdin = first == Path::new("-");
     let compose = match from_stdin {
         true => {
-            let mut text = String::new();
-            std::io::stdin()
+            let mut bytes = Vec::new();
+            let text = std::io::stdin()
                 .take(MAX_MANIFEST as u64 + 1)
-                .read_to_string(&mut text)
+                .read_to_end(&mut bytes)
+                .and_then(|_| decode_text(bytes).map_err(std::io::Error::other))
                 .map_err(|error| exit::file("read", Path::new("-"), &error))?;
             Source {
                 name: "-".to_owned(),
@@ -178,15 +179,14 @@ impl Manifests {
             .into_iter()
             .find(|source| source.name == name)
             .map(|source| source.text.clone())
-            .or_else(|| String::from_utf8(read_file(Path::new(name), MAX_MANIFEST).ok()?).ok())
+            .or_else(|| decode_text(read_file(Path::new(name), MAX_MANIFEST).ok()?).ok())
     }
 }
 
 fn source(path: &Path) -> Result<Source, Failure> {
     let failed = |error: &std::io::Error| exit::file("read", path, error);
     let bytes = read_file(path, MAX_MANIFEST).map_err(|error| failed(&error))?;
-    let text = String::from_utf8(bytes);
-    let text = text.map_err(|_| failed(&std::io::Error::other("not UTF-8 text")))?;
+    let text = decode_text(bytes).map_err(|error| failed(&std::io::Error::other(error)))?;
     Ok(Source {
         // The core joins paths with slashes, which Windows accepts too.
         name: path.display().to_string().replace(MAIN_SEPARATOR, "/"),
@@ -254,11 +254,11 @@ impl Disk {
 
 impl ProjectFiles for Disk {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        read_file(Path::new(path), MAX_CONTENTS).map_err(|error| reason(&error))
+        read_file(&located(path), MAX_CONTENTS).map_err(|error| reason(&error))
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
-        let top = Path::new(path);
+        let top = &located(path);
         let mut inside = vec![self.project.clone()];
         if top.is_absolute() || !top.is_symlink() {
             inside.extend(top.canonicalize());
@@ -274,6 +274,19 @@ impl ProjectFiles for Disk {
 
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
+    }
+
+    fn real_path(&self, path: &str) -> Option<String> {
+        let real = located(path).canonicalize().ok()?;
+        Some(real.display().to_string().replace(MAIN_SEPARATOR, "/"))
+    }
+}
+
+/// Expands a leading `~`.
+fn located(path: &str) -> PathBuf {
+    match (Path::new(path).strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => PathBuf::from(path),
     }
 }
 

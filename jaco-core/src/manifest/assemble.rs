@@ -8,6 +8,7 @@ use super::contents::Contents;
 use super::findings::Findings;
 use super::jaco::{Jaco, Override, PlacementWord, Route};
 use super::position::At;
+use super::size::Size;
 use super::spec::{
     Attribute, Condition, Constraint, DeploymentSpec, MountSource, NetworkAttachment, NetworkMode,
     NetworkSpec, Placement, Resources, RouteSpec, ServiceKind, ServiceSpec, VolumeSpec,
@@ -15,7 +16,7 @@ use super::spec::{
 use super::spec_hash::spec_hash;
 use super::validate::Rules;
 use super::yaml::Node;
-use super::{compose, jaco, read};
+use super::{bounds, compose, jaco, read};
 use crate::id::{DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName};
 
 /// Decodes both documents, checks every rule and merges them. A document that is absent could
@@ -38,6 +39,7 @@ pub(crate) fn assemble(
         .as_deref()
         .and_then(|node| compose::compose(view(node), contents));
     match (&jaco, &compose) {
+        _ if findings.is_stopped() => {}
         (Some(jaco), None) => {
             Rules::new(jaco, &Compose::default(), inactive, findings).check_jaco();
         }
@@ -50,7 +52,12 @@ pub(crate) fn assemble(
         return None;
     }
     let replicas = replicas_at(&jaco, &compose);
-    let spec = deployment(jaco, compose, contents);
+    let start = document?.at;
+    let spec = deployment(jaco, compose, contents, |size| findings.spend(size, start))?;
+    if let Err(error) = bounds::check(&spec) {
+        findings.invalid_file(start.file, error.message);
+        return None;
+    }
     for (name, service) in &spec.services {
         if service.replicas > 1
             && spec.has_data_per_replica(service)
@@ -85,28 +92,28 @@ fn replicas_at(jaco: &Jaco, compose: &Compose) -> BTreeMap<ServiceName, (At, Str
 /// The compose document with the `ports` that `jaco.yaml` gives services instead of theirs: those
 /// are not even checked, so that a file which publishes port 80 needs no change.
 fn with_own_ports<'a>(compose: &'a Node, jaco: Option<&Node>) -> Cow<'a, Node> {
-    let mut compose = Cow::Borrowed(compose);
-    let entries = jaco.and_then(|jaco| jaco.get("services")?.as_sequence());
-    for entry in entries.into_iter().flatten() {
-        let (Some(name), Some(ports)) = (entry.get("name"), entry.get("ports")) else {
-            continue;
-        };
-        let name = name.as_text().unwrap_or_default();
-        let known = compose.get("services").and_then(|all| all.get(name));
-        if ports.is_null() || known.is_none() {
-            continue;
-        }
-        let services = compose.to_mut().as_mapping_mut();
-        let services = services.and_then(|it| it.get_mut("services")?.as_mapping_mut());
-        let service = services.and_then(|it| it.get_mut(name)?.as_mapping_mut());
-        if let Some(service) = service {
-            service.set("ports", ports.at, ports.clone());
+    let entries = jaco.into_iter().flat_map(|jaco| jaco.items("services"));
+    let own =
+        entries.filter_map(|entry| Some((entry.get("name")?.as_text()?, entry.get("ports")?)));
+    let own: BTreeMap<&str, &Node> = own.filter(|(_, ports)| !ports.is_null()).collect();
+    if own.is_empty() {
+        return Cow::Borrowed(compose);
+    }
+    let mut compose = compose.clone();
+    for entry in compose.section_mut("services") {
+        if let (Some(ports), Some(service)) = (own.get(&*entry.key), entry.value.as_mapping_mut()) {
+            service.set("ports", ports.at, (*ports).clone());
         }
     }
-    compose
+    Cow::Owned(compose)
 }
 
-fn deployment(jaco: Jaco, compose: Compose, contents: &dyn Contents) -> DeploymentSpec {
+fn deployment(
+    jaco: Jaco,
+    compose: Compose,
+    contents: &dyn Contents,
+    spend: impl Fn(Size) -> Option<()>,
+) -> Option<DeploymentSpec> {
     let jobs = awaited_jobs(&compose.services);
     let mut overrides: BTreeMap<String, Override> = jaco
         .overrides
@@ -141,17 +148,18 @@ fn deployment(jaco: Jaco, compose: Compose, contents: &dyn Contents) -> Deployme
         let name = composed.name.clone();
         let entry = overrides.remove(name.as_str());
         let service = service(composed, entry, &jobs, &declared);
-        for network in service.networks.keys() {
-            deployment
-                .networks
-                .insert(network.clone(), declared.network(network));
+        for name in service.networks.keys() {
+            let network = declared.network(name);
+            // The hash of each service covers the labels of its networks.
+            spend(Size::of_pairs(&network.labels))?;
+            deployment.networks.insert(name.clone(), network);
         }
         for (key, volume) in declared.used(&service) {
             deployment.volumes.insert(key.to_owned(), volume.clone());
         }
         deployment.services.insert(name, service);
     }
-    deployment
+    Some(deployment)
 }
 
 /// What services refer to, by the names the cluster uses.
@@ -258,12 +266,20 @@ fn route(route: Route, acme: bool) -> RouteSpec {
 }
 
 fn service(
-    composed: Service,
+    mut composed: Service,
     entry: Option<Override>,
     jobs: &BTreeSet<ServiceName>,
     declared: &Declared,
 ) -> ServiceSpec {
     let networks = attachments(&composed, entry.as_ref(), declared);
+    let interfaces = composed.networks.iter().filter_map(|network| {
+        let name = declared.network_name(&network.name);
+        let interface = network.value.interface_name.clone()?;
+        networks
+            .contains_key(&name)
+            .then(|| (name.to_string(), interface))
+    });
+    composed.container.tuning.interface_names = interfaces.collect();
     let own_replicas = entry.as_ref().and_then(|entry| entry.replicas.as_ref());
     let composed_replicas = composed.deploy.replicas.map(|(replicas, _)| replicas);
     let deploy = composed.deploy;
@@ -389,7 +405,7 @@ fn attachments(
     let composed = service
         .networks
         .iter()
-        .map(|n| (declared.network_name(&n.name), n.value.clone()));
+        .map(|n| (declared.network_name(&n.name), n.value.spec.clone()));
     let mut composed: BTreeMap<NetworkName, NetworkAttachment> = composed.collect();
     let mut networks = match entry.and_then(|entry| entry.networks.as_ref()) {
         None => composed,

@@ -8,8 +8,15 @@ use crate::error::{Error, ErrorCode};
 pub const MAX_MANIFEST: usize = 1 << 20;
 /// Bytes that aliases, includes, `extends` and variables may make of a manifest.
 pub const MAX_EXPANDED: usize = 16 << 20;
-/// Bytes that variables may make of one value.
+/// Bytes of one value, as written or with its variables filled in.
 pub const MAX_VALUE: usize = 1 << 20;
+/// Keys, values and list items of all files of a deployment, with every copy that anchors,
+/// aliases, includes, `extends`, env files and mounts make.
+pub const MAX_ITEMS: usize = 500_000;
+/// Host ports that a deployment publishes; each port of a range counts.
+pub const MAX_PORTS: usize = 5_000;
+/// Mistakes that one run reports before it stops reading.
+pub const MAX_VIOLATIONS: usize = 200;
 /// Bytes of secrets, configs and carried files of a deployment.
 pub const MAX_CONTENTS: usize = 16 << 20;
 /// Secrets and configs of the cluster itself.
@@ -32,6 +39,8 @@ pub const MAX_NETWORKS: usize = 1_000;
 pub const MAX_ROUTES: usize = 10_000;
 /// Files that a compose file may include, counted as often as they are included.
 pub const MAX_INCLUDES: usize = 1_000;
+/// Files that `COMPOSE_FILE`, or one entry of `include`, merges over each other.
+pub const MAX_MERGED_FILES: usize = 32;
 
 /// Whether a name may be a network's, a volume's, a secret's or a config's: 1 to 63 letters,
 /// digits, `.`, `_` and `-`, the first a letter or digit.

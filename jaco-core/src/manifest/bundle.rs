@@ -3,7 +3,7 @@
 //! The documents are sent as text, so that a daemon checks them as strictly as the client did. A
 //! path in them is looked up only in the bundle, never on the daemon's host.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -67,23 +67,27 @@ impl fmt::Debug for Bundle {
     }
 }
 
+/// Digits of a SHA-256.
+const HASH_LENGTH: usize = 64;
+
 /// The daemon's side: decodes and validates a bundle as if nobody had before.
 pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     let findings = Findings::default();
     let jaco = findings.open("jaco.yaml");
     let compose = findings.open("compose.yaml");
     for (hash, content) in &bundle.contents {
-        if content
-            .bytes()
-            .is_some_and(|bytes| sha256_hex(bytes) != *hash)
+        if hash.len() > HASH_LENGTH
+            || content
+                .bytes()
+                .is_some_and(|bytes| sha256_hex(bytes) != *hash)
         {
             findings.invalid_file(compose, format!("content {hash:?} does not have that hash"));
+            return Err(findings.into_parts().0);
         }
     }
     let carried = BundleFiles {
         bundle,
         taken: RefCell::default(),
-        mounted: Cell::default(),
     };
     if bundle.jaco.len() > MAX_MANIFEST {
         let message = format!(
@@ -101,15 +105,10 @@ pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     spec.filter(|_| report.is_empty()).ok_or(report)
 }
 
-/// Files of secrets, configs and binds that a deployment mounts, counted for each mount.
-const MAX_MOUNTED_FILES: usize = 100_000;
-
 /// Answers from the bundle, and remembers what was asked for.
 struct BundleFiles<'a> {
     bundle: &'a Bundle,
     taken: RefCell<BTreeMap<String, Content>>,
-    /// Files of all mounts so far.
-    mounted: Cell<usize>,
 }
 
 impl BundleFiles<'_> {
@@ -118,11 +117,6 @@ impl BundleFiles<'_> {
         let files = files.ok_or_else(|| format!("{path:?} is not in the bundle"))?;
         if let Some(escaping) = files.iter().find(|file| !stays_inside(&file.path)) {
             return Err(format!("{:?} leaves its directory", escaping.path));
-        }
-        // A bundle of few bytes may mount one large tree a thousand times.
-        self.mounted.set(self.mounted.get() + files.len());
-        if self.mounted.get() > MAX_MOUNTED_FILES {
-            return Err(format!("more than {MAX_MOUNTED_FILES} files are mounted"));
         }
         for file in files {
             self.take(&file.content)?;
@@ -135,15 +129,17 @@ impl BundleFiles<'_> {
         let content = content.ok_or_else(|| "its content is not in the bundle".to_owned())?;
         self.taken
             .borrow_mut()
-            .insert(hash.to_owned(), content.clone());
+            .entry(hash.to_owned())
+            .or_insert_with(|| content.clone());
         Ok(hash.to_owned())
     }
 }
 
 impl Contents for BundleFiles<'_> {
     fn file(&self, path: &str) -> Result<String, String> {
-        match self.tree(path)?.as_slice() {
-            [file] if file.path.is_empty() => Ok(file.content.clone()),
+        match self.bundle.files.get(path).map(Vec::as_slice) {
+            None => Err(format!("{path:?} is not in the bundle")),
+            Some([file]) if file.path.is_empty() => self.take(&file.content),
             _ => Err("it is not one file".to_owned()),
         }
     }
@@ -170,6 +166,10 @@ impl Contents for BundleFiles<'_> {
             Some(BindKind::Data) => Ok(None),
             _ => self.tree(path).map(Some),
         }
+    }
+
+    fn replaces_host_path(&self, path: &str) -> bool {
+        self.bundle.binds.contains_key(&paths::join("", path))
     }
 
     fn taken(&self) -> BTreeMap<String, Content> {

@@ -48,7 +48,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("hostname", ""), ("domainname", ""), ("extra_hosts", ""), ("dns", ""), ("dns_search", ""),
     ("dns_opt", ""), ("init", ""), ("shm_size", ""), ("ipc", ""), ("pid", ""), ("uts", ""),
     ("userns_mode", ""), ("cgroup", ""), ("cgroup_parent", ""),
-    ("network_mode", "none, host or service:<name>"),
+    ("network_mode", "none, host, service:<name>, or container:<container_name of a service>"),
     ("privileged", "needs the label jaco.io/allow-privileged and the right privileged"),
     ("security_opt", "only no-new-privileges needs neither label nor right"),
     ("devices", ""), ("gpus", ""), ("pull_policy", ""), ("deploy", ""), ("cpus", ""),
@@ -56,8 +56,16 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("cpuset", ""), ("secrets", ""), ("configs", ""),
     ("platform", "also a placement constraint on the node's architecture"),
     ("runtime", ""), ("stdin_open", ""), ("tty", ""), ("group_add", ""), ("annotations", ""),
-    ("profiles", "switched on with --profile"), ("extends", "merged by the client"),
+    ("profiles", "switched on with --profile or COMPOSE_PROFILES"),
+    ("extends", "merged by the client"),
     ("post_start", ""), ("pre_stop", ""),
+    ("scale", "the same as deploy.replicas"), ("label_file", "read by the client"),
+    ("blkio_config", ""), ("cpu_period", ""), ("cpu_quota", ""), ("memswap_limit", ""),
+    ("mem_swappiness", "Docker ignores it with cgroup v2"),
+    ("storage_opt", "needs a storage driver with quotas"),
+    ("cpu_rt_period", "needs the right host"), ("cpu_rt_runtime", "needs the right host"),
+    ("device_cgroup_rules", "needs the right host"), ("oom_kill_disable", "needs the right host"),
+    ("oom_score_adj", "below 0 it needs the right host"),
     ("restart", "`no` and `on-failure`: a container that ends with exit code 0 is done"),
 ];
 
@@ -70,6 +78,11 @@ pub const IGNORED_SERVICE_KEYS: &Notes = &[
     ("develop", "it is for local development"),
     ("links", "use service names, not link aliases"),
     ("name", "its key under `services` names it"),
+    ("pull_refresh_after", "`jaco apply --pull` updates images"),
+    ("cpu_count", "it is for Windows containers; use cpus"),
+    ("cpu_percent", "it is for Windows containers; use cpus"),
+    ("credential_spec", "it is for Windows containers"),
+    ("isolation", "it is for Windows containers"),
 ];
 
 /// Ignored at the top level, and why.
@@ -92,21 +105,16 @@ pub const LEGACY_SERVICE_KEYS: &Notes = &[
 
 /// Refused under a service although compose knows them, with what to do instead.
 pub const REFUSED_SERVICE_KEYS: &Notes = &[
-    ("scale", "use deploy.replicas"),
+    (
+        "pre_start",
+        "make it a service, and depend on it with service_completed_successfully",
+    ),
     (
         "volumes_from",
         "use a named volume that both services mount",
     ),
     ("external_links", "services find each other by name"),
     ("mac_address", "JACO assigns addresses"),
-    ("label_file", "write the labels under `labels`"),
-    ("cpu_count", "use cpus"),
-    ("cpu_percent", "use cpus"),
-    ("cpu_quota", "use cpus"),
-    ("cpu_period", "use cpus"),
-    ("oom_kill_disable", "use mem_limit"),
-    ("memswap_limit", "use mem_limit"),
-    ("mem_swappiness", "use mem_limit"),
     ("provider", "run the provider outside of the deployment"),
     ("models", "run the model as a service"),
     (
@@ -114,6 +122,9 @@ pub const REFUSED_SERVICE_KEYS: &Notes = &[
         "mount the socket's path, if the container may have the engine",
     ),
 ];
+
+/// Refused at the top level, with what to do instead.
+pub const REFUSED_TOP_KEYS: &Notes = &[("models", "run the model as a service")];
 
 /// Honoured at the top level.
 pub const TOP_KEYS: &Notes = &[
@@ -190,17 +201,15 @@ pub(crate) fn service_refusal(key: &str) -> Option<KeyRefusal> {
             meant: None,
         });
     }
-    find(REFUSED_SERVICE_KEYS, key).map(|note| KeyRefusal {
-        code: ErrorCode::ValidationFailed,
-        message: format!("unsupported key {key:?} ({note})"),
-        details: Vec::new(),
-        meant: None,
-    })
+    KeyRefusal::unsupported(REFUSED_SERVICE_KEYS, key)
 }
 
 /// Why a top-level key that no decoder took is refused.
 pub(crate) fn top_refusal(key: &str) -> Option<KeyRefusal> {
-    (key == "include").then(|| KeyRefusal {
+    if key != "include" {
+        return KeyRefusal::unsupported(REFUSED_TOP_KEYS, key);
+    }
+    Some(KeyRefusal {
         code: ErrorCode::ValidationFailed,
         message: "unresolved key \"include\" (the client must merge it)".to_owned(),
         details: Vec::new(),
@@ -226,6 +235,7 @@ fn top_class(key: &str) -> Class {
         &[
             (TOP_KEYS, KeyClass::Honoured),
             (IGNORED_TOP_KEYS, KeyClass::Ignored),
+            (REFUSED_TOP_KEYS, KeyClass::Refused),
         ],
     )
 }

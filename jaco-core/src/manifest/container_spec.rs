@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host_access::{Allowed, Class, Demand, RESERVED_PATHS, of_container, of_volume};
 use super::spec::VolumeSpec;
+use super::tuning::Tuning;
 use crate::images::{Digest, PinnedImage};
 
 /// The container half of a service. Absent means: the engine's or the image's default.
@@ -61,6 +62,8 @@ pub struct ContainerSpec {
     pub devices: Vec<Device>,
     pub gpus: Vec<GpuRequest>,
     pub limits: Limits,
+    #[serde(default, skip_serializing_if = "Tuning::is_default")]
+    pub tuning: Box<Tuning>,
     /// `os/arch[/variant]`.
     pub platform: Option<String>,
     pub runtime: Option<String>,

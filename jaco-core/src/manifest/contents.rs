@@ -21,6 +21,8 @@ pub(crate) trait Contents {
     fn inline(&self, text: &str) -> String;
     /// The files of a relative bind; `None` when it is a volume.
     fn bind(&self, path: &str, read_only: bool) -> Result<Option<Vec<CarriedFile>>, String>;
+    /// Checks if `binds` in `jaco.yaml` has an absolute bind treated as a relative one.
+    fn replaces_host_path(&self, path: &str) -> bool;
     /// Everything that was asked for, by content hash.
     fn taken(&self) -> BTreeMap<String, Content>;
 }

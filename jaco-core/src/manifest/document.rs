@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::bundle::Bundle;
 use super::findings::Findings;
-use super::yaml::{self, Entry, Mapping, Node};
+use super::read::parse_mode;
+use super::yaml::{self, Entry, Mapping, Node, Scalar};
 
 /// The document that a resolution ends with, and the services that are off.
 #[derive(Clone)]
@@ -33,6 +34,12 @@ impl Document {
             }
             services.entries.extend(off);
         }
+        for service in document.section_mut("services") {
+            for dependency in service.value.section_mut("depends_on") {
+                add_condition(&mut dependency.value);
+            }
+            spell_modes(&mut service.value);
+        }
         Self(document)
     }
 
@@ -41,6 +48,46 @@ impl Document {
         let mut value = yaml::to_value(&self.0);
         escape(&mut value);
         value
+    }
+}
+
+/// In the long form of `depends_on`, which merging produces, docker compose requires a condition.
+fn add_condition(dependency: &mut Node) {
+    let at = dependency.at;
+    if dependency.is_null() {
+        dependency.value = yaml::Value::Mapping(Mapping::default());
+    }
+    if let Some(fields) = dependency.as_mapping_mut()
+        && fields.get("condition").is_none()
+    {
+        fields.set("condition", at, Node::text("service_started", at));
+    }
+}
+
+/// Writes each mode as docker compose accepts it: octal text for a file, a number for a tmpfs.
+fn spell_modes(service: &mut Node) {
+    for (key, quoted) in [("secrets", true), ("configs", true), ("volumes", false)] {
+        let Some(yaml::Value::Sequence(items)) = service.get_mut(key).map(|it| &mut it.value)
+        else {
+            continue;
+        };
+        for item in items {
+            let owner = if quoted {
+                Some(item)
+            } else {
+                item.get_mut("tmpfs")
+            };
+            if let Some(mode) = owner.and_then(|owner| owner.get_mut("mode"))
+                && let Some(bits) = parse_mode(mode)
+            {
+                let text = if quoted {
+                    format!("0{bits:o}")
+                } else {
+                    bits.to_string()
+                };
+                mode.value = yaml::Value::Scalar(Scalar { text, quoted });
+            }
+        }
     }
 }
 

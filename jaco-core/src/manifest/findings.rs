@@ -6,8 +6,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::bounds::MAX_EXPANDED;
+use super::bounds::{MAX_EXPANDED, MAX_ITEMS, MAX_VIOLATIONS};
 use super::position::{At, FileId};
+use super::size::Size;
 use crate::error::{ErrorCode, Report, Span, Violation};
 
 /// Something the user should know that does not stop the deployment.
@@ -33,30 +34,60 @@ impl fmt::Display for Notice {
     }
 }
 
+/// Bytes of a message, path or detail. They quote values, which may be a megabyte long.
+const MAX_TEXT: usize = 1_000;
+/// Notices that are kept.
+const MAX_NOTICES: usize = 10_000;
+/// A mistake inside an anchor is found again at each alias. This limits the work on such
+/// repetitions, in bytes of their messages.
+const MAX_REPORTED_BYTES: usize = 4 << 20;
+
+/// The place, code and text that make two findings the same.
+type Identity = (FileId, Option<Span>, Option<ErrorCode>, String);
+
 /// The growing lists. Shared by reference through a whole decode, hence the cells.
 #[derive(Default)]
 pub(crate) struct Findings {
     files: RefCell<Vec<String>>,
     violations: RefCell<Vec<(FileId, Violation)>>,
     notices: RefCell<Vec<(FileId, Notice)>>,
-    /// Bytes that includes, `extends` and variables have made so far.
-    expanded: Cell<usize>,
+    seen: RefCell<BTreeSet<Identity>>,
+    reported_bytes: Cell<usize>,
+    /// Everything that was read or copied so far.
+    spent: Cell<Size>,
+    is_stopped: Cell<bool>,
 }
 
 impl Findings {
-    /// Counts bytes that were made of the files. False once they are too many; the first time
-    /// that is a violation.
-    pub(crate) fn spend(&self, bytes: usize, at: At) -> bool {
-        let before = self.expanded.get();
-        self.expanded.set(before.saturating_add(bytes));
-        if self.expanded.get() <= MAX_EXPANDED {
-            return true;
+    /// Counts something that is read or copied. Returns `None` once a limit is exceeded.
+    #[must_use]
+    pub(crate) fn spend(&self, size: Size, at: At) -> Option<()> {
+        let spent = self.spent.get() + size;
+        self.spent.set(spent);
+        for (count, limit, unit) in [
+            (spent.items, MAX_ITEMS, "keys and values"),
+            (spent.bytes, MAX_EXPANDED, "bytes"),
+        ] {
+            if count > limit && !self.is_stopped() {
+                let message = format!(
+                    "the files expand to more than {limit} {unit}; split the deployment, or \
+                     repeat less through aliases, includes and variables"
+                );
+                self.stop(at, "", message);
+            }
         }
-        if before <= MAX_EXPANDED {
-            let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
-            self.invalid(at, "", message);
-        }
-        false
+        (!self.is_stopped()).then_some(())
+    }
+
+    /// Records that a limit is exceeded. Readers skip the rest of their input, and later findings
+    /// are dropped, since they would describe half a document.
+    pub(crate) fn stop(&self, at: At, path: impl fmt::Display, message: String) {
+        self.invalid(at, path, message);
+        self.is_stopped.set(true);
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped.get()
     }
 
     /// Registers a file under the name that messages give it.
@@ -88,7 +119,7 @@ impl Findings {
     ) {
         let pairs = details
             .iter()
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+            .map(|(key, value)| ((*key).to_owned(), shortened(value)));
         let violation = Violation {
             code,
             message: message.into(),
@@ -97,7 +128,7 @@ impl Findings {
             span: Some(at.span),
             details: pairs.collect(),
         };
-        self.violations.borrow_mut().push((at.file, violation));
+        self.add_violation(at.file, violation);
     }
 
     /// Records a violation of a file that could not be read at all.
@@ -110,62 +141,85 @@ impl Findings {
             span: None,
             details: BTreeMap::new(),
         };
-        self.violations.borrow_mut().push((file, violation));
+        self.add_violation(file, violation);
+    }
+
+    fn add_violation(&self, file: FileId, mut violation: Violation) {
+        if self.is_stopped() {
+            return;
+        }
+        let bytes = self.reported_bytes.get() + violation.message.len().max(MAX_TEXT / 2);
+        self.reported_bytes.set(bytes);
+        violation.message = shortened(&violation.message);
+        violation.path = shortened(&violation.path);
+        let text = without_path(&violation.message, &violation.path);
+        let identity = (file, violation.span, Some(violation.code), text);
+        let mut violations = self.violations.borrow_mut();
+        if self.seen.borrow_mut().insert(identity) {
+            violations.push((file, violation));
+        }
+        if violations.len() >= MAX_VIOLATIONS || bytes > MAX_REPORTED_BYTES {
+            self.is_stopped.set(true);
+            let last = Violation {
+                code: ErrorCode::ValidationFailed,
+                message: "too many errors to continue; correct these and try again".to_owned(),
+                file: self.file_name(file),
+                path: String::new(),
+                span: None,
+                details: BTreeMap::new(),
+            };
+            violations.push((FileId(u32::MAX), last));
+        }
     }
 
     pub(crate) fn notice(&self, at: At, path: impl fmt::Display, message: impl Into<String>) {
-        let notice = Notice {
-            message: message.into(),
-            file: self.file_name(at.file),
-            path: path.to_string(),
-            span: Some(at.span),
-        };
-        self.notices.borrow_mut().push((at.file, notice));
+        let (path, message) = (path.to_string(), message.into());
+        if self
+            .spend(Size::bytes(path.len() + message.len()), at)
+            .is_some()
+        {
+            self.add_notice(at.file, Some(at.span), &path, &message);
+        }
     }
 
     /// A notice about a file as a whole.
     pub(crate) fn notice_file(&self, file: FileId, message: impl Into<String>) {
-        let notice = Notice {
-            message: message.into(),
-            file: self.file_name(file),
-            path: String::new(),
-            span: None,
+        self.add_notice(file, None, "", &message.into());
+    }
+
+    fn add_notice(&self, file: FileId, span: Option<Span>, path: &str, message: &str) {
+        let mut notices = self.notices.borrow_mut();
+        // Notices about a file name what leaves the machine: no flood may hide them.
+        let message = match notices.len() {
+            MAX_NOTICES if span.is_some() => "too many notices; the rest are not shown",
+            MAX_NOTICES.. if span.is_some() => return,
+            _ => message,
         };
-        self.notices.borrow_mut().push((file, notice));
+        let (path, message) = (shortened(path), shortened(message));
+        // Nearly every service has `restart`, and the reason is the same for all.
+        let place = span.filter(|_| !path.ends_with(".restart"));
+        let identity = (file, place, None, without_path(&message, &path));
+        if self.seen.borrow_mut().insert(identity) {
+            let notice = Notice {
+                message,
+                file: self.file_name(file),
+                path,
+                span,
+            };
+            notices.push((file, notice));
+        }
     }
 
     pub(crate) fn has_violations(&self) -> bool {
         !self.violations.borrow().is_empty()
     }
 
-    /// Everything, in file order. A mistake inside an anchor is found again at each alias, and
-    /// told once.
+    /// Returns everything, in file order.
     pub(crate) fn into_parts(self) -> (Report, Vec<Notice>) {
         let mut violations = self.violations.into_inner();
         violations.sort_by_key(|(file, violation)| (*file, violation.span));
-        let mut told = BTreeSet::new();
-        violations.retain(|(file, violation)| {
-            let Violation {
-                code,
-                message,
-                path,
-                span,
-                ..
-            } = violation;
-            told.insert((*file, *span, Some(*code), without_path(message, path)))
-        });
         let mut notices = self.notices.into_inner();
         notices.sort_by_key(|(file, notice)| (*file, notice.span));
-        notices.retain(|(file, notice)| {
-            // Nearly every service has `restart`, and the reason is the same for all.
-            let is_once = notice.path.ends_with(".restart");
-            told.insert((
-                *file,
-                notice.span.filter(|_| !is_once),
-                None,
-                without_path(&notice.message, &notice.path),
-            ))
-        });
         let violations = violations
             .into_iter()
             .map(|(_, violation)| violation)
@@ -173,6 +227,16 @@ impl Findings {
         let notices = notices.into_iter().map(|(_, notice)| notice).collect();
         (Report { violations }, notices)
     }
+}
+
+/// Leaves out the middle of a long text: the end of a message has the advice.
+fn shortened(text: &str) -> String {
+    if text.len() <= MAX_TEXT {
+        return text.to_owned();
+    }
+    let head = text.floor_char_boundary(MAX_TEXT / 2);
+    let tail = text.ceil_char_boundary(text.len() - MAX_TEXT / 2);
+    format!("{}…{}", &text[..head], &text[tail..])
 }
 
 /// What a message says wherever it is said.
@@ -184,16 +248,14 @@ fn without_path(message: &str, path: &str) -> String {
 }
 
 /// Names for a message. A long list is cut: a message is one sentence.
-pub(crate) fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
+pub(crate) fn listed<'n>(names: impl ExactSizeIterator<Item = &'n str>) -> String {
     const MAX_SHOWN: usize = 20;
-    let names: Vec<&str> = names.collect();
-    match names.len() {
+    let count = names.len();
+    let shown = names.take(MAX_SHOWN).map(|name| format!("{name:.80}"));
+    let shown = shown.collect::<Vec<_>>().join(", ");
+    match count {
         0 => "none".to_owned(),
-        all if all <= MAX_SHOWN => names.join(", "),
-        all => format!(
-            "{} and {} more",
-            names[..MAX_SHOWN].join(", "),
-            all - MAX_SHOWN
-        ),
+        1..=MAX_SHOWN => shown,
+        _ => format!("{shown} and {} more", count - MAX_SHOWN),
     }
 }

@@ -301,6 +301,9 @@ pub fn of_container(spec: &ContainerSpec, allowed: &Allowed, reserved: &[&str]) 
     for runtime in runtime.filter(|name| !allowed.allow_runtimes.contains(name)) {
         demand(Class::Host, "runtime", runtime);
     }
+    for (key, value) in spec.tuning.host_settings() {
+        demand(Class::Host, key, &value);
+    }
     for key in spec.annotations.keys() {
         demand(Class::Host, "annotations", key);
     }

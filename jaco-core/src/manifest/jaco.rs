@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::bounds::MAX_REPLICAS;
+use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES};
 use super::contents::BindKind;
 use super::paths::without_slash;
 use super::read::schedule::schedule;
@@ -114,12 +114,16 @@ pub(crate) fn jaco(view: View<'_>) -> Option<Jaco> {
             .unwrap_or_default(),
         acme: fields.take("acme", boolean).unwrap_or(true),
         acme_email: fields.take("acme_email", email),
-        routes: fields.take_or_default("routes", list(route)),
-        overrides: fields.take_or_default("services", list(service)),
+        routes: fields.take_or_default("routes", |it| list(route)(it.at_most(MAX_ROUTES)?)),
+        overrides: fields.take_or_default("services", services),
     };
     fields.take("environment", non_empty);
     fields.close_without_extensions();
     Some(jaco)
+}
+
+fn services(view: View<'_>) -> Option<Vec<Override>> {
+    list(service)(view.at_most(MAX_SERVICES)?)
 }
 
 /// The `environment:` path, read before anything else is decoded.

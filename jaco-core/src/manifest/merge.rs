@@ -6,8 +6,13 @@
 
 use std::collections::BTreeSet;
 
+use indexmap::IndexMap;
+
 use super::compose::port_identity;
-use super::yaml::{Entry, Mapping, MergeTag, Node, Value};
+use super::yaml::{At, Entry, Mapping, MergeTag, Node, Value};
+
+/// Bytes of a host name, by RFC 1035.
+const MAX_HOST_NAME: usize = 255;
 
 /// How a key's two values become one.
 #[derive(Clone, Copy)]
@@ -44,6 +49,7 @@ const SERVICE_RULES: &[(&str, Rule)] = &[
     ("secrets", Rule::Items(file_target)),
     ("configs", Rule::Items(file_target)),
     ("env_file", Rule::Items(env_file_path)),
+    ("label_file", Rule::Items(whole)),
     ("dns", Rule::Items(whole)),
     ("dns_search", Rule::Items(whole)),
     ("dns_opt", Rule::Items(whole)),
@@ -55,6 +61,7 @@ pub(crate) fn service(base: Node, over: Node) -> Node {
         let rule = SERVICE_RULES.iter().find(|(name, _)| *name == key);
         match (key, rule) {
             ("logging", _) => logging(base, over),
+            ("build", _) => build(base, over),
             ("healthcheck", _) => healthcheck(base, over),
             (_, Some((_, rule))) => merge(base, over, *rule),
             (_, None) => merge(base, over, Rule::Natural),
@@ -64,10 +71,17 @@ pub(crate) fn service(base: Node, over: Node) -> Node {
 
 /// A whole document over another: sections merge by name, services by the rules of services.
 pub(crate) fn document(base: Node, over: Node) -> Node {
-    mapping_with(base, over, |key, base, over| match key {
-        "services" => mapping_with(base, over, |_, base, over| service(base, over)),
-        _ => mapping_with(base, over, |_, base, over| declared(base, over)),
+    mapping_with(base, over, |section, base, over| {
+        mapping_with(base, over, |_, base, over| entry(section, base, over))
     })
+}
+
+/// Merges two entries of the same name in a section of the document.
+pub(crate) fn entry(section: &str, base: Node, over: Node) -> Node {
+    match section {
+        "services" => service(base, over),
+        _ => declared(base, over),
+    }
 }
 
 /// A network, volume, secret or config over another.
@@ -131,23 +145,25 @@ fn mapping_with(base: Node, over: Node, merge_values: impl Fn(&str, Node, Node) 
     if over.merge == MergeTag::None && over.is_null() {
         return base;
     }
-    if over.merge != MergeTag::None || base.as_mapping().is_none() {
-        return over;
-    }
-    let (Value::Mapping(base), Value::Mapping(upper)) = (base.value, &over.value) else {
-        return over;
-    };
-    let mut entries = base.entries;
-    for Entry { key, key_at, value } in upper.entries.iter().cloned() {
-        match entries.iter_mut().find(|entry| entry.key == key) {
-            Some(entry) => {
-                let prior = std::mem::replace(&mut entry.value, Node::text("", key_at));
-                entry.value = merge_values(&key, prior, value);
-                entry.key_at = key_at;
-            }
-            None => entries.push(Entry { key, key_at, value }),
+    let (base, upper) = match (base.value, over.value) {
+        (Value::Mapping(base), Value::Mapping(upper)) if over.merge == MergeTag::None => {
+            (base, upper)
         }
-    }
+        (_, value) => return Node { value, ..over },
+    };
+    let upper = upper.entries.into_iter();
+    let mut upper: IndexMap<_, _> = upper.map(|it| (it.key.clone(), Some(it))).collect();
+    let merged = base.entries.into_iter().map(|lower| {
+        match upper.get_mut(&lower.key).and_then(Option::take) {
+            Some(entry) => Entry {
+                value: merge_values(&lower.key, lower.value, entry.value),
+                ..entry
+            },
+            None => lower,
+        }
+    });
+    let mut entries: Vec<Entry> = merged.collect();
+    entries.extend(upper.into_values().flatten());
     Node::new(Value::Mapping(Mapping { entries }), over.at)
 }
 
@@ -175,39 +191,53 @@ fn logging(base: Node, over: Node) -> Node {
     }
 }
 
+/// `build: ./dir` is short for its `context`.
+fn build(base: Node, over: Node) -> Node {
+    let long = |node: Node| {
+        if node.as_text().is_none() || node.merge != MergeTag::None {
+            return node;
+        }
+        let at = node.at;
+        let entries = vec![Entry::new("context", node)];
+        Node::new(Value::Mapping(Mapping { entries }), at)
+    };
+    mapping_with(long(base), long(over), |key, base, over| match key {
+        "args" | "labels" => merge(base, over, Rule::Pairs),
+        _ => merge(base, over, Rule::Natural),
+    })
+}
+
 /// A test is a command, which is replaced and never appended to.
 fn healthcheck(base: Node, over: Node) -> Node {
     mapping_with(base, over, |_, base, over| merge(base, over, Rule::Replace))
 }
 
-/// `[A=1, B]` as `{A: "1", B: ""}`.
-fn pairs(node: Node) -> Node {
-    let Value::Sequence(items) = &node.value else {
-        return node;
-    };
-    let mut mapping = Mapping::default();
-    for item in items {
-        let text = item.as_text().unwrap_or_default();
-        let (key, value) = text.split_once('=').unwrap_or((text, ""));
-        mapping.set(key, item.at, Node::text(value, item.at));
-    }
-    Node::new(Value::Mapping(mapping), node.at)
+/// `[A=1, B]` as `{A: "1", B: null}`.
+pub(crate) fn pairs(node: Node) -> Node {
+    as_mapping(node, |text, at| match text.split_once('=') {
+        Some((key, value)) => Entry::new(key, Node::text(value, at)),
+        None => Entry::new(text, Node::null(at)),
+    })
 }
 
 /// `[a, b]` as `{a: null, b: null}`.
 fn names(node: Node) -> Node {
-    let Value::Sequence(items) = &node.value else {
+    as_mapping(node, |name, at| Entry::new(name, Node::null(at)))
+}
+
+fn as_mapping(node: Node, entry: impl Fn(&str, At) -> Entry) -> Node {
+    let Value::Sequence(items) = node.value else {
         return node;
     };
-    let mut mapping = Mapping::default();
-    for item in items {
-        mapping.set(
-            item.as_text().unwrap_or_default(),
-            item.at,
-            Node::null(item.at),
-        );
-    }
-    Node::new(Value::Mapping(mapping), node.at)
+    let items = items.into_iter().enumerate();
+    let entries = items
+        .filter(|(_, item)| !item.is_empty())
+        .map(|(index, item)| match item.as_text() {
+            Some(text) => entry(text, item.at),
+            // Not text, which decoding will report.
+            None => Entry::new(index.to_string(), item),
+        });
+    Node::new(Value::Mapping(entries.collect()), node.at)
 }
 
 /// `{a: 1.1.1.1, b: [2.2.2.2]}` as `[a=1.1.1.1, b=2.2.2.2]`.
@@ -219,9 +249,11 @@ fn hosts(node: Node) -> Node {
     for Entry { key, value, .. } in &mapping.entries {
         let addresses = value.as_sequence().unwrap_or(std::slice::from_ref(value));
         items.extend(addresses.iter().map(|address| match address.as_text() {
-            Some(text) => Node::text(format!("{key}={text}"), address.at),
-            // Not an address, which decoding will say.
-            None => address.clone(),
+            Some(text) if key.len() <= MAX_HOST_NAME => {
+                Node::text(format!("{key}={text}"), address.at)
+            }
+            // Not a host and an address, which decoding will report.
+            _ => address.clone(),
         }));
     }
     Node::new(Value::Sequence(items), node.at)
@@ -245,7 +277,7 @@ fn whole(node: &Node) -> Option<String> {
 }
 
 /// The target of `SOURCE:TARGET[:…]` or of the long form, whose target may be its source.
-fn volume_target(node: &Node) -> Option<String> {
+pub(crate) fn volume_target(node: &Node) -> Option<String> {
     let target = match node.as_text() {
         Some(text) => text.split(':').take(2).last()?.to_owned(),
         None => member(node, "target").or_else(|| member(node, "source"))?,

@@ -9,6 +9,11 @@ pub(crate) fn parent(path: &str) -> &str {
     }
 }
 
+/// Checks if a path starts at the user's home directory.
+pub(crate) fn is_in_home(path: &str) -> bool {
+    path == "~" || path.starts_with("~/")
+}
+
 /// A path without its directory.
 pub(crate) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
@@ -16,7 +21,7 @@ pub(crate) fn file_name(path: &str) -> &str {
 
 /// `path` as seen from where `directory` counts from.
 pub(crate) fn join(directory: &str, path: &str) -> String {
-    if path.starts_with('/') || directory.is_empty() {
+    if path.starts_with('/') || is_in_home(path) || directory.is_empty() {
         return clean(path);
     }
     clean(&format!("{directory}/{path}"))
@@ -25,7 +30,7 @@ pub(crate) fn join(directory: &str, path: &str) -> String {
 /// Like [`join`], and still recognisable as a path where a bare word would be a volume's name.
 pub(crate) fn join_explicit(directory: &str, path: &str) -> String {
     let joined = join(directory, path);
-    match joined.starts_with(['/', '.']) {
+    match joined.starts_with(['/', '.']) || is_in_home(path) {
         true => joined,
         false => format!("./{joined}"),
     }
@@ -57,7 +62,7 @@ fn clean(path: &str) -> String {
     for name in path.split('/') {
         match name {
             "" | "." => {}
-            ".." if names.last().is_some_and(|last| *last != "..") => {
+            ".." if names.last().is_some_and(|last| *last != "..") && names != ["~"] => {
                 names.pop();
             }
             ".." if path.starts_with('/') => {}

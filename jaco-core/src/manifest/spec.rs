@@ -392,3 +392,4 @@ pub enum PullPolicy {
 }
 
 pub use super::container_spec::*;
+pub use super::tuning::{BlockIo, Tuning};

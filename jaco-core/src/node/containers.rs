@@ -12,7 +12,7 @@ use super::gates;
 use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
-use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
+use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
 use crate::node::workloads::Workloads;
 use crate::ports::container_runtime::{
@@ -209,6 +209,16 @@ pub fn request(
     }
     let mut spec = service.container.clone();
     spec.image = spec.reference();
+    let interfaces = service
+        .container
+        .tuning
+        .interface_names
+        .iter()
+        .map(|(network, name)| {
+            let scope = Scope::new(&wanted.deployment.name, &NetworkName::new(network));
+            (bridges::engine_name(&scope), name.clone())
+        });
+    spec.tuning.interface_names = interfaces.collect();
     // Those that the service names are asked by the resolver.
     if let Some(resolver) = resolver(wanted) {
         spec.dns = vec![resolver];

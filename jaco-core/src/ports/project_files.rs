@@ -5,7 +5,8 @@
 ///
 /// Paths in manifests are joined with the directory of the file that contains them, so relative
 /// ones start at the process's working directory. Nothing is written, and asking twice gives the
-/// same answer or an error. Not async: a client has nothing else to do.
+/// same answer or an error. `~` is the user's home directory. Not async: a client has nothing else
+/// to do.
 pub trait ProjectFiles {
     /// The bytes of a file; links are followed.
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError>;
@@ -17,6 +18,12 @@ pub trait ProjectFiles {
     /// A variable of the process's environment, for `environment:` sources of secrets and
     /// configs. Never used for interpolation.
     fn variable(&self, name: &str) -> Option<String>;
+
+    /// Returns the absolute path with every link resolved and `/` between names. `None` if nothing
+    /// is there, or if these files have no links.
+    fn real_path(&self, _path: &str) -> Option<String> {
+        None
+    }
 }
 
 /// One file of a listing.

@@ -11,15 +11,20 @@ use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::{ClusterState, Command, apply};
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::{Bundle, bounds};
 use crate::node::replacement;
+use crate::ports::consensus::{ConsensusError, MAX_ENTRY};
 use crate::time::Timestamp;
 use crate::view::changes::{Change, changes};
 
 /// After this many rounds the forecast shows the plan as far as it got.
 const MAX_ROUNDS: usize = 1_000;
+/// Replicas of a deployment whose apply is forecast. Any reader may ask, and each round of a
+/// thousand replicas looks at all earlier ones.
+const MAX_REPLICAS: u64 = 20_000;
 
 /// The assumption: a change, the loss of a node, or the loss after the change.
 #[derive(Clone, Debug, Default)]
@@ -85,6 +90,9 @@ pub fn predict(
     if let Some(node) = &scenario.loss {
         state.node(node)?;
     }
+    if let Some((_, Command::Apply { bundle, spec, .. })) = &scenario.change {
+        check_size(state, bundle, spec)?;
+    }
     let mut dry_run = DryRun {
         state: state.clone(),
         now,
@@ -133,6 +141,25 @@ pub fn predict(
     forecast.waiting = waiting.map(id).collect();
     forecast.short = short(after);
     Ok(forecast)
+}
+
+/// Refuses a deployment that would not fit into the log, or would take too long to forecast.
+fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), Error> {
+    let services = spec.services.values();
+    let services = services.map(|service| serde_json::to_vec(service).map_or(0, |json| json.len()));
+    let bytes = bundle.compose.len() + services.sum::<usize>();
+    if bytes > MAX_ENTRY {
+        return Err(ConsensusError::TooLarge { bytes }.into());
+    }
+    let replicas = bounds::replicas(spec, state.nodes.len());
+    if replicas > MAX_REPLICAS {
+        let message = format!(
+            "the deployment has {replicas} replicas, and a plan covers at most {MAX_REPLICAS}; use \
+             `jaco apply --dry-run`"
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
+    }
+    Ok(())
 }
 
 fn short(state: &ClusterState) -> Vec<Short> {

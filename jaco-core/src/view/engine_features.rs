@@ -6,7 +6,10 @@ use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 /// A key, the API that it came with, and whether a service uses it.
 type Feature = (&'static str, (u32, u32), fn(&ServiceSpec) -> bool);
 
-const FEATURES: [Feature; 2] = [
+const FEATURES: [Feature; 3] = [
+    ("networks.*.interface_name", (1, 48), |it| {
+        !it.container.tuning.interface_names.is_empty()
+    }),
     ("annotations", (1, 43), |it| {
         !it.container.annotations.is_empty()
     }),

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+mod tuning;
+
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::{
     BindSource, FileEntry, FileKind, FileTree, Hook, Mount, MountSource, VolumeSpec,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use hyper::Request;
 use hyper::header::{HeaderName, HeaderValue};
+use jaco_testkit::fuzz::each;
 use rustls::server::Acceptor;
 
 use super::headers::{Forwarded, requested_upgrade, to_client, to_upstream};
 use super::target;
-use crate::fuzz::each;
 use crate::ingress::listen::tls;
 use crate::ingress::proxy_protocol::{Beginning, beginning};
 use crate::ingress::table::Table;

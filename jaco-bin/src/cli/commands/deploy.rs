@@ -19,7 +19,7 @@ pub(in crate::cli) async fn run(context: &Context, args: Deploy) -> Result<(), F
     let directory = &args.directory;
     std::env::set_current_dir(directory).map_err(|error| exit::file("open", directory, &error))?;
     match (Path::new(JACO).exists(), args.domain) {
-        (false, domain) => begin(context, domain.as_deref()).await?,
+        (false, domain) => begin(context, &args.profiles, domain.as_deref()).await?,
         (true, None) => {}
         (true, Some(_)) => {
             let message = format!("{JACO} exists already: change the domain in it");
@@ -29,7 +29,10 @@ pub(in crate::cli) async fn run(context: &Context, args: Deploy) -> Result<(), F
     }
     let apply = Apply {
         jaco: PathBuf::from(JACO),
-        files: ComposeFiles::default(),
+        files: ComposeFiles {
+            profiles: args.profiles,
+            ..ComposeFiles::default()
+        },
         strict: false,
         build: true,
         pull: false,
@@ -43,17 +46,21 @@ pub(in crate::cli) async fn run(context: &Context, args: Deploy) -> Result<(), F
 }
 
 /// Writes the missing `jaco.yaml`, with a trial domain where there is no other.
-async fn begin(context: &Context, domain: Option<&str>) -> Result<(), Failure> {
+async fn begin(
+    context: &Context,
+    profiles: &[String],
+    domain: Option<&str>,
+) -> Result<(), Failure> {
     let manifests = files::read_for_init(&[])?;
-    let mut starter = init::begin(context, &manifests, &[], domain)?;
+    let mut starter = init::begin(context, &manifests, profiles, domain)?;
     if !starter.without_domain.is_empty() {
         let domain = match init::ask(&starter, "use one for trying it out")? {
             Some(domain) => domain,
             None => init::trial(context).await?,
         };
-        starter = init::begin(context, &manifests, &[], Some(&domain))?;
+        starter = init::begin(context, &manifests, profiles, Some(&domain))?;
     }
-    init::write(&starter)?;
+    init::write(context, &starter)?;
     let note = format!("Wrote {JACO}: change it and run `jaco deploy` again at any time.");
     context.printer.note(&note);
     Ok(())

@@ -34,8 +34,12 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
             starter = begin(context, &manifests, profiles, domain.as_deref())?;
         }
     }
-    write(&starter)?;
-    let answer = json!({"file": JACO, "without_domain": starter.without_domain});
+    write(context, &starter)?;
+    let answer = json!({
+        "file": JACO,
+        "without_domain": starter.without_domain,
+        "withheld_routes": starter.withheld_routes().collect::<Vec<_>>(),
+    });
     context.printer.document(&answer, |_| {
         let next = match starter.without_domain.is_empty() {
             true => "Next: `jaco validate`, then `jaco apply jaco.yaml`.",
@@ -92,7 +96,12 @@ pub(super) async fn trial(context: &Context) -> Result<String, Failure> {
     Ok(trial_domain(&files::name_of_folder(), address))
 }
 
-pub(super) fn write(starter: &Starter) -> Result<(), Failure> {
+pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure> {
+    for reason in starter.withheld_routes() {
+        context
+            .printer
+            .note(&format!("notice: {reason} It is commented out in {JACO}."));
+    }
     let path = Path::new(JACO);
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     let written = file.and_then(|mut file| file.write_all(starter.text.as_bytes()));

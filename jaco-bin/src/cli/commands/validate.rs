@@ -14,9 +14,6 @@ pub(in crate::cli) fn run(context: &Context, args: &Validate) -> Result<(), Fail
     let manifests = files::read_what_is_there(args.jaco.as_deref(), &args.files.compose)?;
     let resolved = manifests.resolve(&args.files.profiles, args.strict, Builds::Assumed);
     let printer = context.printer;
-    if let (true, Some(document)) = (args.print, &resolved.document) {
-        return print_document(printer, &document.printed());
-    }
     // The table tells of ignored keys.
     let ignored = resolved
         .keys
@@ -26,9 +23,12 @@ pub(in crate::cli) fn run(context: &Context, args: &Validate) -> Result<(), Fail
     for notice in resolved
         .notices
         .iter()
-        .filter(|it| !ignored.contains(&*it.path))
+        .filter(|it| args.print || !ignored.contains(&*it.path))
     {
         printer.note(&format!("notice: {notice}"));
+    }
+    if let (true, Some(document)) = (args.print, &resolved.document) {
+        return print_document(printer, &document.printed());
     }
     let report = resolved.report.clone();
     let output = ValidateOutput::from(resolved);

@@ -1,50 +1,49 @@
 //! What a service is attached to: networks, another's network, services it waits for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::ServiceName;
+use crate::manifest::bounds::{MAX_NETWORKS, is_name};
+use crate::manifest::nested_keys;
 use crate::manifest::position::Placed;
 use crate::manifest::read::{View, boolean, choice, list, string};
+use crate::manifest::size::Size;
 use crate::manifest::spec::{Condition, Dependency, NetworkAttachment, NetworkMode};
 
+/// The settings of a service for one of its networks.
+#[derive(Default)]
+pub(crate) struct Attachment {
+    pub(crate) spec: NetworkAttachment,
+    pub(crate) interface_name: Option<String>,
+}
+
 /// `networks`: a list of names, or names with attachments.
-pub(super) fn networks(view: View<'_>) -> Option<Vec<Placed<NetworkAttachment>>> {
-    let mut networks: Vec<Placed<NetworkAttachment>> = Vec::new();
-    named(view, |name, view| {
-        if networks.iter().any(|other| other.name == name) {
+pub(super) fn networks(view: View<'_>) -> Option<Vec<Placed<Attachment>>> {
+    let mut networks = Vec::new();
+    let mut seen = BTreeSet::new();
+    named(view.at_most(MAX_NETWORKS)?, |name, view| {
+        if !seen.insert(name.clone()) {
             view.invalid::<()>(format!("network {name:?} is listed twice"));
             return;
         }
-        let attachment = match view.node.as_mapping() {
-            Some(_) => attachment(view).unwrap_or_default(),
-            None => NetworkAttachment::default(),
-        };
-        networks.push(placed(name, view, attachment));
+        let attachment = view.node.as_mapping().and_then(|_| attachment(view));
+        networks.extend(placed(name, view, attachment.unwrap_or_default()));
     })?;
     Some(networks)
 }
 
-fn attachment(view: View<'_>) -> Option<NetworkAttachment> {
+fn attachment(view: View<'_>) -> Option<Attachment> {
     let mut fields = view.fields()?;
     let aliases = fields.take_or_default("aliases", list(string));
-    for key in ["priority", "gw_priority"] {
-        fields.ignore(key, "JACO attaches networks in the order of their names");
-    }
-    for key in [
-        "ipv4_address",
-        "ipv6_address",
-        "link_local_ips",
-        "mac_address",
-    ] {
-        fields.take(key, |view| {
-            view.invalid::<()>(format!(
-                "{} is not supported: JACO assigns addresses",
-                view.name()
-            ))
-        });
-    }
-    fields.close();
-    Some(NetworkAttachment { aliases })
+    let interface_name = fields.take("interface_name", |view| {
+        let name = Some(string(view)?).filter(|name| is_name(name) && name.len() <= 15);
+        name.or_else(|| view.expected("1 to 15 letters, digits, `.`, `_` or `-`"))
+    });
+    fields.close_section(&nested_keys::ATTACHMENT);
+    Some(Attachment {
+        spec: NetworkAttachment { aliases },
+        interface_name,
+    })
 }
 
 /// `network_mode`: absent, which `bridge` means too, `none`, `host` or `service:<name>`.
@@ -54,8 +53,9 @@ pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
         Some(name) if !name.is_empty() => Some(NetworkMode::Service(ServiceName::new(name))),
         _ if text == "none" => Some(NetworkMode::None),
         _ if text == "host" => Some(NetworkMode::Host),
-        _ if text == "bridge" => {
-            let message = "network_mode bridge is ignored: JACO makes the networks of services";
+        _ if text == "bridge" || text == "default" => {
+            let message =
+                format!("network_mode {text} is ignored: JACO makes the networks of services");
             view.findings.notice(view.at(), view.path, message);
             None
         }
@@ -74,7 +74,7 @@ pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Placed<Dependency>>> {
             Some(_) => dependency(view).unwrap_or(STARTED),
             None => STARTED,
         };
-        dependencies.insert(name.clone(), placed(name, view, dependency));
+        dependencies.extend(placed(name, view, dependency).map(|it| (it.name.clone(), it)));
     })?;
     Some(dependencies.into_values().collect())
 }
@@ -98,8 +98,7 @@ fn dependency(view: View<'_>) -> Option<Dependency> {
         ]),
     );
     let required = fields.take("required", boolean).unwrap_or(true);
-    fields.ignore("restart", "the scheduler restarts containers");
-    fields.close();
+    fields.close_section(&nested_keys::DEPENDENCY);
     let condition = condition.unwrap_or(Condition::ServiceStarted);
     Some(Dependency {
         condition,
@@ -135,11 +134,13 @@ fn named(view: View<'_>, mut visit: impl FnMut(String, View<'_>)) -> Option<()> 
     })
 }
 
-fn placed<T>(name: String, view: View<'_>, value: T) -> Placed<T> {
-    Placed {
+fn placed<T>(name: String, view: View<'_>, value: T) -> Option<Placed<T>> {
+    // A name in a list is short for a mapping of settings.
+    view.findings.spend(Size::items(3), view.at())?;
+    Some(Placed {
         name,
         path: view.path.to_string(),
         at: view.at(),
         value,
-    }
+    })
 }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::deploy::Deploy;
-use super::{Declared, health, mounts, parts, words};
+use super::{Declared, health, mounts, parts, tuning, words};
 use crate::manifest::position::Placed;
 use crate::manifest::read::{
-    Fields, View, boolean, bytes, choice, count, duration, integer, key_values, list, map,
-    non_empty, string, strings, thousandths,
+    Fields, View, boolean, bytes, choice, count, duration, environment, integer, key_values, list,
+    map, non_empty, string, strings, thousandths,
 };
+use crate::manifest::size::Size;
 use crate::manifest::spec::{ContainerSpec, Hook, Limits, VolumeSpec};
 
 /// The label that lets a service ask for privileges; its value must be exactly `true`.
@@ -21,16 +22,9 @@ pub(super) fn container(
     declared: &Declared<'_>,
     deploy: &Deploy,
 ) -> ContainerSpec {
-    let mounts = mounts::mounts(service, fields, declared);
     let read_only = fields.take_or_default("read_only", boolean);
-    if let Some(mount) = mounts.iter().find(|it| read_only && it.is_writable_file()) {
-        let message = format!(
-            "service {service:?} is `read_only`, so {:?} cannot be writable; mount it with `:ro`",
-            mount.target
-        );
-        let (at, path) = (fields.at("volumes"), format!("services.{service}.volumes"));
-        fields.view.findings.invalid(at, path, message);
-    }
+    let mounts = mounts::mounts(service, read_only, fields, declared);
+    let limits = limits(fields, deploy);
     let mut gpus = fields.take_or_default("gpus", parts::gpus);
     gpus.extend(deploy.devices.iter().cloned());
     let (healthcheck, start_interval) = fields
@@ -42,7 +36,7 @@ pub(super) fn container(
         // Empty, they clear what the image says.
         command: fields.take_text("command", words::command),
         entrypoint: fields.take_text("entrypoint", words::command),
-        environment: fields.take_or_default("environment", key_values),
+        environment: fields.take_or_default("environment", environment),
         mounts,
         healthcheck,
         start_interval,
@@ -85,7 +79,8 @@ pub(super) fn container(
         cgroup_parent: fields.take("cgroup_parent", string),
         devices: fields.take_or_default("devices", list(parts::device)),
         gpus,
-        limits: limits(fields, deploy),
+        tuning: Box::new(tuning::tuning(fields, &limits)),
+        limits,
         platform: fields.take("platform", parts::platform),
         runtime: fields.take("runtime", string),
         stdin_open: fields.take_or_default("stdin_open", boolean),
@@ -130,6 +125,8 @@ fn limits(fields: &mut Fields<'_>, deploy: &Deploy) -> Limits {
 }
 
 fn hook(view: View<'_>) -> Option<Hook> {
+    // The spec has all keys and values of a hook, written or not.
+    view.findings.spend(Size::items(10), view.at())?;
     let mut fields = view.fields()?;
     let hook = Hook {
         command: fields
@@ -138,7 +135,7 @@ fn hook(view: View<'_>) -> Option<Hook> {
         user: fields.take("user", string),
         privileged: fields.take_or_default("privileged", boolean),
         working_dir: fields.take("working_dir", string),
-        environment: fields.take_or_default("environment", key_values),
+        environment: fields.take_or_default("environment", environment),
     };
     fields.close();
     Some(hook)

@@ -1,14 +1,18 @@
 //! The top-level `networks`, `volumes`, `secrets` and `configs`.
 
-use std::cell::RefCell;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
-use crate::manifest::bounds::is_name;
+use crate::manifest::bounds::{MAX_SERVICES, is_name};
 use crate::manifest::contents::Contents;
+use crate::manifest::nested_keys;
 use crate::manifest::position::Placed;
 use crate::manifest::read::{Fields, View, boolean, key_values, non_empty, string};
 use crate::manifest::spec::{NetworkSpec, VolumeSpec};
 use crate::manifest::yaml::At;
+
+/// Entries of one section.
+const MAX_DECLARED: usize = 4 * MAX_SERVICES;
 
 /// What services may refer to by name.
 pub(crate) struct Declared<'a> {
@@ -21,6 +25,8 @@ pub(crate) struct Declared<'a> {
     pub(super) volume_names: RefCell<BTreeMap<String, String>>,
     /// Folders that start empty, each with a service that only reads it.
     pub(super) only_read: RefCell<Vec<Placed<String>>>,
+    /// The number of host ports that the services so far publish.
+    pub(super) ports: Cell<usize>,
 }
 
 /// Where a secret's or config's content is said to be.
@@ -29,6 +35,8 @@ pub(crate) struct FileSource {
     pub(crate) origin: Origin,
     pub(crate) path: String,
     pub(crate) at: At,
+    /// The hash of its content, once a service has used it; `None` after a violation.
+    pub(super) hash: OnceCell<Option<String>>,
 }
 
 /// One of the three kinds of source.
@@ -54,6 +62,7 @@ impl<'a> Declared<'a> {
             volumes,
             volume_names: RefCell::new(names),
             only_read: RefCell::default(),
+            ports: Cell::default(),
             secrets: fields.take_or_default("secrets", file_sources("secret")),
             configs: fields.take_or_default("configs", file_sources("config")),
             contents,
@@ -84,7 +93,7 @@ fn named<T>(
 ) -> impl Fn(View<'_>) -> Option<BTreeMap<String, T>> {
     move |view| {
         let mut all = BTreeMap::new();
-        view.each_entry(|name, at, view| {
+        view.at_most(MAX_DECLARED)?.each_entry(|name, at, view| {
             if !is_name(name) {
                 let shown: String = name.chars().take(80).collect();
                 let message = format!(
@@ -101,7 +110,6 @@ fn named<T>(
 
 fn network(view: View<'_>) -> Option<NetworkSpec> {
     let mut fields = view.fields()?;
-    let is_shared = fields.take_or_default("external", external);
     let name = |view: View<'_>| {
         let name = non_empty(view)?;
         match is_name(&name) {
@@ -111,30 +119,22 @@ fn network(view: View<'_>) -> Option<NetworkSpec> {
     };
     let network = NetworkSpec {
         // Without a name it is called as its key (`assemble`).
-        shared: is_shared.then(|| fields.take_or_default("name", name)),
+        shared: external(&mut fields, name).map(Option::unwrap_or_default),
         internal: fields.take_or_default("internal", boolean),
         labels: fields.take_or_default("labels", key_values),
     };
-    for key in [
-        "name",
-        "driver",
-        "driver_opts",
-        "ipam",
-        "attachable",
-        "enable_ipv4",
-    ] {
-        fields.ignore(key, "JACO makes the network and assigns its subnet");
-    }
-    fields.ignore("enable_ipv6", "networks of JACO are IPv4");
-    fields.close();
+    fields.close_section(&nested_keys::NETWORK);
     Some(network)
 }
 
 fn volume(view: View<'_>) -> Option<VolumeSpec> {
     let mut fields = view.fields()?;
+    let external = external(&mut fields, non_empty);
     let volume = VolumeSpec {
-        engine_name: fields.take_or_default("name", non_empty),
-        external: fields.take_or_default("external", external),
+        external: external.is_some(),
+        engine_name: external
+            .unwrap_or_else(|| fields.take("name", non_empty))
+            .unwrap_or_default(),
         driver: fields.take("driver", string),
         driver_opts: fields.take_or_default("driver_opts", key_values),
         labels: fields.take_or_default("labels", key_values),
@@ -143,11 +143,28 @@ fn volume(view: View<'_>) -> Option<VolumeSpec> {
     Some(volume)
 }
 
-/// `external`: a boolean; the older `{name: …}` is told what to write.
-fn external(view: View<'_>) -> Option<bool> {
-    match view.node.as_mapping() {
-        Some(_) => view.invalid("external takes true or false; put the name in `name:`"),
-        None => boolean(view),
+/// Takes `external: true` with its `name`, or the older `external: {name: …}`. Returns the name, if
+/// any, of something external.
+fn external(
+    fields: &mut Fields<'_>,
+    name: impl Fn(View<'_>) -> Option<String>,
+) -> Option<Option<String>> {
+    let inner = fields.take("external", |view| {
+        if view.node.as_mapping().is_none() {
+            return boolean(view)?.then_some(None);
+        }
+        let mut fields = view.fields()?;
+        let name = fields.take("name", &name);
+        fields.close();
+        Some(name)
+    })?;
+    match (fields.take("name", name), inner) {
+        (Some(outer), Some(inner)) if outer != inner => Some(
+            fields
+                .view
+                .invalid("name and external.name differ; keep name"),
+        ),
+        (outer, inner) => Some(outer.or(inner)),
     }
 }
 
@@ -157,26 +174,23 @@ fn file_source(view: View<'_>, kind: &str) -> FileSource {
         origin,
         path: view.path.to_string(),
         at: view.at(),
+        hash: OnceCell::new(),
     }
 }
 
 fn origin(view: View<'_>, kind: &str) -> Option<Origin> {
     let mut fields = view.fields()?;
-    let external = fields.take("external", external);
     let file = fields.take("file", source(Origin::File));
     let variable = fields.take("environment", source(Origin::Variable));
     let inline = match kind {
         "config" => fields.take_text("content", |view| Some(Origin::Inline(string(view)?))),
         _ => None,
     };
-    let shared = match external {
-        Some(true) => Some(Origin::Cluster(fields.take("name", non_empty))),
-        _ => None,
-    };
-    for key in ["name", "labels"] {
-        fields.ignore(key, "the content travels with the deployment");
-    }
-    fields.close();
+    let shared = external(&mut fields, non_empty).map(Origin::Cluster);
+    fields.close_section(match kind {
+        "config" => &nested_keys::CONFIG,
+        _ => &nested_keys::SECRET,
+    });
     let origins = [file, variable, inline, shared];
     let mut origins: Vec<_> = origins.into_iter().flatten().collect();
     match origins.len() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::parts;
 use crate::manifest::classify::IGNORED_DEPLOY_KEYS;
 use crate::manifest::jaco::replicas;
+use crate::manifest::nested_keys;
 use crate::manifest::read::{
     View, bytes, choice, count, duration, integer, list, string, thousandths,
 };
@@ -109,6 +110,18 @@ pub(super) fn deploy(view: View<'_>) -> Option<Deploy> {
     Some(deploy)
 }
 
+/// `scale` of a service: another name for `deploy.replicas`.
+pub(super) fn scale(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
+    let scale = replicas(view)?;
+    let (replicas, _) = *deploy.replicas.get_or_insert((scale, view.at()));
+    if replicas != scale {
+        return view.invalid(format!(
+            "scale is {scale}, but deploy.replicas is {replicas}; keep one"
+        ));
+    }
+    Some(())
+}
+
 fn resources(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
     let mut fields = view.fields()?;
     deploy.limits = fields.take_or_default("limits", |view| {
@@ -129,7 +142,7 @@ fn resources(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
             pids: None,
         };
         deploy.devices = fields.take_or_default("devices", list(parts::gpu));
-        fields.close();
+        fields.close_section(&nested_keys::RESERVATIONS);
         Some(reservations)
     });
     fields.close();
@@ -177,8 +190,7 @@ fn restart_policy(view: View<'_>) -> Option<RestartPolicy> {
             .take("condition", choice(RESTART_CONDITIONS))
             .unwrap_or_default(),
     };
-    fields.ignore("window", "a replica that ran for 10 s starts counting anew");
-    fields.close();
+    fields.close_section(&nested_keys::RESTART_POLICY);
     Some(policy)
 }
 

@@ -5,10 +5,14 @@ mod attach;
 mod container;
 mod declared;
 mod deploy;
+mod file_mounts;
 mod health;
+mod mount_request;
 mod mounts;
 mod parts;
 mod ports;
+mod tmpfs;
+mod tuning;
 mod words;
 
 pub(crate) use container::ALLOW_PRIVILEGED;
@@ -18,17 +22,17 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use declared::Declared;
 pub(crate) use deploy::{Deploy, default_rollback};
 pub(crate) use parts::platform_architecture;
-pub(crate) use ports::{port_identity, reserved_for, web_port};
+pub(crate) use ports::{is_loopback_port, port_identity, reserved_for, web_port};
 
-use super::bounds::is_name;
+use super::bounds::{MAX_SERVICES, is_name};
 use super::classify;
 use super::contents::Contents;
 use super::findings::Findings;
 use super::position::Placed;
 use super::read::{Fields, Path, View, choice, list, string};
 use super::spec::{
-    ContainerSpec, Dependency, MountSource, NetworkAttachment, NetworkMode, NetworkSpec,
-    PublishedPort, PullPolicy, VolumeSpec,
+    ContainerSpec, Dependency, MountSource, NetworkMode, NetworkSpec, PublishedPort, PullPolicy,
+    VolumeSpec,
 };
 use super::yaml::At;
 use crate::error::ErrorCode;
@@ -54,7 +58,7 @@ pub(crate) struct Service {
     pub(crate) network_mode: NetworkMode,
     /// Where `network_mode` stands, when the service sets it.
     pub(crate) network_mode_at: Option<At>,
-    pub(crate) networks: Vec<Placed<NetworkAttachment>>,
+    pub(crate) networks: Vec<Placed<attach::Attachment>>,
     pub(crate) ports: Vec<Placed<PublishedPort>>,
     pub(crate) depends_on: Vec<Placed<Dependency>>,
     pub(crate) pull_policy: PullPolicy,
@@ -78,7 +82,7 @@ pub(crate) fn compose(view: View<'_>, contents: &dyn Contents) -> Option<Compose
 
 fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<Service>> {
     let mut services = Vec::new();
-    view.each_entry(|name, at, view| {
+    view.at_most(MAX_SERVICES)?.each_entry(|name, at, view| {
         if !is_name(name) {
             let message = format!(
                 "service name {name:?} must be 1 to 63 letters, digits, `.`, `_` or `-`, \
@@ -86,6 +90,8 @@ fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<Service>> {
             );
             view.findings.invalid(at, view.path, message);
         }
+        // Messages repeat the name.
+        let name = &name[..name.floor_char_boundary(128)];
         services.extend(service(name, view, declared));
     })?;
     tell_of_folders_that_stay_empty(&services, declared, view.findings);
@@ -117,6 +123,7 @@ fn tell_of_folders_that_stay_empty(
 fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Service> {
     let mut fields = view.fields()?;
     let mut deploy = fields.take_or_default("deploy", deploy::deploy);
+    fields.take("scale", |view| deploy::scale(view, &mut deploy));
     fields.take("restart", |view| deploy::restart(view, &mut deploy.restart));
     let container = container::container(name, &mut fields, declared, &deploy);
     let unlabelled_privilege =
@@ -130,7 +137,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Servic
         network_mode_at: network_mode.as_ref().map(|_| network_mode_at),
         network_mode: network_mode.unwrap_or(NetworkMode::Networks),
         networks: fields.take_or_default("networks", attach::networks),
-        ports: fields.take_or_default("ports", |view| ports::ports(name, view)),
+        ports: fields.take_or_default("ports", |view| ports::ports(name, view, &declared.ports)),
         depends_on: fields.take_or_default("depends_on", attach::depends_on),
         pull_policy: fields.take_or_default("pull_policy", pull_policy),
         deploy,
@@ -153,10 +160,20 @@ fn resolved_by_the_client(fields: &mut Fields<'_>) {
     fields.take("extends", |view| {
         view.invalid::<()>("extends reached the daemon unresolved; the client must merge it")
     });
+    fields.take("label_file", |view| {
+        view.invalid::<()>("label_file reached the daemon unresolved; the client must read it")
+    });
     fields.take("profiles", list(string));
 }
 
 fn pull_policy(view: View<'_>) -> Option<PullPolicy> {
+    let text = view.node.as_text().unwrap_or_default();
+    if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") {
+        view.notice(format!(
+            "pull_policy {text} is ignored: `jaco apply --pull` updates images"
+        ));
+        return None;
+    }
     choice(&[
         ("always", PullPolicy::Always),
         ("missing", PullPolicy::Missing),

@@ -1,6 +1,7 @@
 //! The structured values of container keys: limits, logging, devices, hosts, platform.
 
 use crate::manifest::read::{Fields, View, integer, key_values, list, non_empty, string, strings};
+use crate::manifest::size::Size;
 use crate::manifest::spec::{Device, GpuRequest, Logging, Ulimit};
 use crate::manifest::yaml::Value;
 
@@ -37,6 +38,8 @@ pub(super) fn logging(view: View<'_>) -> Option<Logging> {
 /// `HOST[:CONTAINER[:PERMISSIONS]]`, a CDI name, or the long form.
 pub(super) fn device(view: View<'_>) -> Option<Device> {
     const READ_WRITE_MKNOD: &str = "rwm";
+    // The keys and values of the long form.
+    view.findings.spend(Size::items(6), view.at())?;
     if view.node.as_mapping().is_some() {
         let mut fields = view.fields()?;
         let host = fields.require("source", non_empty);
@@ -82,6 +85,8 @@ pub(super) fn gpus(view: View<'_>) -> Option<Vec<GpuRequest>> {
 
 /// One request, of `gpus` or of `deploy.resources.reservations.devices`.
 pub(super) fn gpu(view: View<'_>) -> Option<GpuRequest> {
+    // Even `{}` becomes a request with all its keys and values.
+    view.findings.spend(Size::items(10), view.at())?;
     let mut fields = view.fields()?;
     let mut request = GpuRequest {
         driver: fields.take("driver", string),
@@ -113,7 +118,12 @@ pub(super) fn extra_hosts(view: View<'_>) -> Option<Vec<String>> {
     let mut hosts: Vec<(String, String)> = Vec::new();
     if view.node.as_mapping().is_some() {
         view.each_entry(|host, _, value| {
-            for address in strings(value).unwrap_or_default() {
+            let fits = |_: &String| {
+                view.findings
+                    .spend(Size::bytes(host.len()), value.at())
+                    .is_some()
+            };
+            for address in strings(value).into_iter().flatten().take_while(fits) {
                 hosts.push((host.to_owned(), address));
             }
         })?;
@@ -181,7 +191,7 @@ pub(crate) fn platform_architecture(platform: &str) -> String {
 }
 
 /// `uid` or `gid`: a number, zero by default.
-pub(super) fn owner(fields: &mut Fields<'_>, key: &str) -> u32 {
+pub(super) fn owner(fields: &mut Fields<'_>, key: &'static str) -> u32 {
     let owner = fields.take(key, integer(0, i64::from(u32::MAX)));
     owner
         .and_then(|owner| u32::try_from(owner).ok())

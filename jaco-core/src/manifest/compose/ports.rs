@@ -1,20 +1,52 @@
 //! `ports`: short and long forms, ranges, TCP and UDP.
 
+use std::cell::Cell;
 use std::fmt;
 use std::net::IpAddr;
 
+use indexmap::IndexMap;
+
 use crate::error::ErrorCode;
+use crate::manifest::bounds::MAX_PORTS;
 use crate::manifest::findings::Findings;
 use crate::manifest::position::Placed;
-use crate::manifest::read::{Fields, Path, View, choice, list, port, string};
+use crate::manifest::read::{Fields, Path, View, choice, port, string};
 use crate::manifest::spec::{Protocol, PublishedPort};
 use crate::manifest::yaml::Node;
 
 /// Every host port that a service opens. A bare container port is documentation and opens
 /// nothing.
-pub(super) fn ports(service: &str, view: View<'_>) -> Option<Vec<Placed<PublishedPort>>> {
-    let entries = list(|item| Some(entry(item)?.publish(service, item)))(view)?;
-    Some(entries.into_iter().flatten().collect())
+///
+/// `count` is the number of ports in the deployment so far; a range is added before it is expanded.
+pub(super) fn ports(
+    service: &str,
+    view: View<'_>,
+    count: &Cell<usize>,
+) -> Option<Vec<Placed<PublishedPort>>> {
+    let mut ports: IndexMap<String, Vec<Placed<PublishedPort>>> = IndexMap::new();
+    view.each_item(|item| {
+        let Some((entry, host)) = entry(item).and_then(|it| it.host.map(|host| (it, host))) else {
+            return;
+        };
+        // The same port on an IPv4 and an IPv6 address is one published port.
+        let identity = spelled(entry.host, entry.container, entry.protocol);
+        match ports.get(&identity) {
+            Some(known) if known.first().is_some_and(|it| it.value.is_local) && !entry.is_local => {
+            }
+            Some(_) => return,
+            None => count.set(count.get() + host.len()),
+        }
+        if count.get() > MAX_PORTS {
+            let message = format!(
+                "with {:?} the deployment publishes more than {MAX_PORTS} ports; use a smaller \
+                 range, or network_mode: host",
+                entry.text
+            );
+            return item.findings.stop(item.at(), item.path, message);
+        }
+        ports.insert(identity, entry.publish(host, service, item));
+    })?;
+    Some(ports.into_values().flatten().collect())
 }
 
 fn entry(view: View<'_>) -> Option<PortEntry> {
@@ -39,6 +71,11 @@ pub(crate) fn web_port(node: &Node) -> Option<(u16, u16)> {
     let web = web.min()?;
     let container = entry.container.first.saturating_add(web - host.first);
     Some((web, container))
+}
+
+/// Checks if an entry publishes on a loopback address only.
+pub(crate) fn is_loopback_port(node: &Node) -> bool {
+    readable_entry(node).is_some_and(|entry| entry.is_local)
 }
 
 fn readable_entry(node: &Node) -> Option<PortEntry> {
@@ -68,8 +105,8 @@ struct Range {
 }
 
 impl Range {
-    fn len(self) -> u32 {
-        u32::from(self.last - self.first) + 1
+    fn len(self) -> usize {
+        usize::from(self.last - self.first) + 1
     }
 }
 
@@ -83,10 +120,7 @@ impl fmt::Display for Range {
 }
 
 impl PortEntry {
-    fn publish(&self, service: &str, view: View<'_>) -> Vec<Placed<PublishedPort>> {
-        let Some(host) = self.host else {
-            return Vec::new();
-        };
+    fn publish(&self, host: Range, service: &str, view: View<'_>) -> Vec<Placed<PublishedPort>> {
         if host.len() != self.container.len() {
             let message = format!("port ranges of {:?} differ in length", self.text);
             return view.invalid(message).unwrap_or_default();
@@ -95,7 +129,7 @@ impl PortEntry {
             .zip(self.container.first..=self.container.last)
             .filter(|(host, _)| !self.is_reserved(*host, service, view))
             .map(|(host, container)| Placed {
-                name: self.text.clone(),
+                name: host.to_string(),
                 path: view.path.to_string(),
                 at: view.at(),
                 value: PublishedPort {
@@ -147,7 +181,10 @@ fn short(view: View<'_>) -> Option<PortEntry> {
     let protocol = self::protocol(protocol, view)?;
     let mut parts = numbers.rsplitn(3, ':');
     let container = parts.next().and_then(range);
-    let host = parts.next().map(range);
+    let host = parts
+        .next()
+        .filter(|host| !matches!(*host, "" | "0"))
+        .map(range);
     let is_local = is_local(parts.next().unwrap_or_default(), view)?;
     match (host, container) {
         (Some(None), _) | (_, None) => view.invalid(format!(
@@ -202,7 +239,8 @@ fn long(view: View<'_>) -> Option<PortEntry> {
     let mut fields = view.fields()?;
     let target = fields.require("target", port);
     let published = fields.take("published", |view| {
-        range(&string(view)?).or_else(|| view.expected("a port, or a range of ports"))
+        let text = string(view).filter(|text| text != "0")?;
+        range(&text).or_else(|| view.expected("a port, or a range of ports"))
     });
     let protocol = fields.take("protocol", |view| protocol(&string(view)?, view));
     let proxy_protocol = proxy_protocol(&mut fields, protocol);

@@ -1,13 +1,18 @@
 //! Commands: a list of words, or one string split the way a shell would.
 
 use crate::manifest::read::{View, list, string};
+use crate::manifest::size::Size;
 use crate::manifest::yaml::Value;
 
 /// `command`, `entrypoint` and the commands of hooks.
 pub(super) fn command(view: View<'_>) -> Option<Vec<String>> {
     match &view.node.value {
-        Value::Scalar(_) => split(&string(view)?)
-            .or_else(|| view.invalid(format!("{} has an unclosed quote", view.name()))),
+        Value::Scalar(_) => {
+            let words = split(&string(view)?)
+                .or_else(|| view.invalid(format!("{} has an unclosed quote", view.name())))?;
+            view.findings.spend(Size::items(words.len()), view.at())?;
+            Some(words)
+        }
         _ => list(string)(view),
     }
 }

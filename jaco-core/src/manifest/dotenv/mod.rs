@@ -3,6 +3,8 @@
 //! `KEY=value`, `KEY: value`, `export KEY=value`, comments, literal single quotes, double
 //! quotes with escapes, quoted values over several lines, and `${EARLIER}` back references.
 
+use std::cell::Cell;
+
 use indexmap::IndexMap;
 
 use super::interpolate::{self, interpolate};
@@ -21,26 +23,66 @@ pub struct DotenvError {
     pub reason: String,
 }
 
-/// Reads an env file. References are looked up in the file so far, then in `outer`.
+/// Reads an env file. References are looked up in the file so far, then in `outer`. A name without
+/// `=` has its value from `outer`, or is not set.
 pub fn parse(text: &str, outer: &Variables) -> Result<Variables, DotenvError> {
-    Reader::new(text).variables(|raw, quote, known| match quote {
-        Quote::Single => Ok(raw.replace("\\'", "'")),
-        Quote::Double => fill(&unescape(raw), known, outer),
-        Quote::None => fill(raw, known, outer),
-    })
+    parse_with(
+        text,
+        &|name| outer.get(name).map(String::as_str),
+        &Cell::new(0),
+    )
+}
+
+/// Like [`parse`]; adds the bytes that references copy to `copied`.
+pub(crate) fn parse_with<'v>(
+    text: &str,
+    outer: &dyn Fn(&str) -> Option<&'v str>,
+    copied: &Cell<usize>,
+) -> Result<Variables, DotenvError> {
+    let mut reader = Reader::new(text);
+    let mut variables = Variables::new();
+    while let Some(Key {
+        name,
+        line,
+        has_value,
+    }) = reader.key()?
+    {
+        let lookup = |name: &str| {
+            let value = variables
+                .get(name)
+                .map(String::as_str)
+                .or_else(|| outer(name));
+            value.inspect(|value| copied.set(copied.get() + value.len()))
+        };
+        let value = match reader.value()? {
+            _ if !has_value => Ok(lookup(&name).map(str::to_owned)),
+            (raw, Quote::Single) => Ok(Some(raw.replace("\\'", "'"))),
+            (raw, Quote::Double) => fill(&unescape(&raw), lookup).map(Some),
+            (raw, Quote::None) => fill(&raw, lookup).map(Some),
+        };
+        let value = value.map_err(|reason| DotenvError { line, reason })?;
+        if copied.get() > MAX_EXPANDED {
+            let reason = format!("the values of the file exceed {MAX_EXPANDED} bytes");
+            return Err(DotenvError { line, reason });
+        }
+        variables.extend(value.map(|value| (name, value)));
+    }
+    Ok(variables)
 }
 
 /// Reads an env file of `format: raw`: values are what stands after the `=`.
 pub fn parse_raw(text: &str) -> Result<Variables, DotenvError> {
     let mut variables = Variables::new();
-    for (index, line) in text.lines().enumerate() {
+    for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let (key, value) = line.split_once('=').unwrap_or((line, ""));
         check_key(key.trim_end(), index + 1)?;
-        variables.insert(key.trim_end().to_owned(), value.to_owned());
+        if line.contains('=') {
+            variables.insert(key.trim_end().to_owned(), value.to_owned());
+        }
     }
     Ok(variables)
 }
@@ -51,6 +93,12 @@ enum Quote {
     None,
     Single,
     Double,
+}
+
+struct Key {
+    name: String,
+    line: usize,
+    has_value: bool,
 }
 
 struct Reader<'t> {
@@ -68,20 +116,6 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn variables(
-        mut self,
-        value: impl Fn(&str, Quote, &Variables) -> Result<String, String>,
-    ) -> Result<Variables, DotenvError> {
-        let mut variables = Variables::new();
-        while let Some((key, line)) = self.key()? {
-            let (raw, quote) = self.value()?;
-            let filled = value(&raw, quote, &variables);
-            let filled = filled.map_err(|reason| DotenvError { line, reason })?;
-            variables.insert(key, filled);
-        }
-        Ok(variables)
-    }
-
     fn rest(&self) -> &'t str {
         &self.text[self.here..]
     }
@@ -94,7 +128,7 @@ impl<'t> Reader<'t> {
 
     /// The next key with its line; leaves the reader behind its `=`, or before the line's end
     /// when the key stands alone.
-    fn key(&mut self) -> Result<Option<(String, usize)>, DotenvError> {
+    fn key(&mut self) -> Result<Option<Key>, DotenvError> {
         self.skip_blank_and_comments();
         let line = self.line;
         let rest = self.rest();
@@ -115,7 +149,11 @@ impl<'t> Reader<'t> {
         check_key(key, line)?;
         let separated = exported[end..].starts_with(['=', ':']);
         self.advance(end + usize::from(separated));
-        Ok(Some((key.to_owned(), line)))
+        Ok(Some(Key {
+            name: key.to_owned(),
+            line,
+            has_value: separated,
+        }))
     }
 
     fn skip_blank_and_comments(&mut self) {
@@ -197,24 +235,14 @@ fn check_key(key: &str, line: usize) -> Result<(), DotenvError> {
     Err(DotenvError { line, reason })
 }
 
-fn fill(raw: &str, known: &Variables, outer: &Variables) -> Result<String, String> {
-    let lookup = |name: &str| {
-        known
-            .get(name)
-            .or_else(|| outer.get(name))
-            .map(String::as_str)
-    };
+fn fill<'v>(raw: &str, lookup: impl Fn(&str) -> Option<&'v str>) -> Result<String, String> {
     // The template's text may hold a secret, so an invalid one is named without it.
-    let size: usize = known.values().map(String::len).sum();
-    if size > MAX_EXPANDED {
-        return Err(format!(
-            "the values of the file exceed {MAX_EXPANDED} bytes"
-        ));
-    }
     interpolate(raw, lookup)
         .map(|filled| filled.text)
         .map_err(|fault| match fault.error {
-            interpolate::TemplateError::Invalid(_) => "invalid template in the value".to_owned(),
+            interpolate::TemplateError::Invalid(_) => {
+                "invalid template in the value; write $$ for a literal $".to_owned()
+            }
             required => required.to_string(),
         })
 }

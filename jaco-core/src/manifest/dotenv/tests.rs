@@ -31,10 +31,10 @@ fn plain_lines_comments_and_export() {
 }
 
 #[test]
-fn a_key_without_a_value_is_empty() {
+fn a_name_alone_is_inherited_or_unset() {
     check(
-        "A\nB=\nC= # note\nD # note",
-        &[("A", ""), ("B", ""), ("C", ""), ("D", "")],
+        "A\nB=\nC= # note\nD # note\nOUTER",
+        &[("B", ""), ("C", ""), ("OUTER", "o")],
     );
 }
 
@@ -95,7 +95,10 @@ fn mistakes_are_named_by_line_and_without_values() {
         "A=${X:?need X}",
         "line 1: required variable X is missing a value: need X",
     );
-    check_error("\nA=hunter2${", "line 2: invalid template in the value");
+    check_error(
+        "\nA=hunter2${",
+        "line 2: invalid template in the value; write $$ for a literal $",
+    );
 }
 
 #[test]

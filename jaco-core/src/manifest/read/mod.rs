@@ -6,14 +6,15 @@
 mod scalars;
 pub(in crate::manifest) mod schedule;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
-use strsim::damerau_levenshtein;
+use strsim::osa_distance;
 
 pub(crate) use scalars::*;
 
 use super::findings::Findings;
+use super::nested_keys::Section;
 use super::yaml::{At, Entry, Mapping, Node, Value};
 use crate::error::ErrorCode;
 
@@ -30,8 +31,8 @@ impl fmt::Display for Path<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Path::Root => Ok(()),
-            Path::Key(Path::Root, key) => f.write_str(key),
-            Path::Key(parent, key) => write!(f, "{parent}.{key}"),
+            Path::Key(Path::Root, key) => write!(f, "{key:.128}"),
+            Path::Key(parent, key) => write!(f, "{parent}.{key:.128}"),
             Path::Index(parent, index) => write!(f, "{parent}[{index}]"),
         }
     }
@@ -88,10 +89,30 @@ impl<'a> View<'a> {
                 view: self,
                 mapping,
                 taken: vec![false; mapping.entries.len()],
-                known: BTreeSet::new(),
+                absent: Vec::new(),
             }),
             _ => self.expected("a mapping"),
         }
+    }
+
+    /// Returns this view, unless its list or mapping has more than `limit` members.
+    pub(crate) fn at_most(self, limit: usize) -> Option<Self> {
+        let count = match &self.node.value {
+            Value::Mapping(mapping) => mapping.entries.len(),
+            Value::Sequence(items) => items.len(),
+            _ => 0,
+        };
+        if count > limit {
+            let name = self.name();
+            let message = format!("{name} has {count} entries; at most {limit} are allowed");
+            self.findings.stop(self.at(), self.path, message);
+        }
+        (count <= limit).then_some(self)
+    }
+
+    /// Records a notice here.
+    pub(crate) fn notice(&self, message: impl Into<String>) {
+        self.findings.notice(self.at(), self.path, message);
     }
 
     /// Visits each pair of the mapping here.
@@ -99,7 +120,11 @@ impl<'a> View<'a> {
         let Value::Mapping(mapping) = &self.node.value else {
             return self.expected("a mapping");
         };
-        for entry in &mapping.entries {
+        for entry in mapping
+            .entries
+            .iter()
+            .take_while(|_| !self.findings.is_stopped())
+        {
             let path = Path::Key(self.path, &entry.key);
             visit(&entry.key, entry.key_at, self.child(&entry.value, &path));
         }
@@ -111,7 +136,8 @@ impl<'a> View<'a> {
         let Value::Sequence(items) = &self.node.value else {
             return self.expected("a list");
         };
-        for (index, item) in items.iter().enumerate() {
+        let items = items.iter().take_while(|_| !self.findings.is_stopped());
+        for (index, item) in items.enumerate() {
             let path = Path::Index(self.path, index);
             visit(self.child(item, &path));
         }
@@ -135,15 +161,15 @@ pub(crate) struct Fields<'a> {
     pub(crate) view: View<'a>,
     mapping: &'a Mapping,
     taken: Vec<bool>,
-    /// The keys that were asked for.
-    known: BTreeSet<String>,
+    /// The keys that were asked for and are not there.
+    absent: Vec<&'static str>,
 }
 
 impl<'a> Fields<'a> {
     /// Decodes the value of a key; absent, null and empty text are the same (spec 02, Compose).
     pub(crate) fn take<T>(
         &mut self,
-        key: &str,
+        key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
         self.take_raw(key, |view| match view.node.is_empty() {
@@ -155,7 +181,7 @@ impl<'a> Fields<'a> {
     /// Like [`Fields::take`] for a key whose empty text means something.
     pub(crate) fn take_text<T>(
         &mut self,
-        key: &str,
+        key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
         self.take_raw(key, |view| match view.node.is_null() {
@@ -167,7 +193,7 @@ impl<'a> Fields<'a> {
     /// Like [`Fields::take`], or the type's default.
     pub(crate) fn take_or_default<T: Default>(
         &mut self,
-        key: &str,
+        key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> T {
         self.take(key, decode).unwrap_or_default()
@@ -176,7 +202,7 @@ impl<'a> Fields<'a> {
     /// Like [`Fields::take`], with a violation at the mapping when the key is absent.
     pub(crate) fn require<T>(
         &mut self,
-        key: &str,
+        key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
         if self.mapping.get(key).is_none_or(Node::is_empty) {
@@ -192,7 +218,7 @@ impl<'a> Fields<'a> {
     /// Decodes the value of a key, null included.
     pub(crate) fn take_raw<T>(
         &mut self,
-        key: &str,
+        key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
         let index = self.mark(key)?;
@@ -222,6 +248,14 @@ impl<'a> Fields<'a> {
         self.close_with(|_| None);
     }
 
+    /// Like [`Fields::close`], with the section's reasons for keys that JACO does not honour.
+    pub(crate) fn close_section(mut self, section: &Section) {
+        for (key, note) in section.ignored {
+            self.ignore(key, note);
+        }
+        self.close_with(|key| KeyRefusal::unsupported(section.refused, key));
+    }
+
     /// Refuses each key that is left.
     pub(crate) fn close_without_extensions(self) {
         self.left()
@@ -239,19 +273,23 @@ impl<'a> Fields<'a> {
     fn left(&self) -> impl Iterator<Item = &'a Entry> {
         let entries = self.mapping.entries.iter().zip(&self.taken);
         entries
-            .filter(|(_, taken)| !**taken)
+            .filter(|(_, taken)| !**taken && !self.view.findings.is_stopped())
             .map(|(entry, _)| entry)
     }
 
     fn unknown(&self, key: &str) -> KeyRefusal {
-        let distance = |name: &String| damerau_levenshtein(key, name);
-        let absent = self.known.iter().filter(|it| self.index(it).is_none());
-        let similar = absent.filter(|name| distance(name) <= key.len().div_ceil(4));
+        let most = key.len().div_ceil(4);
+        let similar = self
+            .absent
+            .iter()
+            .filter(|name| name.len().abs_diff(key.len()) <= most)
+            .map(|name| (osa_distance(key, name), *name))
+            .filter(|(distance, _)| *distance <= most);
         KeyRefusal {
             code: ErrorCode::ValidationFailed,
             message: format!("unknown key {key:?}"),
             details: Vec::new(),
-            meant: similar.min_by_key(|name| distance(name)).cloned(),
+            meant: similar.min().map(|(_, name)| name.to_owned()),
         }
     }
 
@@ -271,9 +309,11 @@ impl<'a> Fields<'a> {
             .refuse(refusal.code, entry.key_at, path, message, &details);
     }
 
-    fn mark(&mut self, key: &str) -> Option<usize> {
-        self.known.insert(key.to_owned());
-        let index = self.index(key)?;
+    fn mark(&mut self, key: &'static str) -> Option<usize> {
+        let Some(index) = self.index(key) else {
+            self.absent.push(key);
+            return None;
+        };
         self.taken[index] = true;
         Some(index)
     }
@@ -292,6 +332,19 @@ pub(crate) struct KeyRefusal {
     pub(crate) details: Vec<(&'static str, String)>,
     /// The key that it may be a misspelling of.
     pub(crate) meant: Option<String>,
+}
+
+impl KeyRefusal {
+    /// Returns the refusal of a key that a table lists with its reason.
+    pub(crate) fn unsupported(table: &[(&str, &str)], key: &str) -> Option<Self> {
+        let (_, note) = table.iter().find(|(name, _)| *name == key)?;
+        Some(Self {
+            code: ErrorCode::ValidationFailed,
+            message: format!("unsupported key {key:?} ({note})"),
+            details: Vec::new(),
+            meant: None,
+        })
+    }
 }
 
 /// A list of decoded items.
@@ -329,24 +382,44 @@ pub(crate) fn strings(view: View<'_>) -> Option<Vec<String>> {
 /// `KEY: value` pairs or a list of `KEY=value`; a key without a value is the empty string.
 pub(crate) fn key_values(view: View<'_>) -> Option<BTreeMap<String, String>> {
     let mut pairs = BTreeMap::new();
-    if view.node.as_mapping().is_some() {
-        view.each_entry(|key, _, value| {
-            let text = match value.node.is_null() {
-                true => Some(String::new()),
-                false => string(value),
-            };
-            pairs.extend(text.map(|text| (key.to_owned(), text)));
-        })?;
-        return Some(pairs);
-    }
-    if view.node.as_sequence().is_none() {
-        return view.expected("a mapping, or a list of KEY=value");
-    }
-    view.each_item(|item| {
-        if let Some(text) = string(item) {
-            let (key, value) = text.split_once('=').unwrap_or((&text, ""));
-            pairs.insert(key.to_owned(), value.to_owned());
-        }
+    each_pair(view, |key, value, _| {
+        pairs.insert(key.to_owned(), value.unwrap_or_default().to_owned());
     })?;
     Some(pairs)
+}
+
+/// Like [`key_values`] for environment variables: a name without a value is not set.
+pub(crate) fn environment(view: View<'_>) -> Option<BTreeMap<String, String>> {
+    let mut variables = BTreeMap::new();
+    each_pair(view, |name, value, view| match value {
+        _ if name.is_empty() || name.ends_with(char::is_whitespace) => {
+            view.invalid::<()>(format!(
+                "invalid variable name {name:?}; write NAME=value, without spaces around the ="
+            ));
+        }
+        Some(value) => drop(variables.insert(name.to_owned(), value.to_owned())),
+        None => drop(variables.remove(name)),
+    })?;
+    Some(variables)
+}
+
+fn each_pair(view: View<'_>, mut visit: impl FnMut(&str, Option<&str>, View<'_>)) -> Option<()> {
+    match &view.node.value {
+        Value::Mapping(_) => view.each_entry(|key, _, value| {
+            if value.node.is_null() {
+                visit(key, None, value);
+            } else if let Some(text) = string(value) {
+                visit(key, Some(&text), value);
+            }
+        }),
+        Value::Sequence(_) => view.each_item(|item| {
+            let Some(text) = string(item) else { return };
+            match text.split_once('=') {
+                Some((key, value)) => visit(key, Some(value), item),
+                None if text.is_empty() => {}
+                None => visit(&text, None, item),
+            }
+        }),
+        _ => view.expected("a mapping, or a list of KEY=value"),
+    }
 }

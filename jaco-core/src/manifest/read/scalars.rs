@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::View;
 use crate::manifest::yaml::scalar::{parse_bool, parse_int};
+use crate::manifest::yaml::{Node, Scalar, Value};
 
 /// The text of a scalar, as it is spelled.
 pub(crate) fn string(view: View<'_>) -> Option<String> {
@@ -68,18 +69,24 @@ pub(crate) fn thousandths(view: View<'_>) -> Option<u64> {
     parsed.or_else(|| view.expected("a number of at least 0"))
 }
 
-/// Permission bits: `0440` and `"0440"` are octal, other integers are what they say.
 pub(crate) fn mode(view: View<'_>) -> Option<u32> {
-    const MODE: &str = "permission bits such as 0440";
-    let text = text(view, MODE)?;
-    let octal = text.strip_prefix("0o").or_else(|| text.strip_prefix('0'));
-    let parsed = match octal {
-        Some(digits) if !digits.is_empty() => u32::from_str_radix(digits, 8).ok(),
-        _ => text.parse().ok(),
+    parse_mode(view.node).or_else(|| view.expected("permission bits such as 0440"))
+}
+
+/// Reads permission bits: `0440` and `"440"` are octal, other integers are decimal.
+pub(crate) fn parse_mode(node: &Node) -> Option<u32> {
+    let Value::Scalar(Scalar { text, quoted }) = &node.value else {
+        return None;
     };
-    parsed
+    let radix = if *quoted || text.starts_with('0') {
+        8
+    } else {
+        10
+    };
+    let digits = text.strip_prefix("0o").unwrap_or(text);
+    u32::from_str_radix(digits, radix)
+        .ok()
         .filter(|mode| *mode <= 0o7777)
-        .or_else(|| view.expected(MODE))
 }
 
 /// One of a few words.
@@ -128,6 +135,7 @@ pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
             .unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(unit_end);
         let nanos = match unit {
+            "ns" => 1,
             "us" | "µs" => 1_000,
             "ms" => 1_000_000,
             "s" => 1_000_000_000,

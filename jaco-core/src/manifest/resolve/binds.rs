@@ -1,4 +1,4 @@
-//! What `binds:` of jaco.yaml says of relative binds.
+//! The kinds that `binds:` in jaco.yaml assigns to paths.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,7 @@ impl Choices {
             .iter()
             .filter(|(path, _)| !asked.contains(*path));
         for (path, choice) in unused {
-            let message = format!("no active service has the relative bind {path:?}");
+            let message = format!("no active service has the bind {path:?}");
             findings.notice(choice.at, "services", message);
         }
     }

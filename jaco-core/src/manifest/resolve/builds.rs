@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::manifest::findings::Findings;
-use crate::manifest::paths;
 use crate::manifest::position::At;
 use crate::manifest::read::{
     Fields, Path, View, boolean, key_values, list, non_empty, string, strings,
 };
-use crate::manifest::yaml::{Entry, Mapping, Node, Value};
+use crate::manifest::yaml::{Entry, Mapping, Node};
+use crate::manifest::{nested_keys, paths};
 
 /// What becomes of services that are built.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,7 +48,7 @@ pub struct Build {
 /// Decodes every `build:` of a document; `base` is where its folders count from.
 pub(super) fn decode(document: &Node, base: &str, findings: &Findings) -> Vec<Build> {
     let mut builds = Vec::new();
-    for Entry { key, value, .. } in services(document) {
+    for Entry { key, value, .. } in document.section("services") {
         let Some(node) = value.get("build").filter(|node| !node.is_null()) else {
             continue;
         };
@@ -101,19 +101,7 @@ fn build(view: View<'_>) -> Option<Build> {
         no_cache: fields.take_or_default("no_cache", boolean),
         ..Build::default()
     };
-    for (key, note) in [
-        ("tags", "the image is called by its content"),
-        ("cache_to", "the builder's own cache is used"),
-        (
-            "platforms",
-            "the image is built for this machine's platform",
-        ),
-        ("provenance", "nothing reads it"),
-        ("sbom", "nothing reads it"),
-    ] {
-        fields.ignore(key, note);
-    }
-    fields.close();
+    fields.close_section(&nested_keys::BUILD);
     Some(build)
 }
 
@@ -124,15 +112,7 @@ pub(super) fn fill(document: &mut Node, builds: Builds<'_>) {
         Builds::Done(images) => built_by_name(document, images),
         Builds::Refused | Builds::Assumed => BTreeMap::new(),
     };
-    let services = document
-        .as_mapping_mut()
-        .and_then(|it| it.get_mut("services"));
-    for entry in services
-        .and_then(Node::as_mapping_mut)
-        .map(|it| &mut it.entries)
-        .into_iter()
-        .flatten()
-    {
+    for entry in document.section_mut("services") {
         let Some(service) = entry.value.as_mapping_mut() else {
             continue;
         };
@@ -163,7 +143,7 @@ pub(super) fn fill(document: &mut Node, builds: Builds<'_>) {
 
 /// The built images by what the compose file calls them.
 fn built_by_name(document: &Node, images: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let named = services(document).iter().filter_map(|entry| {
+    let named = document.section("services").iter().filter_map(|entry| {
         let image = entry.value.get("image").and_then(Node::as_text)?;
         Some((image.to_owned(), images.get(&entry.key)?.clone()))
     });
@@ -175,12 +155,5 @@ fn set_built(service: &mut Mapping, image: &str, at: At) {
     // No registry has what was only given to the nodes.
     if crate::images::push::repository_with_registry(image).is_none() {
         service.set("pull_policy", at, Node::text("never", at));
-    }
-}
-
-fn services(document: &Node) -> &[Entry] {
-    match document.get("services").map(|node| &node.value) {
-        Some(Value::Mapping(Mapping { entries })) => entries,
-        _ => &[],
     }
 }

@@ -1,8 +1,11 @@
 //! `extends`: a service starts from another one, of the same file or of another.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::loader::Loader;
-use super::rebase::rebase_service;
+use super::rebase::{Directory, rebase_service};
 use super::variables::Variables;
+use crate::manifest::findings::Findings;
 use crate::manifest::merge;
 use crate::manifest::paths;
 use crate::manifest::read::{Path, View, non_empty};
@@ -14,35 +17,41 @@ const MAX_CHAIN: usize = 32;
 /// The document, already filled in, with each `extends` merged. `name` is the file's path as
 /// seen from the first file's directory.
 pub(super) fn resolve(
-    document: Node,
+    mut document: Node,
     name: &str,
     loader: &Loader<'_>,
     variables: &Variables,
 ) -> Node {
-    let extends = |entry: &Entry| entry.value.get("extends").is_some();
-    let services = document.get("services").and_then(Node::as_mapping);
-    if !services.is_some_and(|services| services.entries.iter().any(extends)) {
-        return document;
-    }
+    let services = document.section("services");
+    let named = services.iter().filter_map(|entry| {
+        let extends = entry.value.get("extends")?;
+        extends.get("service").unwrap_or(extends).as_text()
+    });
+    let named: BTreeSet<&str> = named.collect();
+    let bases = services.iter().filter(|entry| named.contains(&*entry.key));
+    let bases = copies(bases, loader.findings);
     let resolver = Resolver { loader, variables };
-    let mut resolved = document.clone();
-    let services = resolved
-        .as_mapping_mut()
-        .and_then(|m| m.get_mut("services"));
-    for entry in services
-        .and_then(Node::as_mapping_mut)
-        .into_iter()
-        .flat_map(|m| &mut m.entries)
-    {
+    for entry in document.section_mut("services") {
         let mut chain = vec![(name.to_owned(), entry.key.clone())];
         let service = std::mem::replace(&mut entry.value, Node::null(entry.key_at));
         let file = File {
-            document: &document,
+            services: &bases,
             unfilled: None,
         };
         entry.value = resolver.service(service, file, &entry.key, &mut chain);
     }
-    resolved
+    document
+}
+
+/// Copies services into an index, as far as the limits allow.
+fn copies<'a>(
+    services: impl Iterator<Item = &'a Entry>,
+    findings: &Findings,
+) -> BTreeMap<String, Node> {
+    services
+        .take_while(|it| findings.spend(it.value.size(), it.key_at).is_some())
+        .map(|it| (it.key.clone(), it.value.clone()))
+        .collect()
 }
 
 struct Resolver<'a> {
@@ -61,7 +70,7 @@ struct Base {
 /// Where bases are looked up.
 #[derive(Clone, Copy)]
 struct File<'a> {
-    document: &'a Node,
+    services: &'a BTreeMap<String, Node>,
     /// The text, when variables are still to be filled in: only services that are used are.
     unfilled: Option<&'a str>,
 }
@@ -75,6 +84,7 @@ impl Resolver<'_> {
         let extends = service
             .as_mapping_mut()
             .and_then(|mapping| mapping.remove("extends"));
+        let extends = extends.filter(|_| !self.loader.findings.is_stopped());
         let Some(base) = extends.and_then(|entry| self.base(&entry.value, name)) else {
             return service;
         };
@@ -122,19 +132,27 @@ impl Resolver<'_> {
         };
         let seen = paths::join(paths::parent(&current), path);
         let loaded = self.loader.load(&seen, (base.at, &base.path))?;
+        let index = || {
+            copies(
+                loaded.document.section("services").iter(),
+                self.loader.findings,
+            )
+        };
         let file = File {
-            document: &loaded.document,
+            services: loaded.services.get_or_init(index),
             unfilled: Some(&loaded.text),
         };
         let mut found = self.pick(base, file, seen, chain)?;
-        rebase_service(&mut found, paths::parent(path));
+        rebase_service(
+            &mut found,
+            Directory::new(paths::parent(path), self.loader.findings),
+        );
         Some(found)
     }
 
     fn pick(&self, base: &Base, file: File<'_>, path: String, chain: &mut Chain) -> Option<Node> {
         let findings = self.loader.findings;
-        let services = file.document.get("services");
-        let Some(service) = services.and_then(|services| services.get(&base.service)) else {
+        let Some(service) = file.services.get(&base.service) else {
             let message = format!("extends: service {:?} is not in {path}", base.service);
             findings.invalid(base.at, &base.path, message);
             return None;
@@ -151,6 +169,7 @@ impl Resolver<'_> {
             findings.invalid(base.at, &base.path, message);
             return None;
         }
+        findings.spend(service.size(), base.at)?;
         chain.push(step);
         let mut service = service.clone();
         if let Some(text) = file.unfilled {
@@ -160,6 +179,10 @@ impl Resolver<'_> {
         }
         let resolved = self.service(service, file, &base.service, chain);
         chain.pop();
+        // Each further link of a chain merges all of it again.
+        if chain.len() > 1 {
+            findings.spend(resolved.size(), base.at)?;
+        }
         Some(resolved)
     }
 }

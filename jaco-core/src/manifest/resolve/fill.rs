@@ -3,8 +3,9 @@
 use super::variables::Variables;
 use crate::error::Span;
 use crate::manifest::findings::Findings;
-use crate::manifest::interpolate::{Fault, interpolate};
+use crate::manifest::interpolate::{Fault, TemplateError, interpolate};
 use crate::manifest::read::Path;
+use crate::manifest::size::Size;
 use crate::manifest::yaml::{At, Entry, Node, Scalar, Value};
 
 /// Fills in every scalar value; keys stay as they are.
@@ -33,11 +34,8 @@ impl Filler<'_> {
     fn node(&self, node: &mut Node, path: &Path<'_>) {
         match &mut node.value {
             Value::Unknown => {}
-            Value::Scalar(scalar) if !scalar.text.contains('$') => {
-                if !self.findings.spend(scalar.text.len(), node.at) {
-                    node.value = Value::Unknown;
-                }
-            }
+            _ if self.findings.is_stopped() => {}
+            Value::Scalar(scalar) if !scalar.text.contains('$') => {}
             Value::Scalar(_) if !self.variables.are_known() => node.value = Value::Unknown,
             Value::Scalar(scalar) => match self.scalar(&scalar.text, node.at, path) {
                 // What a variable brings is text: a value of `~` does not make a null.
@@ -47,7 +45,7 @@ impl Filler<'_> {
             Value::Sequence(items) => {
                 for (index, item) in items.iter_mut().enumerate() {
                     let name = item.as_text().filter(|_| is_environment(path));
-                    match name.and_then(|name| Some((name, self.own_value(name, item.at)?))) {
+                    match name.and_then(|name| Some((name, self.value(name, item.at)?))) {
                         Some((name, own)) => *item = Node::text(format!("{name}={own}"), item.at),
                         None => self.node(item, &Path::Index(path, index)),
                     }
@@ -56,7 +54,7 @@ impl Filler<'_> {
             Value::Mapping(mapping) => {
                 for Entry { key, value, .. } in &mut mapping.entries {
                     let name = Some(&*key).filter(|_| value.is_null() && is_environment(path));
-                    match name.and_then(|name| self.own_value(name, value.at)) {
+                    match name.and_then(|name| self.value(name, value.at)) {
                         Some(own) => *value = Node::text(own, value.at),
                         None => self.node(value, &Path::Key(path, key)),
                     }
@@ -65,31 +63,47 @@ impl Filler<'_> {
         }
     }
 
-    /// What a variable of a service is that is named without a value.
-    fn own_value(&self, name: &str, at: At) -> Option<&str> {
-        let value = self.variables.values().get(name)?;
-        self.findings.spend(value.len(), at).then_some(value)
+    /// Looks up a variable, and counts the copy.
+    fn value(&self, name: &str, at: At) -> Option<&str> {
+        let value = self.variables.get(name)?;
+        self.findings.spend(Size::bytes(value.len()), at)?;
+        Some(value)
     }
 
     fn scalar(&self, text: &str, at: At, path: &Path<'_>) -> Option<String> {
-        let values = self.variables.values();
-        match interpolate(text, |name| values.get(name).map(String::as_str)) {
+        self.findings
+            .spend(Size::items(text.matches('$').count()), at)?;
+        match interpolate(text, |name| self.value(name, at)) {
             Ok(filled) => {
-                for name in filled.unset {
-                    let message = format!("variable {name:?} is not set; using an empty value");
+                for name in filled
+                    .unset
+                    .iter()
+                    .take_while(|_| !self.findings.is_stopped())
+                {
+                    let hint = self.variables.hint(name);
+                    let message =
+                        format!("variable {name:?} is not set; using an empty value{hint}");
                     self.findings.notice(at, path, message);
                 }
-                self.findings
-                    .spend(filled.text.len(), at)
-                    .then_some(filled.text)
+                Some(filled.text)
             }
             Err(fault) => {
+                let reason = match &fault.error {
+                    TemplateError::Required { name, .. } => {
+                        format!("{}{}", fault.error, self.variables.hint(name))
+                    }
+                    TemplateError::Invalid(_) => {
+                        let mut parts = text[fault.offset..].split_inclusive(['}', '\n']);
+                        let template = parts.next().unwrap_or_default().trim_end();
+                        format!("invalid template \"{template}\"; write $$ for a literal $")
+                    }
+                    TemplateError::TooLong => fault.error.to_string(),
+                };
                 let at = self.locate(text, at, &fault);
                 let file = self.findings.file_name(at.file);
                 let Span { line, column, .. } = at.span;
                 let message = format!(
-                    "interpolate {file}: interpolate ${{VAR}} at line {line} col {column}: {}",
-                    fault.error
+                    "interpolate {file}: interpolate ${{VAR}} at line {line} col {column}: {reason}"
                 );
                 self.findings.invalid(at, path, message);
                 None

@@ -2,24 +2,27 @@
 
 use std::collections::BTreeSet;
 
+use indexmap::IndexMap;
+
+use super::env_text::EnvText;
+use super::extends;
 use super::loader::Loader;
-use super::rebase::rebase;
+use super::rebase::{Directory, rebase};
 use super::variables::Variables;
-use super::{env_files, extends};
-use crate::manifest::bounds::MAX_INCLUDES;
+use crate::manifest::bounds::{MAX_INCLUDES, MAX_MERGED_FILES};
 use crate::manifest::classify::{self, KeyUse};
+use crate::manifest::dotenv;
 use crate::manifest::merge;
 use crate::manifest::paths;
 use crate::manifest::read::{Path, View, list, non_empty, strings};
-use crate::manifest::yaml::{At, Mapping, Node, Value, to_value};
-use crate::ports::FileError;
+use crate::manifest::yaml::{At, Entry, Node, Value, to_value};
 
 /// How deep includes may nest.
 const MAX_DEPTH: usize = 16;
 /// The sections that an included file may add to.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
-/// The document with each `include` merged. `name` is the file's path.
+/// Merges the document over the files that it includes. `name` is the file's path.
 pub(super) fn resolve(
     document: Node,
     name: &str,
@@ -36,6 +39,9 @@ pub(super) fn resolve(
     };
     includer.document(document, "", variables)
 }
+
+/// The entries of the included files, by section and name.
+type Sections = IndexMap<String, IndexMap<String, Entry>>;
 
 struct Includer<'a> {
     loader: &'a Loader<'a>,
@@ -73,16 +79,26 @@ impl Includer<'_> {
             path: &path,
             findings: self.loader.findings,
         };
-        for included in list(included)(view).unwrap_or_default() {
+        let mut sections = Sections::new();
+        let entries = view.at_most(MAX_INCLUDES).and_then(list(included));
+        for included in entries.unwrap_or_default() {
             if let Some(other) = self.load(&included, directory, variables) {
-                self.add(&mut document, other, &included);
+                self.add(&mut sections, other);
             }
         }
-        document
+        let sections = sections.into_iter().map(|(name, entries)| {
+            let section = Value::Mapping(entries.into_values().collect());
+            Entry::new(name, Node::new(section, entry.value.at))
+        });
+        let included = Node::new(Value::Mapping(sections.collect()), document.at);
+        merge::document(included, document)
     }
 
     /// An included file with what it includes itself, seen from the including one.
     fn load(&mut self, included: &Included, from: &str, variables: &Variables) -> Option<Node> {
+        if self.loader.findings.is_stopped() {
+            return None;
+        }
         let variables = self.variables(included, from, variables);
         let mut merged: Option<Node> = None;
         for path in &included.paths {
@@ -108,19 +124,23 @@ impl Includer<'_> {
             let Some(loaded) = self.loader.load(&seen, by) else {
                 continue;
             };
+            let findings = self.loader.findings;
+            findings.spend(loaded.document.size(), included.at)?;
             let mut document = loaded.document.clone();
             if self.classified.insert(located.clone()) {
                 self.keys.extend(classify::keys(&document));
             }
             self.loader
                 .fill(&mut document, &loaded.text, &variables, &Path::Root);
-            let document = extends::resolve(document, &seen, self.loader, &variables);
             self.open.push(located);
             let directory = paths::parent(&seen).to_owned();
-            let mut document = self.document(document, &directory, &variables);
+            let document = self.document(document, &directory, &variables);
+            let mut document = extends::resolve(document, &seen, self.loader, &variables);
             self.open.pop();
             let project = included.project_directory.as_deref();
-            rebase(&mut document, project.unwrap_or(paths::parent(path)));
+            // Paths in all files of an entry start at the first one.
+            let project = project.unwrap_or(paths::parent(&included.paths[0]));
+            rebase(&mut document, Directory::new(project, findings));
             merged = Some(match merged {
                 Some(base) => merge::document(base, document),
                 None => document,
@@ -131,78 +151,63 @@ impl Includer<'_> {
 
     /// Variables of the including file win over those that the entry names for itself.
     fn variables(&self, included: &Included, from: &str, outer: &Variables) -> Variables {
-        let mut own = super::variables::Variables::known(crate::manifest::dotenv::Variables::new());
-        let by_default = self.env_file(included, from);
+        let mut own = dotenv::Variables::new();
+        let by_default = included.default_env_file(from);
         for path in included.env_files.iter().chain(&by_default) {
             let path = self.loader.locate(&paths::join(from, path));
-            match env_files::load(self.loader.files, &path, outer.values()) {
-                Ok(values) => own = Variables::known(values).or(own.values().clone()),
-                Err(reason) => {
-                    let message = format!("load environment file {path}: {reason}");
-                    self.loader
-                        .findings
-                        .invalid(included.at, &included.path, message);
-                    return Variables::unknown();
-                }
+            let file = EnvText {
+                is_required: by_default.is_none(),
+                ..EnvText::required(path, included.at, &included.path)
+            };
+            let known = |name: &str| {
+                outer
+                    .get(name)
+                    .or_else(|| own.get(name).map(String::as_str))
+            };
+            match file.load(self.loader.files, self.loader.findings, &known) {
+                Some(values) => own.extend(values),
+                None => return Variables::unknown(),
             }
         }
-        outer.or(own.values().clone())
+        outer.or(own)
     }
 
-    /// The `.env` of another folder, for an entry that names no `env_file`.
-    fn env_file(&self, included: &Included, from: &str) -> Option<String> {
-        let beside = || included.paths.first().map(|path| paths::parent(path));
-        let folder = included.project_directory.as_deref().or_else(beside)?;
-        let path = paths::join(folder, ".env");
-        let seen = paths::join(from, &path);
-        let is_own = seen == ".env";
-        let is_there = || {
-            let found = self.loader.files.read(&self.loader.locate(&seen));
-            !matches!(found, Err(FileError::NotFound))
-        };
-        (included.env_files.is_empty() && !is_own && is_there()).then_some(path)
-    }
-
-    fn add(&self, document: &mut Node, other: Node, included: &Included) {
+    /// Adds an included file. Where files differ the earlier one wins, as in docker compose.
+    fn add(&self, sections: &mut Sections, other: Node) -> Option<()> {
         let Value::Mapping(other) = other.value else {
-            return;
+            return None;
         };
         for section in other.entries {
-            if SECTIONS.contains(&&*section.key) {
-                self.add_section(document, &section.key, section.value, included);
-            }
-        }
-    }
-
-    fn add_section(&self, document: &mut Node, section: &str, other: Node, included: &Included) {
-        let at = other.at;
-        let (Some(document), Value::Mapping(other)) = (document.as_mapping_mut(), other.value)
-        else {
-            return;
-        };
-        if document.get(section).is_none_or(Node::is_null) {
-            document.set(
-                section,
-                at,
-                Node::new(Value::Mapping(Mapping::default()), at),
-            );
-        }
-        let Some(mine) = document.get_mut(section).and_then(Node::as_mapping_mut) else {
-            return;
-        };
-        for entry in other.entries {
-            match mine.get(&entry.key) {
-                None => mine.entries.push(entry),
+            let is_known = SECTIONS.contains(&&*section.key);
+            let (true, Value::Mapping(added)) = (is_known, section.value.value) else {
+                continue;
+            };
+            let known = sections.entry(section.key.clone()).or_default();
+            for entry in added.entries {
+                let Some(earlier) = known.get_mut(&entry.key) else {
+                    known.insert(entry.key.clone(), entry);
+                    continue;
+                };
+                self.loader
+                    .findings
+                    .spend(earlier.value.size(), entry.key_at)?;
                 // Two files that include a third one both bring what it declares.
-                Some(other) if to_value(other) == to_value(&entry.value) => {}
-                Some(_) => {
-                    let path = format!("{section}.{}", entry.key);
-                    let by = self.loader.findings.file_name(included.at.file);
-                    let message = format!("{path} is also declared by {by}, which includes this");
-                    self.loader.findings.invalid(entry.key_at, path, message);
+                if to_value(&earlier.value) != to_value(&entry.value) {
+                    let over = std::mem::replace(&mut earlier.value, Node::null(entry.key_at));
+                    earlier.value = merge::entry(&section.key, entry.value, over);
                 }
             }
         }
+        Some(())
+    }
+}
+
+impl Included {
+    /// Returns the `.env` of another folder, for an entry that names no `env_file`.
+    fn default_env_file(&self, from: &str) -> Option<String> {
+        let first = self.paths.first().map(|path| paths::parent(path));
+        let path = paths::join(self.project_directory.as_deref().or(first)?, ".env");
+        (self.env_files.is_empty() && paths::join(from, &path) != ".env").then_some(path)
     }
 }
 
@@ -220,7 +225,9 @@ fn included(view: View<'_>) -> Option<Included> {
         return Some(included);
     }
     let mut fields = view.fields()?;
-    included.paths = fields.require("path", strings).unwrap_or_default();
+    included.paths = fields
+        .require("path", |it| strings(it.at_most(MAX_MERGED_FILES)?))
+        .unwrap_or_default();
     included.project_directory = fields.take("project_directory", non_empty);
     included.env_files = fields.take_or_default("env_file", strings);
     fields.close();

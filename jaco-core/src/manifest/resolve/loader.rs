@@ -1,15 +1,16 @@
 //! Opens the files that a compose file names, and fills in their variables.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::fill;
 use super::variables::Variables;
-use crate::manifest::bounds::MAX_MANIFEST;
+use crate::manifest::decode_text;
 use crate::manifest::findings::Findings;
 use crate::manifest::paths;
 use crate::manifest::read::Path;
+use crate::manifest::size::Size;
 use crate::manifest::yaml::{self, At, Node};
 use crate::ports::ProjectFiles;
 
@@ -17,6 +18,8 @@ use crate::ports::ProjectFiles;
 pub(super) struct Loaded {
     pub(super) text: String,
     pub(super) document: Node,
+    /// The services, indexed when `extends` first needs one.
+    pub(super) services: OnceCell<BTreeMap<String, Node>>,
 }
 
 /// Reads and remembers. Paths that it takes count from the first compose file's directory.
@@ -62,11 +65,10 @@ impl<'a> Loader<'a> {
     fn read(&self, path: &str, (at, key): (At, &str)) -> Option<Loaded> {
         let located = self.locate(path);
         let text = match self.files.read(&located) {
-            Ok(bytes) if bytes.len() > MAX_MANIFEST => Err(format!(
-                "it has {} bytes; at most {MAX_MANIFEST} are read",
-                bytes.len()
-            )),
-            Ok(bytes) => String::from_utf8(bytes).map_err(|_| "not UTF-8 text".to_owned()),
+            Ok(bytes) => {
+                self.findings.spend(Size::bytes(bytes.len()), at)?;
+                decode_text(bytes).map_err(|error| error.to_string())
+            }
             Err(error) => Err(error.to_string()),
         };
         let text = text
@@ -77,6 +79,10 @@ impl<'a> Loader<'a> {
             .ok()?;
         let file = self.findings.open(&located);
         let document = yaml::parse(&text, file, self.findings)?;
-        Some(Loaded { text, document })
+        Some(Loaded {
+            text,
+            document,
+            services: OnceCell::new(),
+        })
     }
 }

@@ -7,10 +7,13 @@
 mod binds;
 mod builds;
 mod env_files;
+mod env_text;
 mod extends;
 mod fill;
+mod fixed_addresses;
 mod include;
 mod loader;
+mod normalize;
 mod profiles;
 mod reading;
 mod rebase;
@@ -19,7 +22,7 @@ mod stdin;
 mod variables;
 
 use super::assemble::assemble;
-use super::bounds::MAX_MANIFEST;
+use super::bounds::{MAX_EXPANDED, MAX_MANIFEST, MAX_MERGED_FILES};
 use super::bundle::Bundle;
 use super::classify::{self, KeyUse};
 use super::document::Document;
@@ -29,8 +32,8 @@ use super::read::{Path, View};
 use super::spec::DeploymentSpec;
 use super::starter::Starter;
 use super::yaml::{self, Entry, Node};
-use super::{jaco, merge, paths};
-use crate::error::Report;
+use super::{merge, paths};
+use crate::error::{Error, ErrorCode, Report};
 use crate::ports::ProjectFiles;
 use binds::Choices;
 pub use builds::{Build, Builds};
@@ -59,7 +62,7 @@ pub struct ResolveRequest<'a> {
     pub overrides: &'a [Source],
     /// False when the compose file came from standard input.
     pub compose_has_base_dir: bool,
-    /// The profiles that are on.
+    /// The profiles that are on; without any, those of `COMPOSE_PROFILES`.
     pub profiles: &'a [String],
     /// Refuses to send files from outside the project, and variables of the process.
     pub strict: bool,
@@ -105,6 +108,24 @@ pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolv
     }
 }
 
+/// Returns the compose files that `COMPOSE_FILE` lists in the `environment:` file, if any. Mistakes
+/// in either file are left for [`resolve`] to report.
+///
+/// # Errors
+/// `validation_failed` for more than 32 files.
+pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<String>, Error> {
+    let findings = Findings::default();
+    let document = yaml::parse(&jaco.text, findings.open(&jaco.name), &findings);
+    let files = RecordingFiles::new(files, &jaco.name, &jaco.name);
+    let variables = Variables::load(&jaco.name, document.as_ref(), &files, &findings);
+    if variables.compose_files().count() > MAX_MERGED_FILES {
+        let message = format!("COMPOSE_FILE lists more than {MAX_MERGED_FILES} files");
+        return Err(Error::new(ErrorCode::ValidationFailed, message));
+    }
+    let locate = |path| paths::join(paths::parent(&jaco.name), path);
+    Ok(variables.compose_files().map(locate).collect())
+}
+
 /// Writes a `jaco.yaml` for the compose files. It begins as `request.jaco` does; `domain` is for
 /// what they publish without naming one.
 ///
@@ -116,6 +137,7 @@ pub fn starter(
     files: &dyn ProjectFiles,
 ) -> Result<Starter, Report> {
     let findings = Findings::default();
+    let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let documents = documents(request, files, &findings, &mut Vec::new());
     match documents.and_then(|it| Some((it.compose?, it.variables))) {
         Some((compose, variables)) if !findings.has_violations() => {
@@ -139,7 +161,7 @@ pub fn starter(
                     .filter(|it| it.unlabelled_privilege.is_some());
                 privileged.any(|service| service.name.as_str() == name)
             };
-            let head = &request.jaco.text;
+            let head = &super::starter::named(&request.jaco.text, variables.project_name());
             let undecided = reading.undecided.borrow();
             let binds = |path: &str| {
                 let bind = paths::join_explicit("", path);
@@ -168,6 +190,7 @@ pub fn builds(
     let findings = Findings::default();
     let builds = Builds::Refused;
     let request = ResolveRequest { builds, ..*request };
+    let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let documents = documents(&request, files, &findings, &mut Vec::new());
     let compose = documents.and_then(|documents| documents.compose);
     let base = paths::parent(&request.compose.name);
@@ -190,7 +213,7 @@ struct Documents {
 
 fn documents(
     request: &ResolveRequest<'_>,
-    files: &dyn ProjectFiles,
+    files: &RecordingFiles<'_>,
     findings: &Findings,
     keys: &mut Vec<KeyUse>,
 ) -> Option<Documents> {
@@ -209,23 +232,38 @@ fn documents(
         }
     }
     let jaco = yaml::parse(&request.jaco.text, jaco_file, findings);
-    let variables = variables(request, jaco.as_ref(), files, findings);
+    let variables = Variables::load(&request.jaco.name, jaco.as_ref(), files, findings);
     let loader = Loader::new(files, findings, paths::parent(&request.compose.name));
-    let parsed = sources.iter().map(|(file, source)| {
-        let document = yaml::parse(&source.text, *file, findings)?;
+    let parsed = sources
+        .iter()
+        .map(|(file, source)| yaml::parse(&source.text, *file, findings));
+    let parsed: Vec<Option<Node>> = parsed.collect();
+    let names = parsed
+        .iter()
+        .rev()
+        .flatten()
+        .filter_map(|it| it.get("name"));
+    let deployment = jaco.as_ref().and_then(|it| it.get("deployment"));
+    let variables = variables.with_project_name(names.chain(deployment));
+    let parsed = sources.iter().zip(parsed).map(|((_, source), document)| {
+        let document = document?;
         keys.extend(classify::keys(&document));
         Some(filled(request, source, document, &loader, &variables, keys))
     });
     // One that does not parse has been reported; the others are checked all the same.
     let parsed: Vec<Option<Node>> = parsed.collect();
+    if findings.is_stopped() {
+        return None;
+    }
     let is_whole = parsed.iter().all(Option::is_some);
     let merged = parsed.into_iter().flatten().reduce(merge::document);
     let (compose, off) = match merged.filter(|_| is_whole) {
         Some(mut document) => {
             merge::drop_resets(&mut document);
-            let (document, off) = profiles::select(document, request.profiles);
-            let files = env_files::Reader::new(&loader, &variables);
-            let mut document = files.resolve(document);
+            let profiles = variables.profiles(request.profiles);
+            let off = profiles::select(&mut document, &profiles, findings);
+            env_files::resolve(&mut document, &loader, &variables);
+            normalize::normalize(&mut document, findings);
             builds::fill(&mut document, request.builds);
             (Some(document), off)
         }
@@ -253,6 +291,9 @@ fn resolve_parts(
     let variables = &documents.variables;
     let choices = Choices::new(documents.jaco.as_ref(), findings);
     let reading = Reading::new(files, &request.compose.name, has_base, variables, &choices);
+    if let Some(compose) = &documents.compose {
+        fixed_addresses::check(compose, findings);
+    }
     let spec = assemble(
         documents.jaco.as_ref(),
         documents.compose.as_ref(),
@@ -271,6 +312,10 @@ fn resolve_parts(
     let compose = documents.compose?;
     let mut text = String::with_capacity(request.compose.text.len() * 2);
     yaml::write_json(&compose, &mut text);
+    if text.len() > MAX_EXPANDED {
+        let message = format!("the files expand to more than {MAX_EXPANDED} bytes");
+        findings.invalid_file(documents.file, message);
+    }
     let bundle = reading.into_bundle(request.jaco.text.clone(), text, inactive);
     Some((bundle, spec, Document::new(compose, documents.off)))
 }
@@ -289,30 +334,6 @@ fn filled(
         stdin::refuse(&mut document, loader.findings);
     }
     let name = paths::file_name(&source.name);
-    let document = extends::resolve(document, name, loader, variables);
-    include::resolve(document, &source.name, loader, variables, keys)
-}
-
-/// The variables of the `environment:` file; unknown when it, or what names it, cannot be read.
-fn variables(
-    request: &ResolveRequest<'_>,
-    jaco: Option<&Node>,
-    files: &dyn ProjectFiles,
-    findings: &Findings,
-) -> Variables {
-    let Some(jaco) = jaco else {
-        return Variables::unknown();
-    };
-    let Some((path, at)) = jaco::environment(jaco) else {
-        return Variables::known(super::dotenv::Variables::new());
-    };
-    let path = paths::join(paths::parent(&request.jaco.name), path);
-    match env_files::load(files, &path, &super::dotenv::Variables::new()) {
-        Ok(variables) => Variables::known(variables),
-        Err(reason) => {
-            let message = format!("load environment file {path}: {reason}");
-            findings.invalid(at, "environment", message);
-            Variables::unknown()
-        }
-    }
+    let document = include::resolve(document, &source.name, loader, variables, keys);
+    extends::resolve(document, name, loader, variables)
 }

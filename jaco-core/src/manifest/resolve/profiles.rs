@@ -1,27 +1,37 @@
 //! Profiles: a service that names some runs only when one of them is on.
 
-use crate::manifest::yaml::{Entry, Node, Value};
+use std::collections::BTreeSet;
 
-/// The document without services that are off, and those.
-pub(super) fn select(mut document: Node, on: &[String]) -> (Node, Vec<Entry>) {
-    let mut off = Vec::new();
-    let services = document
-        .as_mapping_mut()
-        .and_then(|mapping| mapping.get_mut("services"));
-    if let Some(services) = services.and_then(Node::as_mapping_mut) {
-        let all = std::mem::take(&mut services.entries).into_iter();
-        (services.entries, off) = all.partition(|entry| is_active(&entry.value, on));
+use crate::manifest::findings::{Findings, listed};
+use crate::manifest::yaml::{Entry, Node};
+
+/// Removes the services that are off from the document, and returns them.
+pub(super) fn select(document: &mut Node, on: &BTreeSet<&str>, findings: &Findings) -> Vec<Entry> {
+    let Some(services) = document.get_mut("services").and_then(Node::as_mapping_mut) else {
+        return Vec::new();
+    };
+    let is_off = |entry: &mut Entry| {
+        profiles(entry).next().is_some()
+            && !on.contains("*")
+            && !profiles(entry).any(|profile| on.contains(profile))
+    };
+    let off: Vec<Entry> = services.entries.extract_if(.., is_off).collect();
+    if let (Some(first), []) = (off.first(), &*services.entries) {
+        let known: BTreeSet<&str> = off.iter().flat_map(profiles).collect();
+        let message = format!(
+            "every service is in a disabled profile; enable one with --profile, or with \
+             COMPOSE_PROFILES in .env; profiles: {}",
+            listed(known.into_iter())
+        );
+        findings.invalid(first.key_at, "services", message);
     }
-    (document, off)
+    off
 }
 
-fn is_active(service: &Node, on: &[String]) -> bool {
-    let wanted: Vec<&str> = match service.get("profiles").map(|profiles| &profiles.value) {
-        Some(Value::Sequence(items)) => items.iter().filter_map(Node::as_text).collect(),
-        _ => Vec::new(),
-    };
-    wanted.is_empty()
-        || on
-            .iter()
-            .any(|profile| profile == "*" || wanted.contains(&&**profile))
+fn profiles(service: &Entry) -> impl Iterator<Item = &str> {
+    service
+        .value
+        .items("profiles")
+        .iter()
+        .filter_map(Node::as_text)
 }

@@ -1,7 +1,8 @@
 //! The contents of secrets, configs and binds, read from the project and remembered.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use super::binds::Choices;
 use super::variables::Variables;
@@ -21,6 +22,8 @@ const MAX_FILES: usize = 4096;
 const ADVICE: &str =
     "data: a volume, filled by `jaco volume import`; config: a fresh copy at each restart";
 
+type Listing = Result<Rc<[ListedFile]>, FileError>;
+
 /// Reads through the port; each source once.
 pub(super) struct Reading<'a> {
     files: &'a dyn ProjectFiles,
@@ -33,6 +36,10 @@ pub(super) struct Reading<'a> {
     taken: RefCell<Bundle>,
     /// What could not be read, so that a second use does not try again.
     failed: RefCell<BTreeMap<String, String>>,
+    listings: RefCell<BTreeMap<String, Listing>>,
+    /// The kinds of binds so far, by path and `read_only`.
+    judged: RefCell<BTreeMap<(String, bool), BindKind>>,
+    read_bytes: Cell<usize>,
 }
 
 impl<'a> Reading<'a> {
@@ -52,6 +59,9 @@ impl<'a> Reading<'a> {
             undecided: RefCell::default(),
             taken: RefCell::default(),
             failed: RefCell::default(),
+            listings: RefCell::default(),
+            judged: RefCell::default(),
+            read_bytes: Cell::default(),
         }
     }
 
@@ -70,9 +80,31 @@ impl<'a> Reading<'a> {
         }
     }
 
+    fn list(&self, located: &str) -> Listing {
+        let mut listings = self.listings.borrow_mut();
+        let listing = listings.entry(located.to_owned());
+        listing
+            .or_insert_with(|| self.files.list(located).map(Rc::from))
+            .clone()
+    }
+
+    /// Counts bytes before they are read. Equal files are stored once, hence the margin.
+    fn count(&self, bytes: u64) -> Result<(), String> {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        self.read_bytes
+            .set(self.read_bytes.get().saturating_add(bytes));
+        if self.read_bytes.get() > 2 * MAX_CONTENTS {
+            let limit = MAX_CONTENTS >> 20;
+            return Err(format!(
+                "the files of the deployment are over the limit of {limit} MiB"
+            ));
+        }
+        Ok(())
+    }
+
     /// What a bind is when nobody says it. What may be data is never taken for disposable.
     fn judge(&self, path: &str, read_only: bool) -> Result<BindKind, String> {
-        let listed = match self.files.list(&self.locate(path)?) {
+        let listed = match self.list(&self.locate(path)?) {
             Err(FileError::NotFound) => return Ok(BindKind::Data),
             listed => listed.map_err(|error| error.to_string())?,
         };
@@ -80,6 +112,9 @@ impl<'a> Reading<'a> {
         let keeps = |file: &ListedFile| matches!(&*file.path, ".gitkeep" | ".keep" | ".gitignore");
         if listed.iter().all(keeps) {
             return Ok(BindKind::Data);
+        }
+        if paths::is_in_home(path) {
+            return Err("files of your home directory are not sent by default".to_owned());
         }
         let files = self.tree(path, MAX_BYTES)?;
         let contents = &self.taken.borrow().contents;
@@ -96,26 +131,31 @@ impl<'a> Reading<'a> {
 
     /// What to write in jaco.yaml about a bind that is not decided.
     fn ask(&self, bind: String, read_only: bool, reason: &str) -> String {
-        let word = match (read_only, self.is_file(&bind)) {
-            (true, _) => "config",
-            (false, false) => "data",
-            (false, true) => {
-                return format!(
-                    "{reason}; mount its folder instead, or set `binds: {{{bind}: config}}` for \
-                     this service in jaco.yaml: each container then writes its own copy"
-                );
-            }
+        let is_file = self.is_file(&bind);
+        let word = if read_only || is_file {
+            "config"
+        } else {
+            "data"
         };
-        let message = format!(
-            "{reason}; set `binds: {{{bind}: {word}}}` for this service in jaco.yaml ({ADVICE})"
-        );
-        self.undecided.borrow_mut().insert(bind, word);
+        let setting = format!("set `binds: {{{bind}: {word}}}` for this service in jaco.yaml");
+        let message = if is_file && !read_only {
+            format!(
+                "{reason}; mount its folder instead, or {setting}: each container then writes its \
+                 own copy"
+            )
+        } else {
+            format!("{reason}; {setting} ({ADVICE})")
+        };
+        // `init` never decides to send files of the home directory.
+        if word == "data" || !paths::is_in_home(&bind) {
+            self.undecided.borrow_mut().insert(bind, word);
+        }
         message
     }
 
     pub(super) fn is_file(&self, path: &str) -> bool {
         let located = self.locate(path).unwrap_or_default();
-        let listed = self.files.list(&located).unwrap_or_default();
+        let listed = self.list(&located).unwrap_or_default();
         matches!(&*listed, [file] if file.path.is_empty())
     }
 
@@ -159,18 +199,13 @@ impl<'a> Reading<'a> {
 
     fn read_tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, String> {
         let located = self.locate(path)?;
-        let listed = self
-            .files
-            .list(&located)
-            .map_err(|error| error.to_string())?;
-        check_size(
-            listed.iter().map(|file| file.size).sum(),
-            limit,
-            listed.len(),
-        )?;
+        let listed = self.list(&located).map_err(|error| error.to_string())?;
+        let bytes = listed.iter().map(|file| file.size).sum();
+        check_size(bytes, limit, listed.len())?;
+        self.count(bytes)?;
         let mut carried = Vec::with_capacity(listed.len());
         let mut total = 0;
-        for ListedFile { path, mode, .. } in listed {
+        for ListedFile { path, mode, .. } in listed.iter().cloned() {
             let file = if path.is_empty() {
                 located.clone()
             } else {
@@ -204,12 +239,16 @@ impl Contents for Reading<'_> {
 
     /// From the `environment:` file, and where that is silent from this process.
     fn variable(&self, name: &str) -> Result<String, String> {
-        let value = self.variables.values().get(name).cloned();
+        let value = self.variables.get(name).map(str::to_owned);
         let value = value.or_else(|| self.files.variable(name));
         // What an unreadable file may have said is not missed a second time.
         let value = value.or_else(|| (!self.variables.are_known()).then(String::new));
-        let value = value.ok_or_else(|| format!("environment variable {name:?} is not set"))?;
+        let value = value.ok_or_else(|| {
+            let hint = self.variables.hint(name);
+            format!("environment variable {name:?} is not set{hint}")
+        })?;
         check_size(value.len() as u64, MAX_BYTES, 1)?;
+        self.count(value.len() as u64)?;
         let hash = self.keep(value.into_bytes());
         self.taken
             .borrow_mut()
@@ -226,13 +265,16 @@ impl Contents for Reading<'_> {
         self.locate(path)?;
         let bind = paths::join_explicit("", path);
         let chosen = self.choices.of(&bind);
-        let kind = match chosen {
+        let key = (bind.clone(), read_only);
+        let judged = self.judged.borrow().get(&key).copied();
+        let kind = match chosen.or(judged) {
             Some(kind) => kind,
             None => {
                 let judged = self.judge(path, read_only);
                 judged.map_err(|reason| self.ask(bind.clone(), read_only, &reason))?
             }
         };
+        self.judged.borrow_mut().insert(key, kind);
         let files = match kind {
             BindKind::Config if chosen.is_some() => Some(self.tree(path, MAX_CONTENTS as u64)?),
             BindKind::Config => Some(self.tree(path, MAX_BYTES)?),
@@ -245,6 +287,10 @@ impl Contents for Reading<'_> {
         let bound = BoundAs { kind, is_chosen };
         self.taken.borrow_mut().binds.insert(bind, bound);
         Ok(files)
+    }
+
+    fn replaces_host_path(&self, path: &str) -> bool {
+        self.choices.of(&paths::join("", path)).is_some()
     }
 
     fn taken(&self) -> BTreeMap<String, Content> {

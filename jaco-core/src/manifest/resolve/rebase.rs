@@ -1,10 +1,25 @@
 //! Relative paths of an included file, as seen from the including one.
 
+use crate::manifest::findings::Findings;
 use crate::manifest::paths;
+use crate::manifest::size::Size;
 use crate::manifest::yaml::{Node, Value};
 
+/// A directory to put before paths. Each copy of it counts against the limits.
+#[derive(Clone, Copy)]
+pub(super) struct Directory<'a> {
+    path: &'a str,
+    findings: &'a Findings,
+}
+
+impl<'a> Directory<'a> {
+    pub(super) fn new(path: &'a str, findings: &'a Findings) -> Self {
+        Self { path, findings }
+    }
+}
+
 /// Rewrites every relative path of a document, to be seen from where `directory` is named.
-pub(super) fn rebase(document: &mut Node, directory: &str) {
+pub(super) fn rebase(document: &mut Node, directory: Directory<'_>) {
     let Some(document) = document.as_mapping_mut() else {
         return;
     };
@@ -24,20 +39,25 @@ pub(super) fn rebase(document: &mut Node, directory: &str) {
 }
 
 /// Rewrites the relative paths of one service.
-pub(super) fn rebase_service(service: &mut Node, directory: &str) {
+pub(super) fn rebase_service(service: &mut Node, directory: Directory<'_>) {
     let Some(service) = service.as_mapping_mut() else {
         return;
     };
-    if let Some(files) = service.get_mut("env_file") {
+    for key in ["env_file", "label_file"] {
+        let Some(files) = service.get_mut(key) else {
+            continue;
+        };
         each_item(files, |file| match file.as_mapping() {
             Some(_) => rebase_key(file, "path", directory),
-            None => rebase_text(file, |path| Some(paths::join(directory, path))),
+            None => rebase_text(file, directory, |path| {
+                Some(paths::join(directory.path, path))
+            }),
         });
     }
     if let Some(build) = service.get_mut("build") {
         match build.as_mapping() {
             Some(_) => rebase_key(build, "context", directory),
-            None => rebase_text(build, |path| rebased(path, directory)),
+            None => rebase_text(build, directory, |path| rebased(path, directory)),
         }
     }
     if let Some(volumes) = service.get_mut("volumes") {
@@ -45,36 +65,39 @@ pub(super) fn rebase_service(service: &mut Node, directory: &str) {
     }
 }
 
-fn rebase_volume(volume: &mut Node, directory: &str) {
+fn rebase_volume(volume: &mut Node, directory: Directory<'_>) {
     let is_bind = volume.get("type").and_then(Node::as_text) == Some("bind");
     if is_bind {
         return rebase_key(volume, "source", directory);
     }
-    rebase_text(volume, |text| {
+    rebase_text(volume, directory, |text| {
         let (source, rest) = text.split_once(':')?;
         let relative = source.starts_with('.');
-        relative.then(|| format!("{}:{rest}", paths::join_explicit(directory, source)))
+        relative.then(|| format!("{}:{rest}", paths::join_explicit(directory.path, source)))
     });
 }
 
-fn rebase_key(node: &mut Node, key: &str, directory: &str) {
+fn rebase_key(node: &mut Node, key: &str, directory: Directory<'_>) {
     if let Some(node) = node
         .as_mapping_mut()
         .and_then(|mapping| mapping.get_mut(key))
     {
-        rebase_text(node, |path| rebased(path, directory));
+        rebase_text(node, directory, |path| rebased(path, directory));
     }
 }
 
 /// An address and a path from the home directory stay as they are.
-fn rebased(path: &str, directory: &str) -> Option<String> {
+fn rebased(path: &str, directory: Directory<'_>) -> Option<String> {
     let is_relative = !path.starts_with('~') && !path.contains("://");
-    is_relative.then(|| paths::join_explicit(directory, path))
+    is_relative.then(|| paths::join_explicit(directory.path, path))
 }
 
-fn rebase_text(node: &mut Node, change: impl Fn(&str) -> Option<String>) {
-    if let Some(text) = node.as_text().and_then(change) {
-        *node = Node::text(text, node.at);
+fn rebase_text(node: &mut Node, directory: Directory<'_>, change: impl Fn(&str) -> Option<String>) {
+    let size = Size::bytes(directory.path.len());
+    if directory.findings.spend(size, node.at).is_some()
+        && let Some(text) = node.as_text().and_then(change)
+    {
+        node.value = Node::text(text, node.at).value;
     }
 }
 

@@ -12,6 +12,8 @@ pub(super) struct RecordingFiles<'a> {
     files: &'a dyn ProjectFiles,
     /// The directories that count as the project.
     inside: [String; 2],
+    /// The same with links resolved.
+    real_inside: Vec<String>,
     outside: RefCell<BTreeSet<String>>,
     variables: RefCell<BTreeSet<String>>,
 }
@@ -23,12 +25,19 @@ impl<'a> RecordingFiles<'a> {
             "" => ".".to_owned(),
             directory => paths::join("", directory),
         };
+        let inside = [directory(jaco), directory(compose)];
         Self {
             files,
-            inside: [directory(jaco), directory(compose)],
+            real_inside: inside.iter().filter_map(|it| files.real_path(it)).collect(),
+            inside,
             outside: RefCell::default(),
             variables: RefCell::default(),
         }
+    }
+
+    /// Returns the files, for reading something that is not sent.
+    pub(super) fn unrecorded(&self) -> &'a dyn ProjectFiles {
+        self.files
     }
 
     /// What has left, in words.
@@ -46,26 +55,36 @@ impl<'a> RecordingFiles<'a> {
 
     fn note(&self, path: &str) {
         let clean = paths::join("", path);
-        let is_in = |directory: &String| match directory.as_str() {
-            "." => !clean.starts_with('/') && clean != ".." && !clean.starts_with("../"),
-            directory => clean
-                .strip_prefix(directory)
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
+        let outside = if self.inside.iter().any(|directory| is_in(&clean, directory)) {
+            self.files
+                .real_path(path)
+                .filter(|real| !self.real_inside.iter().any(|it| is_in(real, it)))
+                .map(|real| format!("{clean} leads through a link to {real}, which"))
+        } else {
+            Some(clean)
         };
-        if !self.inside.iter().any(is_in) {
-            self.outside.borrow_mut().insert(clean);
-        }
+        self.outside.borrow_mut().extend(outside);
     }
+}
+
+fn is_in(path: &str, directory: &str) -> bool {
+    let rest = match directory {
+        "." if path.starts_with('/') || paths::is_in_home(path) => None,
+        "." => Some(path),
+        _ if path == directory => Some(""),
+        _ => path
+            .strip_prefix(directory.trim_end_matches('/'))
+            .and_then(|rest| rest.strip_prefix('/')),
+    };
+    rest.is_some_and(|rest| rest.split('/').next() != Some(".."))
 }
 
 impl ProjectFiles for RecordingFiles<'_> {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        self.note(path);
-        self.files.read(path)
+        self.files.read(path).inspect(|_| self.note(path))
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
-        self.note(path);
         self.files.list(path)
     }
 

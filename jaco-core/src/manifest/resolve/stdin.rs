@@ -13,6 +13,7 @@ pub(super) fn refuse(document: &mut Node, findings: &Findings) {
     each(document, "services", |service, path| {
         remove(service, "extends", path, findings);
         remove(service, "env_file", path, findings);
+        remove(service, "label_file", path, findings);
     });
     for section in ["secrets", "configs"] {
         each(document, section, |source, path| {

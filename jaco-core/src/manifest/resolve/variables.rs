@@ -1,42 +1,132 @@
-//! The variables that a file is filled in with.
+//! The variables that a file is filled in with, and those that configure docker compose itself.
 
-use crate::manifest::dotenv;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::env_text::EnvText;
+use super::recording::RecordingFiles;
+use crate::manifest::findings::Findings;
+use crate::manifest::interpolate::interpolate;
+use crate::manifest::yaml::Node;
+use crate::manifest::{decode_text, dotenv, jaco, paths};
+use crate::ports::ProjectFiles;
+
+const PROFILES: &str = "COMPOSE_PROFILES";
+const FILES: &str = "COMPOSE_FILE";
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+const NAME_THE_FILE: &str =
+    "it is set in .env, which jaco.yaml does not name: add `environment: .env` to jaco.yaml";
 
 /// Variables of one file, or the fact that they could not be read.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Variables {
-    values: dotenv::Variables,
-    known: bool,
+    /// Earlier layers win. Included files share those of the including file.
+    layers: Vec<Rc<dotenv::Variables>>,
+    /// A `.env` that `jaco.yaml` does not name; only for hints.
+    unused: Rc<dotenv::Variables>,
+    are_unknown: bool,
 }
 
 impl Variables {
-    pub(super) fn known(values: dotenv::Variables) -> Self {
-        let known = true;
-        Self { values, known }
-    }
-
-    /// Nothing is known, so that nothing which depends on it is judged.
-    pub(super) fn unknown() -> Self {
-        Self {
-            values: dotenv::Variables::new(),
-            known: false,
+    /// Reads the `environment:` file of the `jaco.yaml` at `name`.
+    pub(super) fn load(
+        name: &str,
+        jaco: Option<&Node>,
+        files: &RecordingFiles<'_>,
+        findings: &Findings,
+    ) -> Self {
+        let Some(jaco) = jaco else {
+            return Self::unknown();
+        };
+        let locate = |path| paths::join(paths::parent(name), path);
+        let Some((path, at)) = jaco::environment(jaco) else {
+            let unused = read_quietly(files.unrecorded(), &locate(".env")).unwrap_or_default();
+            for name in [PROFILES, FILES] {
+                if unused.contains_key(name) {
+                    let message = format!("{name} has no effect; {NAME_THE_FILE}");
+                    findings.notice(jaco.at, "environment", message);
+                }
+            }
+            return Self {
+                unused: Rc::new(unused),
+                ..Self::default()
+            };
+        };
+        let file = EnvText::required(locate(path), at, "environment");
+        match file.load(files, findings, &|_| None) {
+            Some(values) => Self::default().or(values),
+            None => Self::unknown(),
         }
     }
 
-    pub(super) fn values(&self) -> &dotenv::Variables {
-        &self.values
+    /// Creates variables that could not be read: values that use them are not checked.
+    pub(super) fn unknown() -> Self {
+        Self {
+            are_unknown: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let value = self.layers.iter().find_map(|layer| layer.get(name));
+        value.map(String::as_str)
     }
 
     pub(super) fn are_known(&self) -> bool {
-        self.known
+        !self.are_unknown
     }
 
-    /// These, and where they are silent, those of `defaults`.
-    pub(super) fn or(&self, mut defaults: dotenv::Variables) -> Self {
-        defaults.extend(self.values.clone());
-        Self {
-            values: defaults,
-            known: self.known,
+    /// Adds values for the names that have none.
+    pub(super) fn or(&self, defaults: dotenv::Variables) -> Self {
+        let mut variables = self.clone();
+        variables.layers.push(Rc::new(defaults));
+        variables
+    }
+
+    /// Returns the end of a message about a variable that is not set; empty without any advice.
+    pub(super) fn hint(&self, name: &str) -> String {
+        match name {
+            _ if self.unused.contains_key(name) => format!("; {NAME_THE_FILE}"),
+            "PWD" => "; write ./ for the project's directory".to_owned(),
+            "HOME" => "; write ~/ for your home directory".to_owned(),
+            _ => String::new(),
         }
     }
+
+    /// Returns the enabled profiles: those of the command line, or else `COMPOSE_PROFILES`.
+    pub(super) fn profiles<'a>(&'a self, requested: &'a [String]) -> BTreeSet<&'a str> {
+        match self.get(PROFILES) {
+            Some(listed) if requested.is_empty() => listed.split(',').map(str::trim).collect(),
+            _ => requested.iter().map(String::as_str).collect(),
+        }
+    }
+
+    /// Returns the files that `COMPOSE_FILE` lists.
+    pub(super) fn compose_files(&self) -> impl Iterator<Item = &str> {
+        let listed = self.get(FILES).unwrap_or_default();
+        let separator = self
+            .get("COMPOSE_PATH_SEPARATOR")
+            .filter(|it| !it.is_empty());
+        // Windows separates paths with semicolons.
+        let separator = separator.unwrap_or(if listed.contains(';') { ";" } else { ":" });
+        listed.split(separator).filter(|path| !path.is_empty())
+    }
+
+    pub(super) fn project_name(&self) -> Option<&str> {
+        self.get(PROJECT_NAME)
+    }
+
+    /// Sets `COMPOSE_PROJECT_NAME`, unless it is set, to the first name that is not empty.
+    pub(super) fn with_project_name<'a>(&self, names: impl Iterator<Item = &'a Node>) -> Self {
+        let name = names
+            .filter_map(|name| interpolate(name.as_text()?, |name| self.get(name)).ok())
+            .find(|name| !name.text.is_empty())
+            .map(|name| (PROJECT_NAME.to_owned(), name.text.to_lowercase()));
+        self.or(name.into_iter().collect())
+    }
+}
+
+fn read_quietly(files: &dyn ProjectFiles, path: &str) -> Option<dotenv::Variables> {
+    let text = decode_text(files.read(path).ok()?).ok()?;
+    dotenv::parse(&text, &dotenv::Variables::new()).ok()
 }

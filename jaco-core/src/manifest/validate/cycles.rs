@@ -10,6 +10,9 @@ use crate::manifest::findings::Findings;
 use crate::manifest::spec::NetworkMode;
 use crate::manifest::yaml::At;
 
+/// Services in a row that each use the network of the next. The scheduler follows them recursively.
+const MAX_SHARING: usize = 8;
+
 /// One service waits for another; where it says so.
 struct Edge<'a> {
     to: &'a str,
@@ -22,6 +25,7 @@ pub(super) fn check(compose: &Compose, services: &BTreeMap<&str, &Service>, find
     let mut graph: BTreeMap<&str, Vec<Edge<'_>>> = BTreeMap::new();
     for service in &compose.services {
         let name = service.name.as_str();
+        check_sharing(service, services, findings);
         let mut edges = edges(service);
         edges.retain(|edge| {
             if edge.to == name {
@@ -35,6 +39,23 @@ pub(super) fn check(compose: &Compose, services: &BTreeMap<&str, &Service>, find
     without_free_services(&mut graph);
     let order: Vec<&str> = compose.services.iter().map(|s| s.name.as_str()).collect();
     report_circles(&graph, &order, findings);
+}
+
+fn check_sharing(service: &Service, services: &BTreeMap<&str, &Service>, findings: &Findings) {
+    let chain = std::iter::successors(Some(service), |service| match &service.network_mode {
+        NetworkMode::Service(next) => services.get(next.as_str()).copied(),
+        _ => None,
+    });
+    let distinct: BTreeSet<_> = chain.take(MAX_SHARING + 1).map(|it| &it.name).collect();
+    if let Some(at) = service
+        .network_mode_at
+        .filter(|_| distinct.len() > MAX_SHARING)
+    {
+        let message = format!(
+            "network_mode leads through more than {MAX_SHARING} services; name the last one"
+        );
+        findings.invalid(at, service_path(&service.name, "network_mode"), message);
+    }
 }
 
 fn edges(service: &Service) -> Vec<Edge<'_>> {

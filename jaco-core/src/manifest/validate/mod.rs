@@ -25,6 +25,7 @@ pub(crate) struct Rules<'a> {
     pub(crate) inactive: &'a BTreeSet<String>,
     pub(crate) findings: &'a Findings,
     services: BTreeMap<&'a str, &'a Service>,
+    overrides: BTreeMap<&'a str, &'a Override>,
 }
 
 impl<'a> Rules<'a> {
@@ -45,6 +46,11 @@ impl<'a> Rules<'a> {
             inactive,
             findings,
             services,
+            overrides: jaco
+                .overrides
+                .iter()
+                .map(|it| (&*it.service.value, it))
+                .collect(),
         }
     }
 
@@ -63,6 +69,7 @@ impl<'a> Rules<'a> {
             self.hosts(entry);
             self.schedules(entry);
         });
+        self.nothing_needs_scheduled_services();
         self.global_services_have_no_replicas();
         self.networks_are_declared();
         self.host_ports_are_opened_once();
@@ -75,9 +82,8 @@ impl<'a> Rules<'a> {
     /// Once by the key itself, once by the label or by `allow_privileged` in `jaco.yaml`.
     fn privileges_are_asked_for_twice(&self) {
         for service in &self.compose.services {
-            let mut entries = self.jaco.overrides.iter();
-            let is_its = |entry: &Override| entry.service.value == service.name.as_str();
-            if entries.any(|entry| is_its(entry) && entry.allow_privileged) {
+            let entry = self.overrides.get(service.name.as_str());
+            if entry.is_some_and(|entry| entry.allow_privileged) {
                 continue;
             }
             if let Some(Placed { name, path, at, .. }) = &service.unlabelled_privilege {
@@ -92,13 +98,21 @@ impl<'a> Rules<'a> {
     }
 
     fn routes_have_services(&self) {
+        let mut publishers = BTreeMap::new();
+        for service in self.compose.services.iter().rev() {
+            let ports = service.ports.iter().map(|port| &port.value);
+            publishers.extend(ports.map(|port| ((port.host, port.protocol), service)));
+        }
         for route in &self.jaco.routes {
             let name = &route.service.value;
             let mode = self.services.get(&**name).map(|it| &it.network_mode);
             match mode {
                 None => self.unknown_service(&route.service),
                 Some(NetworkMode::Networks) => {}
-                Some(NetworkMode::Host) => self.host_port_is_free(route),
+                Some(NetworkMode::Host) => {
+                    let published = publishers.get(&(route.port, Protocol::Tcp));
+                    self.host_port_is_free(route, published.copied());
+                }
                 Some(NetworkMode::None | NetworkMode::Service(_)) => {
                     let message = format!(
                         "route to service {name:?}, which sets network_mode and so has no address"
@@ -111,14 +125,10 @@ impl<'a> Rules<'a> {
     }
 
     /// What a service on the host's network listens on is a port of the host.
-    fn host_port_is_free(&self, route: &Route) {
+    fn host_port_is_free(&self, route: &Route, published: Option<&Service>) {
         let (name, port) = (&*route.service.value, route.port);
         let number = port.to_string();
         let mut details = vec![("port", &*number), ("service", name)];
-        let published = self.compose.services.iter().find(|service| {
-            let mut ports = service.ports.iter().map(|port| &port.value);
-            ports.any(|it| it.host == port && it.protocol == Protocol::Tcp)
-        });
         let (code, owner) = match (reserved_for(port), published) {
             (Some(owner), _) => (ErrorCode::ReservedPort, owner.to_owned()),
             (None, Some(service)) => {
@@ -201,15 +211,9 @@ impl<'a> Rules<'a> {
 
     /// Whether `placement` or `deploy.mode` makes it global, and wherever replicas are set.
     fn global_services_have_no_replicas(&self) {
-        let entries = self
-            .jaco
-            .overrides
-            .iter()
-            .map(|entry| (&*entry.service.value, entry));
-        let entries: BTreeMap<&str, &Override> = entries.collect();
         for service in &self.compose.services {
             let name = service.name.as_str();
-            let entry = entries.get(name);
+            let entry = self.overrides.get(name);
             let word = entry
                 .and_then(|entry| entry.placement.as_ref())
                 .map(|p| p.value);
@@ -282,7 +286,10 @@ impl<'a> Rules<'a> {
 
     /// The default network exists undeclared.
     fn network_is_declared(&self, name: &str, at: At, path: &str) {
-        if self.compose.networks.contains_key(name) || matches!(name, "default" | DEFAULT_NETWORK) {
+        if self.findings.is_stopped()
+            || self.compose.networks.contains_key(name)
+            || matches!(name, "default" | DEFAULT_NETWORK)
+        {
             return;
         }
         let declared = listed(self.compose.networks.keys().map(String::as_str));
@@ -352,9 +359,8 @@ impl<'a> Rules<'a> {
             let Some(at) = service.network_mode_at else {
                 continue;
             };
-            let overridden = self.jaco.overrides.iter().any(|entry| {
-                entry.service.value == service.name.as_str() && entry.networks.is_some()
-            });
+            let entry = self.overrides.get(service.name.as_str());
+            let overridden = entry.is_some_and(|entry| entry.networks.is_some());
             let path = service_path(&service.name, "network_mode");
             let name = service.name.as_str();
             if overridden || !service.networks.is_empty() {
@@ -372,6 +378,9 @@ impl<'a> Rules<'a> {
     }
 
     fn unknown_service(&self, named: &Located<String>) {
+        if self.findings.is_stopped() {
+            return;
+        }
         let name = &*named.value;
         let declared = listed(self.services.keys().copied());
         let message = match self.inactive.contains(name) {

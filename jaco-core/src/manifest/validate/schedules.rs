@@ -22,26 +22,32 @@ impl Rules<'_> {
             let message = format!("service {name:?} runs on every node; it cannot have a schedule");
             self.findings.invalid(schedule.at, &schedule.path, message);
         }
-        let routes = self.jaco.routes.iter();
-        for route in routes.filter(|route| route.service.value == *name) {
-            let message = format!("service {name:?} has a schedule; nothing can be routed to it");
-            let (at, path) = (route.service.at, &route.service.path);
-            self.findings.invalid(at, path, message);
+    }
+
+    /// Refuses routes to, and dependencies on, services that run only now and then.
+    pub(super) fn nothing_needs_scheduled_services(&self) {
+        let check = |name: &str, at, path: &str, consequence: &str| {
+            if self
+                .overrides
+                .get(name)
+                .is_some_and(|it| it.schedule.is_some())
+            {
+                let message = format!("service {name:?} has a schedule; {consequence}");
+                self.findings.invalid(at, path, message);
+            }
+        };
+        for to in self.jaco.routes.iter().map(|route| &route.service) {
+            check(&to.value, to.at, &to.path, "nothing can be routed to it");
         }
         for other in &self.compose.services {
-            let needed = other.depends_on.iter().filter(|it| *it.name == **name);
-            for dependency in needed {
-                let message = format!("service {name:?} has a schedule; nothing can depend on it");
-                self.findings
-                    .invalid(dependency.at, &dependency.path, message);
+            for on in &other.depends_on {
+                check(&on.name, on.at, &on.path, "nothing can depend on it");
             }
             if let (NetworkMode::Service(with), Some(at)) =
                 (&other.network_mode, other.network_mode_at)
-                && with.as_str() == name
             {
-                let message = format!("service {name:?} has a schedule; its network is not there");
                 let path = service_path(&other.name, "network_mode");
-                self.findings.invalid(at, path, message);
+                check(with.as_str(), at, &path, "its network is not there");
             }
         }
     }

@@ -6,17 +6,15 @@ use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag};
 
 use super::{At, Entry, Mapping, MergeTag, Node, Scalar, Value};
 use crate::error::Span;
-use crate::manifest::bounds::MAX_EXPANDED;
+use crate::manifest::bounds::{MAX_EXPANDED, MAX_VALUE};
 use crate::manifest::findings::Findings;
 use crate::manifest::position::FileId;
+use crate::manifest::size::Size;
 
 /// How deep a document may nest, aliases counted where they stand.
 const MAX_DEPTH: usize = 64;
-/// How many nodes all aliases together may add. A bomb passes it within a few lines; a
-/// thousand services that share one block stay far below.
-const ALIAS_BUDGET: usize = 250_000;
-/// Bytes that each node costs beside its text.
-const NODE_BYTES: usize = 64;
+/// Entries of one list or mapping.
+const MAX_ENTRIES: usize = 100_000;
 /// Mappings up to this size are searched for duplicates by comparing pairs.
 const SMALL: usize = 12;
 
@@ -37,16 +35,14 @@ pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<Nod
         findings,
         open: Vec::new(),
         anchors: BTreeMap::new(),
-        alias_nodes: 0,
-        alias_bytes: 0,
         root: None,
     };
     let options = granit_parser::options! {
         emit_comments: false,
         emit_unresolved_aliases: true,
         simple_key_max_lookahead: 64 * 1024,
-        flow_nesting_limit: MAX_DEPTH,
-        block_nesting_limit: MAX_DEPTH,
+        flow_nesting_limit: MAX_DEPTH + 1,
+        block_nesting_limit: MAX_DEPTH + 1,
     };
     for event in Parser::new_from_str_with_options(text, options) {
         let step = match event {
@@ -77,8 +73,7 @@ struct Open {
     at: At,
     merge: MergeTag,
     anchor: usize,
-    /// Nodes inside so far, and how deep they go.
-    size: usize,
+    /// The depth of the nodes inside so far.
     height: usize,
 }
 
@@ -101,8 +96,7 @@ struct PendingKey {
 /// A finished anchored node.
 struct Anchored {
     node: Node,
-    size: usize,
-    bytes: usize,
+    size: Size,
     height: usize,
 }
 
@@ -112,9 +106,6 @@ struct Builder<'a> {
     findings: &'a Findings,
     open: Vec<Open>,
     anchors: BTreeMap<usize, Anchored>,
-    alias_nodes: usize,
-    /// Bytes that aliases have copied.
-    alias_bytes: usize,
     root: Option<Node>,
 }
 
@@ -127,10 +118,15 @@ impl Builder<'_> {
                 let merge = self.merge_tag(tag.as_deref(), at);
                 let is_text = tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
                 let quoted = style != ScalarStyle::Plain || is_text;
-                let text = text.into_owned();
+                if text.len() > MAX_VALUE {
+                    let message = format!("the value is longer than {MAX_VALUE} bytes");
+                    self.findings.stop(at, self.path(), message);
+                }
+                self.findings.spend(Size::of_text(&text), at)?;
+                let text = self.scalar_text(&text, style, at).to_owned();
                 let mut node = Node::new(Value::Scalar(Scalar { text, quoted }), at);
                 node.merge = merge;
-                self.close(node, anchor, 1, 1)
+                self.close(node, anchor, 1)
             }
             Event::SequenceStart(_, anchor, tag) => {
                 self.start(OpenKind::Sequence(Vec::new()), anchor, tag.as_deref(), at)
@@ -148,7 +144,8 @@ impl Builder<'_> {
             Event::UnresolvedAlias(name) => {
                 let message = format!("alias *{name} has no anchor &{name} before it");
                 self.findings.invalid(at, self.path(), message);
-                self.close(Node::new(Value::Unknown, at), 0, 1, 1)
+                self.findings.spend(Size::items(1), at)?;
+                self.close(Node::new(Value::Unknown, at), 0, 1)
             }
             Event::DocumentStart(..) if self.root.is_some() => {
                 let message = "the file holds more than one YAML document; keep one";
@@ -159,17 +156,28 @@ impl Builder<'_> {
         }
     }
 
+    /// Removes the line break that the parser adds to a block scalar at the very end of a file.
+    fn scalar_text<'t>(&self, text: &'t str, style: ScalarStyle, at: At) -> &'t str {
+        let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
+        let has_no_break = is_block
+            && usize::try_from(at.span.end) == Ok(self.text.len())
+            && !self.text.trim_end_matches(' ').ends_with(['\n', '\r']);
+        text.strip_suffix('\n')
+            .filter(|_| has_no_break)
+            .unwrap_or(text)
+    }
+
     fn start(&mut self, kind: OpenKind, anchor: usize, tag: Option<&Tag>, at: At) -> Option<()> {
         if self.open.len() >= MAX_DEPTH {
             return self.too_deep(at);
         }
+        self.findings.spend(Size::items(1), at)?;
         let merge = self.merge_tag(tag, at);
         self.open.push(Open {
             kind,
             at,
             merge,
             anchor,
-            size: 1,
             height: 1,
         });
         Some(())
@@ -178,18 +186,21 @@ impl Builder<'_> {
     fn finish(&mut self) -> Option<()> {
         let open = self.open.pop()?;
         let value = match open.kind {
-            OpenKind::Sequence(items) => Value::Sequence(items),
+            OpenKind::Sequence(mut items) => {
+                items.shrink_to_fit();
+                Value::Sequence(items)
+            }
             OpenKind::Mapping {
                 entries, merges, ..
-            } => Value::Mapping(self.mapping(entries, &merges)),
+            } => Value::Mapping(self.mapping(entries, merges)),
         };
         let mut node = Node::new(value, open.at);
         node.merge = open.merge;
-        self.close(node, open.anchor, open.size, open.height)
+        self.close(node, open.anchor, open.height)
     }
 
     /// Unique keys, then whatever `<<` brings and the mapping does not say itself.
-    fn mapping(&self, entries: Vec<Entry>, merges: &[Node]) -> Mapping {
+    fn mapping(&self, entries: Vec<Entry>, merges: Vec<Node>) -> Mapping {
         let mut entries = self.without_duplicates(entries);
         if !merges.is_empty() {
             let mut said: BTreeSet<String> = entries.iter().map(|e| e.key.clone()).collect();
@@ -197,15 +208,20 @@ impl Builder<'_> {
                 self.merge(&mut entries, &mut said, merged, true);
             }
         }
+        entries.shrink_to_fit();
         Mapping { entries }
     }
 
-    fn merge(&self, into: &mut Vec<Entry>, said: &mut BTreeSet<String>, from: &Node, list: bool) {
-        match &from.value {
+    fn merge(&self, into: &mut Vec<Entry>, said: &mut BTreeSet<String>, from: Node, list: bool) {
+        match from.value {
             Value::Mapping(source) => {
-                for entry in &source.entries {
+                let size = source.entries.iter().map(|it| Size::of_text(&it.key));
+                if self.findings.spend(size.sum(), from.at).is_none() {
+                    return;
+                }
+                for entry in source.entries {
                     if said.insert(entry.key.clone()) {
-                        into.push(entry.clone());
+                        into.push(entry);
                     }
                 }
             }
@@ -217,6 +233,7 @@ impl Builder<'_> {
             }
             // An alias without its anchor, which has been reported.
             Value::Unknown => {}
+            _ if self.findings.is_stopped() => {}
             _ => {
                 let message = format!("`<<` needs a mapping, found {}", from.kind());
                 self.findings.invalid(from.at, self.path_to("<<"), message);
@@ -239,7 +256,7 @@ impl Builder<'_> {
         for (entry, _) in entries
             .iter()
             .zip(&duplicate)
-            .filter(|(_, duplicate)| **duplicate)
+            .filter(|(_, duplicate)| **duplicate && !self.findings.is_stopped())
         {
             let message = format!("key {:?} appears twice in one mapping", entry.key);
             let path = self.path_to(&entry.key);
@@ -251,24 +268,27 @@ impl Builder<'_> {
     }
 
     /// A node is whole: remember it if anchored and hand it to what encloses it.
-    fn close(&mut self, node: Node, anchor: usize, size: usize, height: usize) -> Option<()> {
+    fn close(&mut self, node: Node, anchor: usize, height: usize) -> Option<()> {
         if anchor != 0 {
+            let size = node.size();
+            self.findings.spend(size, node.at)?;
             let node = node.clone();
-            let bytes = node.text_bytes() + size * NODE_BYTES;
-            let anchored = Anchored {
-                node,
-                size,
-                bytes,
-                height,
-            };
-            self.anchors.insert(anchor, anchored);
+            self.anchors.insert(anchor, Anchored { node, size, height });
         }
         let Some(parent) = self.open.last_mut() else {
             self.root = Some(node);
             return Some(());
         };
-        parent.size += size;
         parent.height = parent.height.max(height + 1);
+        let count = match &parent.kind {
+            OpenKind::Sequence(items) => items.len(),
+            OpenKind::Mapping { entries, .. } => entries.len(),
+        };
+        if count >= MAX_ENTRIES {
+            let message = format!("the list or mapping has more than {MAX_ENTRIES} entries");
+            self.findings.stop(parent.at, "", message);
+            return None;
+        }
         match &mut parent.kind {
             OpenKind::Sequence(items) => items.push(node),
             OpenKind::Mapping {
@@ -281,7 +301,7 @@ impl Builder<'_> {
                 Some(pending) => entries.push(Entry {
                     key: pending.text,
                     key_at: pending.at,
-                    value: node,
+                    value: with_lower_case_boolean(node),
                 }),
             },
         }
@@ -295,18 +315,12 @@ impl Builder<'_> {
             return None;
         };
         let (node, size, height) = (&anchored.node, anchored.size, anchored.height);
-        self.alias_nodes += size;
-        self.alias_bytes += anchored.bytes;
-        if self.alias_nodes > ALIAS_BUDGET || self.alias_bytes > MAX_EXPANDED {
-            let message = "the aliases of the document expand without reasonable bound";
-            self.findings.invalid(at, "", message);
-            return None;
-        }
+        self.findings.spend(size, at)?;
         if self.open.len() + height > MAX_DEPTH {
             return self.too_deep(at);
         }
         let node = node.clone();
-        self.close(node, 0, size, height)
+        self.close(node, 0, height)
     }
 
     fn too_deep(&self, at: At) -> Option<()> {
@@ -320,6 +334,8 @@ impl Builder<'_> {
             None => MergeTag::None,
             Some(tag) if tag.is_yaml_core_schema() => MergeTag::None,
             Some(tag) => match (tag.original_handle(), tag.suffix()) {
+                // yq writes `!!merge <<: *base`.
+                ("!!", "merge") => MergeTag::None,
                 ("!", "reset") => MergeTag::Reset,
                 ("!", "override") => MergeTag::Override,
                 // The non-specific tag `!` says no more than that the scalar is text.
@@ -342,7 +358,7 @@ impl Builder<'_> {
                 OpenKind::Mapping { key: None, .. } => {}
                 OpenKind::Mapping { key: Some(key), .. } => {
                     path.push_str(if path.is_empty() { "" } else { "." });
-                    path.push_str(&key.text);
+                    path.extend(key.text.chars().take(128));
                 }
             }
         }
@@ -372,6 +388,17 @@ impl Builder<'_> {
             },
         }
     }
+}
+
+/// `DEBUG: True` is a boolean, which docker compose passes on as `true`.
+fn with_lower_case_boolean(mut node: Node) -> Node {
+    if let Value::Scalar(scalar) = &mut node.value
+        && !scalar.quoted
+        && matches!(&*scalar.text, "True" | "TRUE" | "False" | "FALSE")
+    {
+        scalar.text.make_ascii_lowercase();
+    }
+    node
 }
 
 fn pending_key(node: Node, findings: &Findings) -> PendingKey {

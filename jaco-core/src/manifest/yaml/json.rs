@@ -4,10 +4,13 @@ use serde_json::Value as Json;
 
 use super::scalar::is_json_number;
 use super::{Node, Scalar, Value};
+use crate::manifest::bounds::MAX_EXPANDED;
 
 /// Appends the node to `out`. Scalars that are not text keep their exact spelling.
 pub(crate) fn write_json(node: &Node, out: &mut String) {
     match &node.value {
+        // Escapes multiply the size. The caller refuses such a text, so its end is not needed.
+        _ if out.len() > MAX_EXPANDED => {}
         Value::Scalar(scalar) => write_scalar(scalar, out),
         Value::Unknown => out.push_str("null"),
         Value::Sequence(items) => write_all(items, '[', ']', out, write_json),

@@ -11,7 +11,10 @@ pub(crate) use build::parse;
 pub(crate) use json::{to_value, write_json};
 pub(crate) use scalar::Scalar;
 
+use indexmap::IndexMap;
+
 pub(crate) use super::position::At;
+use super::size::Size;
 
 /// One value of the document.
 #[derive(Clone, Debug)]
@@ -22,17 +25,41 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Bytes of all keys and scalars in it.
-    pub(crate) fn text_bytes(&self) -> usize {
-        match &self.value {
-            Value::Unknown => 0,
-            Value::Scalar(scalar) => scalar.text.len(),
-            Value::Sequence(items) => items.iter().map(Node::text_bytes).sum(),
+    /// Returns the cost of a copy.
+    pub(crate) fn size(&self) -> Size {
+        let inner = match &self.value {
+            Value::Unknown => Size::default(),
+            Value::Scalar(scalar) => Size::bytes(scalar.text.len()),
+            Value::Sequence(items) => items.iter().map(Node::size).sum(),
             Value::Mapping(mapping) => {
                 let entries = mapping.entries.iter();
-                entries.map(|it| it.key.len() + it.value.text_bytes()).sum()
+                entries
+                    .map(|it| Size::of_text(&it.key) + it.value.size())
+                    .sum()
             }
-        }
+        };
+        Size::items(1) + inner
+    }
+
+    /// Returns the entries of the mapping under a key, or none.
+    pub(crate) fn section(&self, key: &str) -> &[Entry] {
+        let mapping = self.get(key).and_then(Node::as_mapping);
+        mapping.map_or(&[], |mapping| &mapping.entries)
+    }
+
+    pub(crate) fn section_mut(&mut self, key: &str) -> &mut [Entry] {
+        let mapping = self.get_mut(key).and_then(Node::as_mapping_mut);
+        mapping.map_or(&mut [], |mapping| &mut mapping.entries)
+    }
+
+    /// Returns the items of the list under a key, or none.
+    pub(crate) fn items(&self, key: &str) -> &[Node] {
+        let items = self.get(key).and_then(Node::as_sequence);
+        items.unwrap_or_default()
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+        self.as_mapping_mut()?.get_mut(key)
     }
 }
 
@@ -177,6 +204,31 @@ impl Mapping {
                 key_at,
                 value,
             }),
+        }
+    }
+}
+
+impl Entry {
+    /// Creates an entry whose key has the position of its value.
+    pub(crate) fn new(key: impl Into<String>, value: Node) -> Self {
+        Self {
+            key: key.into(),
+            key_at: value.at,
+            value,
+        }
+    }
+}
+
+/// A repeated key keeps its first place and its last value.
+impl FromIterator<Entry> for Mapping {
+    fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
+        let entries = entries
+            .into_iter()
+            .map(|it| (it.key, (it.key_at, it.value)));
+        let unique = entries.collect::<IndexMap<_, _>>().into_iter();
+        let entries = unique.map(|(key, (key_at, value))| Entry { key, key_at, value });
+        Self {
+            entries: entries.collect(),
         }
     }
 }

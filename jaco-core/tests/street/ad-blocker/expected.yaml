@@ -6,13 +6,11 @@ refused:
   - compose.yml:7 services.sinkhole.ports[2]: is an address of one host
   - compose.yml:8 services.sinkhole.ports[3]: must be tcp or udp
   - compose.yml:10 reserved_port services.sinkhole.ports[5]: 22 belongs to the host's SSH server
-  - compose.yml:12 services.sinkhole.networks.lan.ipv4_address: JACO assigns addresses
   - compose.yml:13 unknown_network services.sinkhole.networks.dmz: 'declared networks: guests wifi, iot, lan, old'
   - compose.yml:19 reserved_port services.vpn.ports[0]: 51820 belongs to the mesh
   - compose.yml:20 reserved_port services.vpn.ports[1]: reserved host port 7000
   - compose.yml:20 reserved_port services.vpn.ports[1]: reserved host port 7001
   - compose.yml:21 services.vpn.ports[2]: differ in length
-  - compose.yml:22 services.vpn.ports[3]: is not [HOST:]CONTAINER[/PROTOCOL]
   - compose.yml:23 services.vpn.ports[4].published: must be a port, or a range of ports
   - compose.yml:24 port_conflict services.vpn.ports[5]: service "sinkhole" already publishes
   - compose.yml:25 services.vpn.ports[6].x-jaco-proxy-protocol: the PROXY protocol is for TCP ports
@@ -22,4 +20,3 @@ refused:
   - compose.yml:37 services.stats.networks.lan: must be a mapping or null
   - compose.yml:43 networks.guests wifi: network name "guests wifi" must be
   - compose.yml:46 networks.iot.name: the name of a network that `jaco network create` made
-  - compose.yml:48 networks.old.external: put the name in `name:`

@@ -1,7 +1,7 @@
 # Keys of the newest compose versions, which ask for more than containers.
 valid: false
 refused:
-  - compose.yaml:4 services.desk.label_file: write the labels under `labels`
+  - compose.yaml:4 services.desk.label_file: no such file
   - compose.yaml:5 services.desk.models: run the model as a service
   - compose.yaml:6 services.desk.use_api_socket: mount the socket's path
   - compose.yaml:11 services.speech.gpus: must be `all` or a list
@@ -10,5 +10,4 @@ refused:
   - compose.yaml:20 services.inference.platform: must be linux/<arch>[/<variant>]
   - compose.yaml:22 services.inference.gpus[0]: sets both count and device_ids
   - compose.yaml:25 services.inference.pid: must be one of host
-  - compose.yaml:27 services.inference.volumes[0]: a node has no home directory to mount
-  - compose.yaml:29 models: unknown key "models"
+  - compose.yaml:29 models: run the model as a service

@@ -14,7 +14,6 @@ refused:
   - compose.yaml:18 services.shop.pids_limit: must be an integer of at least -1
   - compose.yaml:19 services.shop.cpu_shares: must be an integer
   - compose.yaml:20 services.shop.stop_grace_period: must be a duration such as 10s or 1m30s
-  - compose.yaml:21 services.shop.pull_policy: must be one of always, missing
   - compose.yaml:22 services.shop.user: must be a string
   - compose.yaml:23 services.shop.group_add: must be a list
   - compose.yaml:25 services.shop.healthcheck.test: must begin with CMD, CMD-SHELL or NONE

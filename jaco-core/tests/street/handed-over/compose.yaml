@@ -3,7 +3,7 @@ include:
   - mail.yaml
   - swarm/all.yaml
   - theme.yaml
-  - generated.yaml
+  # These were never checked in properly.
   - menu.yaml
   - missing.yaml
   - canteen.yaml

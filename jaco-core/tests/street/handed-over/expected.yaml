@@ -2,23 +2,21 @@
 valid: false
 refused:
   - base.yaml:6 services.worker.extends: service "app" extends itself in a circle
-  - compose.yaml:8 include[6]: 'load compose file missing.yaml: no such file or directory'
-  - compose.yaml:9 include[7]: 'load compose file canteen.yaml: not UTF-8 text'
-  - compose.yaml:10 include[8]: 'load environment file prod.env: no such file or directory'
+  - compose.yaml:8 include[5]: 'load compose file missing.yaml: no such file or directory'
+  - compose.yaml:9 include[6]: 'load compose file canteen.yaml: not UTF-8 text'
+  - compose.yaml:10 include[7]: 'load environment file prod.env: no such file or directory'
   - compose.yaml:14 services.portal.image: 'required variable VERSION is missing a value: which one?'
-  - compose.yaml:16 services.portal.environment.URL: invalid template "https://${DOMAIN"
+  - compose.yaml:16 services.portal.environment.URL: invalid template "${DOMAIN"
   - compose.yaml:17 services.portal.environment.SMTP_PASSWORD: required variable SMTP_PASSWORD is missing a value
-  - compose.yaml:18 services.portal.environment.GREETING: invalid template "Hello ${NAME!}"
+  - compose.yaml:18 services.portal.environment.GREETING: invalid template "${NAME!}"
   - compose.yaml:20 services.portal.env_file: 'load environment file portal.env: line 2'
   - compose.yaml:21 services.portal.ports: unknown tag !replace
   - compose.yaml:22 services.portal.extends: service "web" is not in base.yaml
   - compose.yaml:26 services.search.<<: alias *defaults has no anchor &defaults before it
   - compose.yaml:27: a mapping key must be a scalar
   - compose.yaml:27 services.search.: unknown key ""
-  - generated.yaml:7: expand without reasonable bound
   - mail.yaml:5: unclosed quote
   - menu.yaml:5: nests deeper than 64 levels
   - theme.yaml:3 x-theme.dark: an alias stands inside its own anchor
   - wiki.yaml:1 include[0]: compose.yaml includes itself in a circle
-  - wiki.yaml:5 services.portal: is also declared by compose.yaml, which includes this
   - swarm/all.yaml:4: the file holds more than one YAML document; keep one

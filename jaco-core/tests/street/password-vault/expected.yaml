@@ -13,7 +13,6 @@ services:
       DOMAIN: https://vault.example.org
       SIGNUPS_ALLOWED: "false"
       ADMIN_TOKEN: $argon2id$v=19$m=65540,t=3,p=4$c2FsdA$aGFzaA
-      WEBSOCKET_ENABLED: ""
     mounts: {/data: volume ./vault-data, /tmp: tmpfs 16m noexec}
     ports: ["127.0.0.1:8222:8080", "127.0.0.1:8223:8080"]
     labels: {updates.enable: "false"}

@@ -1,13 +1,9 @@
 # Volumes, secrets and configs that lead nowhere.
 valid: false
 refused:
-  - compose.yaml:6 services.files.volumes: so "/etc/attic.conf" cannot be writable
   - compose.yaml:6 services.files.volumes[0]: 'uses volume "files", which is not declared; declared volumes: music, über'
-  - compose.yaml:7 services.files.volumes[1]: a node has no home directory to mount
   - compose.yaml:8 services.files.volumes[2]: has too many colons
-  - compose.yaml:9 services.files.volumes[3]: unknown volume option "rx"
   - compose.yaml:10 services.files.volumes[4]: must be an absolute path
-  - compose.yaml:12 services.files.volumes[6]: mount its folder instead
   - compose.yaml:14 services.files.tmpfs[0]: mounts two things at "/music"
   - compose.yaml:15 services.files.secrets[1]: uses secret "token", which is not declared
   - compose.yaml:16 services.files.configs[1]: uses config "banner", which is not declared

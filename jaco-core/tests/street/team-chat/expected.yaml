@@ -4,7 +4,6 @@ ignored: [name]
 routes:
   chat.example.org: web:4000
   chat.example.org/socket: push:4001
-  chat.example.org/push: push:4001
 networks: {internal: {internal: true}}
 x-app: &app
   image: registry.gitlab.com/parley/parley:7.1.4

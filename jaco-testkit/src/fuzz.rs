@@ -10,9 +10,14 @@ const MAX_INPUT_BYTES: usize = 2_000;
 
 /// Calls `take` with each input. The seed that is printed when it panics, given as
 /// `JACO_FUZZ_SEED`, makes the same inputs.
-pub(crate) fn each(corpus: &[&[u8]], mut take: impl FnMut(&[u8])) {
+pub fn each(corpus: &[&[u8]], take: impl FnMut(&[u8])) {
+    each_of(DEFAULT_INPUTS, corpus, take);
+}
+
+/// Like [`each`], with another default for the number of inputs.
+pub(crate) fn each_of(default: u64, corpus: &[&[u8]], mut take: impl FnMut(&[u8])) {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let count = number("JACO_FUZZ").unwrap_or(DEFAULT_INPUTS);
+    let count = number("JACO_FUZZ").unwrap_or(default);
     let seed = number("JACO_FUZZ_SEED");
     let seed = seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     println!("JACO_FUZZ_SEED={seed} JACO_FUZZ={count}");

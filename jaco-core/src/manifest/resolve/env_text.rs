@@ -1,0 +1,67 @@
+//! Reads one env file within the limits, and reports a failure where the file is named.
+
+use std::cell::Cell;
+
+use crate::manifest::findings::Findings;
+use crate::manifest::size::Size;
+use crate::manifest::yaml::At;
+use crate::manifest::{decode_text, dotenv};
+use crate::ports::{FileError, ProjectFiles};
+
+/// The least that opening a file costs, in bytes, so that a list of empty files is limited too.
+const OPEN_COST: usize = 512;
+
+/// An env file, and the place that names it.
+pub(super) struct EnvText {
+    /// As [`ProjectFiles`] takes it.
+    pub(super) path: String,
+    pub(super) is_required: bool,
+    pub(super) is_raw: bool,
+    pub(super) at: At,
+    pub(super) key: String,
+}
+
+impl EnvText {
+    pub(super) fn required(path: String, at: At, key: &str) -> Self {
+        Self {
+            path,
+            is_required: true,
+            is_raw: false,
+            at,
+            key: key.to_owned(),
+        }
+    }
+
+    /// Returns the variables, or `None` after a violation. References that the file does not
+    /// define are looked up in `outer`.
+    pub(super) fn load<'v>(
+        &self,
+        files: &dyn ProjectFiles,
+        findings: &Findings,
+        outer: &dyn Fn(&str) -> Option<&'v str>,
+    ) -> Option<dotenv::Variables> {
+        let report = |reason: &dyn std::error::Error| {
+            let message = format!("load environment file {}: {reason}", self.path);
+            findings.invalid(self.at, &self.key, message);
+        };
+        findings.spend(Size::bytes(OPEN_COST), self.at)?;
+        let bytes = match files.read(&self.path) {
+            Err(FileError::NotFound) if !self.is_required => Vec::new(),
+            read => read.inspect_err(|error| report(error)).ok()?,
+        };
+        let size = Size::bytes(bytes.len());
+        let text = decode_text(bytes).inspect_err(|error| report(error));
+        findings.spend(size, self.at)?;
+        let (text, copied) = (text.ok()?, Cell::new(0));
+        findings.spend(Size::items(text.lines().count()), self.at)?;
+        let parsed = if self.is_raw {
+            dotenv::parse_raw(&text)
+        } else {
+            dotenv::parse_with(&text, outer, &copied)
+        };
+        let variables = parsed.inspect_err(|error| report(error)).ok();
+        let count = variables.as_ref().map_or(0, dotenv::Variables::len);
+        findings.spend(Size::items(count) + Size::bytes(copied.get()), self.at)?;
+        variables
+    }
+}

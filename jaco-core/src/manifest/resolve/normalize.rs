@@ -1,0 +1,51 @@
+//! Rewrites spellings that need the rest of the merged document to be understood.
+
+use std::collections::BTreeMap;
+
+use crate::manifest::findings::Findings;
+use crate::manifest::merge::volume_target;
+use crate::manifest::read::Path;
+use crate::manifest::yaml::{Entry, Node, Value, to_value};
+
+/// Keeps one mount for each target, and refers to containers of the file by their services.
+pub(super) fn normalize(document: &mut Node, findings: &Findings) {
+    let containers = document.section("services").iter().filter_map(|entry| {
+        let name = entry.value.get("container_name")?.as_text()?;
+        Some((
+            format!("container:{name}"),
+            format!("service:{:.64}", entry.key),
+        ))
+    });
+    let containers: BTreeMap<String, String> = containers.collect();
+    let services = Path::Key(&Path::Root, "services");
+    for Entry { key, value, .. } in document.section_mut("services") {
+        if let Some(mode) = value.get_mut("network_mode")
+            && let Some(service) = mode.as_text().and_then(|text| containers.get(text))
+        {
+            *mode = Node::text(service, mode.at);
+        }
+        if let Some(Value::Sequence(volumes)) = value.get_mut("volumes").map(|it| &mut it.value) {
+            let service = Path::Key(&services, key);
+            keep_last_mounts(volumes, &Path::Key(&service, "volumes"), findings);
+        }
+    }
+}
+
+/// Keeps the last entry for each target, as docker compose does.
+fn keep_last_mounts(volumes: &mut Vec<Node>, path: &Path<'_>, findings: &Findings) {
+    let mut positions = BTreeMap::new();
+    for volume in std::mem::take(volumes) {
+        let target = volume_target(&volume).filter(|target| target.starts_with('/'));
+        let position = target.map(|target| *positions.entry(target).or_insert(volumes.len()));
+        let Some(earlier) = position.and_then(|position| volumes.get_mut(position)) else {
+            volumes.push(volume);
+            continue;
+        };
+        if to_value(earlier) != to_value(&volume) {
+            let target = volume_target(&volume).unwrap_or_default();
+            let message = format!("two entries mount {target:?}; the later one is used");
+            findings.notice(earlier.at, path, message);
+        }
+        *earlier = volume;
+    }
+}

@@ -1,0 +1,228 @@
+//! The first `jaco.yaml` of a compose file: routes where the file publishes ports 80 and 443 or
+//! names domains for a proxy. Everything else is read from the compose file itself.
+//!
+//! A route never publishes more than the compose file does. One that would is commented out, with
+//! the reason.
+
+mod caddy;
+mod nginx_proxy;
+mod route;
+mod rule;
+mod service;
+mod traefik;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::net::IpAddr;
+
+use self::route::{Route, TRIAL, Withheld};
+use self::service::Service;
+use super::bounds::MAX_ROUTES;
+use super::compose::{is_loopback_port, web_port};
+use super::jaco::is_domain;
+use super::yaml::{Node, to_value};
+
+/// A domain that leads to an address without anybody having set it up.
+pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
+    let address = match address {
+        IpAddr::V4(address) => address.to_string().replace('.', "-"),
+        // No label begins or ends with a hyphen, as `::1` would.
+        IpAddr::V6(address) => {
+            let groups = address.segments().map(|group| format!("{group:x}"));
+            groups.join("-")
+        }
+    };
+    format!("{deployment}.{address}{TRIAL}")
+}
+
+/// Checks if only hosts of the same network reach an address.
+pub fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_private(),
+        IpAddr::V6(address) => address.is_unique_local(),
+    }
+}
+
+/// The name of a deployment that is made from another name, as of a folder.
+pub fn deployment_name(text: &str) -> Option<String> {
+    let letter = |c: char| match c.is_ascii_alphanumeric() {
+        true => c.to_ascii_lowercase(),
+        false => '-',
+    };
+    let name: String = text.chars().map(letter).take(40).collect();
+    let name = name.trim_matches('-');
+    (!name.is_empty()).then(|| name.to_owned())
+}
+
+/// Returns the beginning of `jaco.yaml` with the deployment named after the compose project.
+pub(crate) fn named(head: &str, name: Option<&str>) -> String {
+    match (name.and_then(deployment_name), head.split_once('\n')) {
+        (Some(name), Some((_, rest))) => format!("deployment: {name}\n{rest}"),
+        _ => head.to_owned(),
+    }
+}
+
+/// A `jaco.yaml` to begin with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Starter {
+    /// The file, with a comment for each decision.
+    pub text: String,
+    /// The services whose routes still lack a domain.
+    pub without_domain: Vec<String>,
+}
+
+impl Starter {
+    /// Returns a sentence for each route that is commented out.
+    pub fn withheld_routes(&self) -> impl Iterator<Item = &str> {
+        let comments = self
+            .text
+            .lines()
+            .filter_map(|line| line.strip_prefix("  # "));
+        comments.filter(|comment| comment.starts_with(route::WITHHELD))
+    }
+}
+
+/// Writes the file. It begins with `head`; `domain` is for what the compose file publishes without
+/// naming one; `is_privileged` finds the services that need `allow_privileged`, and `undecided`
+/// returns the kind for a relative bind that may be files or a volume.
+pub(crate) fn write(
+    compose: &Node,
+    head: &str,
+    domain: Option<&str>,
+    is_privileged: impl Fn(&str) -> bool,
+    undecided: impl Fn(&str) -> Option<(String, &'static str)>,
+) -> Starter {
+    let services: Vec<_> = compose
+        .section("services")
+        .iter()
+        .map(Service::new)
+        .collect();
+    let mut routes = proxied_routes(&services);
+    let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
+    if proxied.is_empty() {
+        routes = published_routes(&services, domain);
+    }
+    let mut text = format!("# How JACO runs the compose file next to this one.\n{head}");
+    if !routes.is_empty() {
+        text += "routes:\n";
+        text.extend(routes.iter().map(Route::to_yaml));
+    }
+    let mut entries = String::new();
+    for service in &services {
+        let name = service.name;
+        if service.web_ports().next().is_some() && !proxied.is_empty() && !proxied.contains(name) {
+            let _ = writeln!(
+                entries,
+                "  # JACO's ingress replaces `{}`: add `replicas: 0` to turn it off.",
+                name.escape_debug()
+            );
+        }
+        let settings = settings(service, is_privileged(name), &undecided);
+        if !settings.is_empty() {
+            let _ = write!(entries, "  - name: {}\n{settings}", route::scalar(name));
+        }
+    }
+    if !entries.is_empty() {
+        text += "services:\n";
+        text += &entries;
+    }
+    let open = routes
+        .iter()
+        .filter(|it| it.domain.is_none() && it.withheld.is_none());
+    Starter {
+        text,
+        without_domain: open.map(|route| route.service.to_owned()).collect(),
+    }
+}
+
+/// Returns the routes that services declare for Traefik, caddy-docker-proxy and nginx-proxy.
+fn proxied_routes<'a>(services: &[Service<'a>]) -> Vec<Route<'a>> {
+    let traefik = traefik::Traefik::new(services);
+    let has_passwords = services.iter().any(nginx_proxy::has_passwords);
+    // Where a proxy stands behind another one, the application's own route comes first and wins.
+    let mut services: Vec<&Service<'a>> = services.iter().collect();
+    services.sort_by_cached_key(|service| service.web_ports().next().is_some());
+    let mut routes = Vec::new();
+    for service in services {
+        let mut own = traefik.routes(service);
+        own.extend(caddy::routes(service));
+        own.extend(nginx_proxy::routes(service, has_passwords));
+        own.sort_by(|a, b| (&a.domain, &a.path, a.port).cmp(&(&b.domain, &b.path, b.port)));
+        routes.append(&mut own);
+        if routes.len() >= MAX_ROUTES {
+            let reason = format!("the labels describe {MAX_ROUTES} routes or more");
+            return vec![Route::new(service.name, "", 80).withhold(Withheld::Unsupported(reason))];
+        }
+    }
+    route::reconcile(&routes)
+}
+
+/// Returns a route for each service that publishes port 80 or 443 itself.
+fn published_routes<'a>(services: &[Service<'a>], domain: Option<&str>) -> Vec<Route<'a>> {
+    let mut routes = Vec::new();
+    for service in services.iter().filter(|service| service.has_addresses()) {
+        // Behind 443 the container speaks TLS itself, which the ingress does for it.
+        let ports = service
+            .web_ports()
+            .map(|port| (is_loopback_port(port), web_port(port)));
+        let Some((is_local, Some((_, port)))) = ports.min() else {
+            continue;
+        };
+        // The first one has the domain itself.
+        let own = domain.map(|domain| match routes.len() {
+            0 => domain.to_owned(),
+            _ => format!("{}.{domain}", service.name),
+        });
+        let reason = "the compose file publishes the port on the loopback address only";
+        routes.push(Route {
+            domain: own.filter(|own| is_domain(own)),
+            comment: "the compose file publishes port 80 or 443".to_owned(),
+            withheld: is_local.then(|| Withheld::Protected(reason.to_owned())),
+            ..Route::new(service.name, "", port)
+        });
+    }
+    routes
+}
+
+/// Returns the lines of a service's entry that its compose keys need to be valid.
+fn settings(
+    service: &Service<'_>,
+    is_privileged: bool,
+    undecided: impl Fn(&str) -> Option<(String, &'static str)>,
+) -> String {
+    let mut text = String::new();
+    let ports = service.node.items("ports");
+    if !ports.is_empty() && !service.has_addresses() {
+        text += "    ports: [] # with its network_mode it cannot publish any\n";
+    } else if service.web_ports().next().is_some() {
+        let others = ports.iter().filter(|port| web_port(port).is_none());
+        let others: Vec<String> = others.map(|port| to_value(port).to_string()).collect();
+        let _ = writeln!(
+            text,
+            "    ports: [{}] # without 80 and 443, which belong to JACO's ingress",
+            others.join(", ")
+        );
+    }
+    if is_privileged {
+        text += "    allow_privileged: true # needs a token with --allow-privileged\n";
+    }
+    let binds = service.node.items("volumes").iter().filter_map(bind);
+    let binds: BTreeMap<_, _> = binds.filter_map(undecided).collect();
+    if !binds.is_empty() {
+        text += "    binds: # data: a volume, filled by `jaco volume import`; config: a fresh \
+                 copy at each restart\n";
+    }
+    for (bind, word) in binds {
+        let _ = writeln!(text, "      {}: {word}", route::scalar(&bind));
+    }
+    text
+}
+
+/// The source of a volume entry that is a relative bind.
+fn bind(volume: &Node) -> Option<&str> {
+    let source = match volume.as_text() {
+        Some(text) => text.split_once(':')?.0,
+        None => volume.get("source")?.as_text()?,
+    };
+    source.starts_with(['.', '~']).then_some(source)
+}
