@@ -15,6 +15,8 @@ ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
 CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
 BENCH := $(RELEASE)/jaco-bench
+CAPPED := prlimit --data=512000000
+JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait: more tests run at the same time than there are processors.
 THREADS := $(shell echo $$((2 * $$(nproc))))
@@ -219,9 +221,19 @@ conformance: build ## The requests of a public corpus through the ingress, byte 
 	@packaging/install-deps.sh python3-pip
 	@$(BIN)/jaco-bench conformance
 
+.PHONY: bench-limits
+bench-limits: deps release ## Time and memory for manifests beyond each limit
+	@packaging/install-deps.sh time
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) limits
+
+.PHONY: fuzz-manifests
+fuzz-manifests: release ## Fuzz the parsers of manifests within 512 MB (INPUTS=10000000 each)
+	@JACO_FUZZ=$(INPUTS) $(CAPPED) $(BENCH) fuzz
+
 .PHONY: fuzz
-fuzz: ## Outside bytes of the ingress, the mesh and CAs (INPUTS=10000000 each)
-	@JACO_FUZZ=$(INPUTS) $(CARGO) test --quiet --release -p jaco-adapters --lib fuzz:: -- --nocapture
+fuzz: fuzz-manifests ## The same, and the parsers of the ingress, the mesh and the ACME client
+	@JACO_FUZZ=$(INPUTS) $(CARGO) test --quiet --release -p jaco-adapters --lib \
+		--config 'target."cfg(unix)".runner="$(CAPPED)"' fuzz:: -- --nocapture
 
 .PHONY: bench-dns
 bench-dns: release ## Names of our own beside dnsmasq, one worker each
@@ -232,8 +244,15 @@ bench-dns: release ## Names of our own beside dnsmasq, one worker each
 bench-mesh: deps release ## TCP over the encrypted mesh beside the bare link
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) mesh
 
+.PHONY: parity-config
+parity-config: ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<path>, or micromamba)
+	@[ -x $(JACO_COMPOSE) ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/compose \
+		--channel conda-forge docker-compose=5
+	@JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --quiet -p jaco-core --test integration \
+		manifest_reference -- --include-ignored --nocapture
+
 .PHONY: parity
-parity: deps build ## Compare containers with those of docker-compose, key by key
+parity: parity-config deps build ## The same, and containers with those of docker-compose, key by key
 	@packaging/install-deps.sh parity
 	@$(BIN)/jaco-bench parity
 

@@ -41,6 +41,19 @@ pub(super) fn ensure_mounted() -> Result<()> {
     Ok(())
 }
 
+/// Moves a process into a new group in which the kernel kills it above `bytes` of memory.
+pub(super) fn limit_memory(name: &str, pid: i32, bytes: u64) -> Result<()> {
+    let root = Path::new(ROOT);
+    let (group, limit) = if root.join("cgroup.controllers").exists() {
+        (root.join(name), "memory.max")
+    } else {
+        (root.join("memory").join(name), "memory.limit_in_bytes")
+    };
+    fs::create_dir_all(&group)?;
+    fs::write(group.join(limit), bytes.to_string())?;
+    Ok(fs::write(group.join("cgroup.procs"), pid.to_string())?)
+}
+
 /// Puts the group called `name` in the place of the root, for this thread and those that it
 /// starts.
 pub(super) fn take_for_root(name: &str) -> Result<()> {

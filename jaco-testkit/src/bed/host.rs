@@ -104,6 +104,14 @@ impl Host {
         &self.daemon
     }
 
+    /// Sets the memory above which the kernel kills the running daemon. Returns its process id.
+    pub fn limit_daemon_memory(&self, bytes: u64) -> Result<i32> {
+        let pid = self.daemon.pid().context("the daemon does not run")?;
+        // The host's group is removed with the bed.
+        super::cgroup::limit_memory(self.namespace().name(), pid, bytes)?;
+        Ok(pid)
+    }
+
     /// Runs code inside the namespace; see [`Namespace::enter`].
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
         self.namespace.enter(work)

@@ -6,6 +6,7 @@ mod conformance;
 mod dns;
 mod failover;
 mod ingress;
+mod limits;
 mod mesh;
 mod parity;
 mod scale;
@@ -37,6 +38,10 @@ enum Action {
     Failover,
     /// The ingress, beside nginx, `HAProxy` and Caddy.
     Ingress,
+    /// Time and memory for manifests beyond each limit.
+    Limits,
+    /// Mutated manifests through each parser; `JACO_FUZZ` sets their number.
+    Fuzz,
     /// TCP over the encrypted mesh, beside the bare link.
     Mesh,
     /// The requests of a public corpus through the ingress.
@@ -71,6 +76,8 @@ fn main() -> Result<()> {
         Action::Dns => dns::main(),
         Action::Failover => failover::main(),
         Action::Ingress => ingress::main(),
+        Action::Limits => limits::main(),
+        Action::Fuzz => limits::fuzz(),
         Action::Mesh => mesh::main(),
         Action::Conformance => conformance::main(),
         Action::Parity => parity::main(),
