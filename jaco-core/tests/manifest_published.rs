@@ -273,3 +273,10 @@ fn utf16_is_read_with_or_without_a_byte_order_mark() {
     assert_eq!(decode_text(b"a\n\xe9".to_vec()), Err(TextError::NotUtf8(2)));
     assert_eq!(decode_text(b"\xff\xfea".to_vec()), Err(TextError::NotUtf16));
 }
+
+#[test]
+fn env_file_may_end_its_lines_with_cr() {
+    let project = Project::default().file("a.env", "A=1\rB=2\r");
+    let web = project.web(JACO, &service("env_file: a.env"));
+    assert_eq!(environment(&web), "A=1,B=2");
+}

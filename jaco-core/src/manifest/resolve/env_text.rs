@@ -52,7 +52,11 @@ impl EnvText {
         let size = Size::bytes(bytes.len());
         let text = decode_text(bytes).inspect_err(|error| report(error));
         findings.spend(size, self.at)?;
-        let (text, copied) = (text.ok()?, Cell::new(0));
+        let (mut text, copied) = (text.ok()?, Cell::new(0));
+        // Otherwise a file whose lines end in CR alone would be one long value.
+        if !text.contains('\n') {
+            text = text.replace('\r', "\n");
+        }
         findings.spend(Size::items(text.lines().count()), self.at)?;
         let parsed = if self.is_raw {
             dotenv::parse_raw(&text)
