@@ -47,7 +47,7 @@ fn jaco_yaml() {
         "deployment: a\nservices: [{name: w, schedule: {cron: 0 */2 1-5 * MON, timezone: UTC}}]",
     ];
     each_text(seeds, |text| {
-        check_bundle(text, "services: {w: {image: w}}".to_owned())
+        check_bundle(text, "services: {w: {image: w}}".to_owned());
     });
 }
 
