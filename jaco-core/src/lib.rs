@@ -3,6 +3,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod access;
+pub mod backoff;
 pub mod certs;
 pub mod cluster;
 pub mod context;

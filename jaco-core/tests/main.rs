@@ -67,6 +67,7 @@ mod precheck;
 mod pressure_props;
 mod provision;
 mod pulls_props;
+mod receipts;
 mod recover_props;
 mod refusal_props;
 mod release;

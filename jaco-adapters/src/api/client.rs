@@ -1,7 +1,6 @@
 //! A client for a daemon's API, over its unix socket or over TLS.
 
-mod streams;
-
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,29 +8,35 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures::{Stream, StreamExt};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
+use jaco_core::images::push::{PushedImage, is_kept};
 use jaco_core::ports::Ids;
+use jaco_core::ports::container_exec::ExecInputs;
+use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
 use jaco_core::trace::TraceParent;
+use jaco_core::view::image::ImagePush;
+use jaco_core::view::volume::VolumeRow;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
+use super::archive::{Piece, send};
 use super::convert::{WRITE_ID, from_status};
+use super::exec::inputs;
 use crate::system::SystemIds;
-use crate::transport::Reply;
+use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
-use crate::transport::proto::v1::audit_client::AuditClient;
 use crate::transport::proto::v1::cluster_client::ClusterClient;
 use crate::transport::proto::v1::deploy_client::DeployClient;
-use crate::transport::proto::v1::file_client::FileClient;
-use crate::transport::proto::v1::notify_client::NotifyClient;
-use crate::transport::proto::v1::token_client::TokenClient;
+use crate::transport::proto::v1::exec_client::ExecClient;
+use crate::transport::proto::v1::logs_client::LogsClient;
 use crate::transport::proto::v1::volume_client::VolumeClient;
 use crate::transport::spans::{TRACEPARENT, parent_of_calls};
-use crate::transport::{MAX_MESSAGE, connect, tls};
+use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply, connect, tls};
 
+pub(super) use super::convert::root_cause;
 pub use crate::transport::proto::v1 as messages;
 
 /// Why a call gave no answer.
@@ -62,7 +67,51 @@ pub enum Trust<'a> {
 /// After so many seconds without an answer, the next host is tried.
 const SSH_TIMEOUT: &str = "-oConnectTimeout=5";
 
-/// A connection to one daemon; made when first used.
+/// The arguments of the `get_` calls.
+#[derive(Clone, Debug, Default)]
+pub struct GetQuery {
+    /// Empty for a list.
+    pub name: String,
+    pub show_secrets: bool,
+    pub consistent: bool,
+}
+
+impl GetQuery {
+    /// Creates a query for one object, read from the node's local state.
+    pub fn named(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of_kind(self, kind: &str) -> proto::GetRequest {
+        proto::GetRequest {
+            kind: kind.to_owned(),
+            name: self.name,
+            show_secrets: self.show_secrets,
+            consistent: self.consistent,
+        }
+    }
+}
+
+/// A connection to one daemon; made when first used. Each call has one answer type:
+///
+/// ```no_run
+/// # use jaco_adapters::api::client::{CallError, Client};
+/// # use jaco_core::view::cluster::NodeList;
+/// async fn read(client: &Client) -> Result<NodeList, CallError> {
+///     client.nodes(Default::default()).await
+/// }
+/// ```
+///
+/// ```compile_fail,E0308
+/// # use jaco_adapters::api::client::{CallError, Client};
+/// # use jaco_core::view::cluster::ClusterStatus;
+/// async fn read(client: &Client) -> Result<ClusterStatus, CallError> {
+///     client.nodes(Default::default()).await
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Client {
     /// One for each daemon that can take its calls.
@@ -168,7 +217,7 @@ impl Client {
 
     /// A request with the caller's credentials. Equal requests have the same id, so that a repeated
     /// write happens only once.
-    fn request<T: Message>(&self, message: T) -> Request<T> {
+    pub(super) fn request<T: Message>(&self, message: T) -> Request<T> {
         let said = message.encode_to_vec();
         let kind = std::any::type_name::<T>();
         let id = [self.nonce.as_bytes(), kind.as_bytes(), &said].concat();
@@ -179,7 +228,7 @@ impl Client {
         request
     }
 
-    fn signed<T>(&self, message: T) -> Request<T> {
+    pub(super) fn signed<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(bearer) = &self.bearer {
             request
@@ -193,7 +242,7 @@ impl Client {
     }
 
     /// To the daemon whose turn it is.
-    fn channel(&self) -> Channel {
+    pub(super) fn channel(&self) -> Channel {
         let turn = self.next.load(Ordering::Relaxed);
         self.channels[turn % self.channels.len()].clone()
     }
@@ -238,14 +287,14 @@ impl Client {
         }
     }
 
-    fn message<T>(&self, answer: Reply<T>) -> Result<T, CallError> {
+    pub(super) fn message<T>(&self, answer: Reply<T>) -> Result<T, CallError> {
         let answer = answer.map_err(|status| self.failed(&status))?;
         Ok(answer.into_inner())
     }
 
-    fn documents<T: DeserializeOwned + 'static>(
+    pub(super) fn documents<T: DeserializeOwned + 'static>(
         &self,
-        answer: Reply<Streaming<proto::Document>>,
+        answer: Reply<Streaming<Json<T>>>,
     ) -> Result<impl Stream<Item = Result<T, CallError>> + use<T>, CallError> {
         let stream = self.message(answer)?;
         let client = self.clone();
@@ -254,164 +303,7 @@ impl Client {
             Err(status) => Err(client.failed(&status)),
         }))
     }
-}
 
-fn parse<T: DeserializeOwned>(document: &proto::Document) -> Result<T, CallError> {
-    serde_json::from_str(&document.json).map_err(|error| Error::internal(error).into())
-}
-
-/// The innermost reason: the outer ones only say that the transport failed.
-pub(super) fn root_cause(status: &Status) -> String {
-    let mut reason = status.message().to_owned();
-    let mut source = std::error::Error::source(status);
-    while let Some(inner) = source {
-        reason = inner.to_string();
-        source = inner.source();
-    }
-    reason
-}
-
-macro_rules! calls {
-    ($($(#[$doc:meta])* $name:ident = $client:ident :: $rpc:ident($request:ident);)*) => {
-        impl Client {$(
-            $(#[$doc])*
-            ///
-            /// # Errors
-            /// [`CallError`].
-            pub async fn $name<T: DeserializeOwned>(
-                &self,
-                message: proto::$request,
-            ) -> Result<T, CallError> {
-                let mut client = $client::new(self.channel())
-                    .max_decoding_message_size(MAX_MESSAGE)
-                    .max_encoding_message_size(MAX_MESSAGE);
-                parse(&self.message(client.$rpc(self.request(message)).await)?)
-            }
-        )*}
-    };
-    ($(
-        $(#[$doc:meta])*
-        $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ident;
-    )*) => {
-        impl Client {$(
-            $(#[$doc])*
-            ///
-            /// # Errors
-            /// [`CallError`].
-            pub async fn $name(
-                &self,
-                message: proto::$request,
-            ) -> Result<proto::$answer, CallError> {
-                let mut client = $client::new(self.channel());
-                self.message(client.$rpc(self.request(message)).await)
-            }
-        )*}
-    };
-}
-
-calls! {
-    /// Forms a cluster.
-    init = ClusterClient::init(InitRequest) -> InitAnswer;
-    /// Makes a join token.
-    issue_join_token = ClusterClient::issue_join_token(IssueJoinTokenRequest) -> JoinTokenAnswer;
-    /// Makes an operator token.
-    issue_token = TokenClient::issue(IssueTokenRequest) -> IssueTokenAnswer;
-}
-
-calls! {
-    /// Makes the daemon a member of a cluster.
-    join = ClusterClient::join(JoinRequest);
-    /// The cluster and its members.
-    cluster_status = ClusterClient::status(ReadRequest);
-    /// The nodes and what they have.
-    nodes = ClusterClient::nodes(ReadRequest);
-    /// The networks that deployments share.
-    networks = ClusterClient::networks(ReadRequest);
-    /// Makes one.
-    create_network = ClusterClient::create_network(NameRequest);
-    /// Removes one that nobody uses.
-    remove_network = ClusterClient::remove_network(NameRequest);
-    /// Has every node try its network.
-    check_network = ClusterClient::check_network(Empty);
-    /// What is wrong or will be.
-    diagnose = ClusterClient::diagnose(ReadRequest);
-    /// What nodes and replicas use.
-    top = ClusterClient::top(ReadRequest);
-    /// The registries that the cluster has credentials for.
-    registries = ClusterClient::registries(ReadRequest);
-    /// Sets the credential of one.
-    log_in_to_registry = ClusterClient::log_in_to_registry(RegistryLogin);
-    /// Removes it.
-    log_out_of_registry = ClusterClient::log_out_of_registry(NameRequest);
-    /// The schedule of backups.
-    backup_schedule = ClusterClient::backup_schedule(ReadRequest);
-    /// Sets it.
-    schedule_backups = ClusterClient::schedule_backups(ScheduleBackupsRequest);
-    /// Ends it.
-    end_backup_schedule = ClusterClient::end_backup_schedule(Empty);
-    /// The images on every node.
-    images = ClusterClient::images(Empty);
-    /// Removes images that would go later.
-    prune_images = ClusterClient::prune_images(Empty);
-    /// Empties a node, or lets it take replicas again.
-    drain_node = ClusterClient::drain_node(DrainNodeRequest);
-    /// Gives a node labels, or takes them back.
-    label_node = ClusterClient::label_node(LabelNodeRequest);
-    /// Takes a node out.
-    remove_node = ClusterClient::remove_node(RemoveNodeRequest);
-    /// Has keys of the cluster replaced.
-    rotate_keys = ClusterClient::rotate_keys(RotateKeysRequest);
-    /// Checks and commits manifests.
-    apply = DeployClient::apply(ApplyRequest);
-    /// What would follow from applying manifests, or from losing a node.
-    plan = DeployClient::plan(PlanRequest);
-    /// Deletes a deployment.
-    delete = DeployClient::delete(NameRequest);
-    /// Goes back to an older revision.
-    rollback = DeployClient::rollback(RollbackRequest);
-    /// Orders a certificate now.
-    renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest);
-    /// Changes a replica count.
-    scale = DeployClient::scale(ScaleRequest);
-    /// Replaces replicas by new ones.
-    restart = DeployClient::restart(RestartRequest);
-    /// Begins a run of a service that has a schedule.
-    run_now = DeployClient::run_now(RestartRequest);
-    /// Deployments, replicas, routes.
-    status = DeployClient::status(StatusRequest);
-    /// One kind of thing, or one thing in full.
-    get = DeployClient::get(GetRequest);
-    /// The kept revisions.
-    history = DeployClient::history(NameRequest);
-    /// The secrets or configs of the cluster.
-    files = FileClient::list(FileRequest);
-    /// Sets one.
-    set_file = FileClient::set(SetFileRequest);
-    /// Removes one that no deployment uses.
-    remove_file = FileClient::remove(FileRequest);
-    /// Who is told of incidents.
-    receivers = NotifyClient::list(ReadRequest);
-    /// Sets where one of them gets messages.
-    add_receiver = NotifyClient::add(ReceiverRequest);
-    /// Removes one.
-    remove_receiver = NotifyClient::remove(NameRequest);
-    /// Sends test messages.
-    test_receivers = NotifyClient::test(NameRequest);
-    /// The volumes of deployments.
-    volumes = VolumeClient::list(ReadRequest);
-    /// Removes one that no replica uses.
-    remove_volume = VolumeClient::remove(VolumeRequest);
-    /// Revokes an operator token.
-    revoke_token = TokenClient::revoke(RevokeTokenRequest);
-    /// The operator tokens.
-    tokens = TokenClient::list(ReadRequest);
-    /// Who the caller is, and what it may do.
-    own_rights = TokenClient::own(Empty);
-    /// The audit log.
-    audit = AuditClient::list(AuditRequest);
-}
-
-impl Client {
     /// Presents a join token.
     ///
     /// # Errors
@@ -435,4 +327,207 @@ impl Client {
             state_key: answer.state_key,
         })
     }
+
+    /// Checks that the daemon responds. Does not parse the answer, which may be of a newer version.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn ping(&self) -> Result<(), CallError> {
+        let mut client = ClusterClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE);
+        let request = self.request(proto::ReadRequest { consistent: false });
+        self.message(client.status(request).await).map(drop)
+    }
+
+    /// Sends those of a bundle's contents that the cluster lacks, so that an apply can name them.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn send_contents(
+        &self,
+        deployment: &str,
+        contents: &BTreeMap<String, Vec<u8>>,
+    ) -> Result<(), CallError> {
+        if contents.is_empty() {
+            return Ok(());
+        }
+        let mut client = DeployClient::new(self.channel());
+        let list = proto::ContentList {
+            deployment: deployment.to_owned(),
+            hashes: contents.keys().cloned().collect(),
+        };
+        let missing = client.missing(self.request(list)).await;
+        let missing = self.message(missing)?;
+        let bytes = missing.hashes.iter().filter_map(|hash| contents.get(hash));
+        let pieces: Vec<proto::ContentPiece> = bytes.flat_map(|bytes| pieces(bytes)).collect();
+        if pieces.is_empty() {
+            return Ok(());
+        }
+        let sent = client.send(self.signed(futures::stream::iter(pieces)));
+        self.message(sent.await).map(drop)
+    }
+
+    /// Pushes an image to the nodes, from an archive as `docker save` writes it. Sends only the
+    /// parts that the daemon lacks. Calls `progress` with each size, and true if the part was sent.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn push_image(
+        &self,
+        image: PushedImage,
+        archive: Box<dyn Archive>,
+        progress: impl Fn(usize, bool) + Send + 'static,
+    ) -> Result<ImagePush, CallError> {
+        let mut client = DeployClient::new(self.channel());
+        let held = client.uploaded(self.signed(proto::Empty {})).await;
+        let held: BTreeSet<String> = self.message(held)?.hashes.into_iter().collect();
+        let first = proto::ImagePiece {
+            name: image.name,
+            id: image.id,
+            arch: image.arch,
+            to: image.to.iter().map(ToString::to_string).collect(),
+            ..proto::ImagePiece::default()
+        };
+        let piece = move |data: Vec<u8>| {
+            let hash = Some(&data).filter(|data| is_kept(data));
+            let kept = hash.map(|data| sha256_hex(data));
+            let kept = kept.filter(|hash| held.contains(hash));
+            progress(data.len(), kept.is_none());
+            proto::ImagePiece {
+                data: if kept.is_some() { Vec::new() } else { data },
+                kept: kept.unwrap_or_default(),
+                ..proto::ImagePiece::default()
+            }
+        };
+        let pushed = send(first, archive, piece, async |pieces| {
+            self.upload_image(pieces).await
+        });
+        pushed.await.map_err(broke_off)?
+    }
+
+    /// Everything in a volume, as a tar archive.
+    ///
+    /// # Errors
+    /// [`CallError`], also when the archive breaks off.
+    pub async fn backup_volume(
+        &self,
+        request: proto::VolumeRequest,
+    ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<>, CallError> {
+        let mut client = VolumeClient::new(self.channel());
+        self.archive(client.backup(self.signed(request)).await)
+    }
+
+    /// The state of the cluster, sealed, as a tar archive.
+    ///
+    /// # Errors
+    /// [`CallError`], also when the archive breaks off.
+    pub async fn back_up(
+        &self,
+    ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<>, CallError> {
+        let mut client = ClusterClient::new(self.channel());
+        self.archive(client.backup(self.signed(proto::Empty {})).await)
+    }
+
+    fn archive<T: Piece>(
+        &self,
+        answer: Reply<Streaming<T>>,
+    ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<T>, CallError> {
+        let (pieces, client) = (self.message(answer)?, self.clone());
+        Ok(pieces.map(move |piece| match piece {
+            Ok(piece) => Ok(piece.data()),
+            Err(status) => Err(client.failed(&status)),
+        }))
+    }
+
+    /// Fills a volume from a tar archive, which may be compressed.
+    ///
+    /// # Errors
+    /// [`CallError`]; why the archive broke off.
+    pub async fn restore_volume(
+        &self,
+        request: proto::VolumeRequest,
+        archive: Box<dyn Archive>,
+    ) -> Result<VolumeRow, CallError> {
+        let first = proto::VolumePiece {
+            volume: Some(request),
+            data: Vec::new(),
+        };
+        let piece = |data| proto::VolumePiece { volume: None, data };
+        let restored = send(first, archive, piece, async |pieces| {
+            self.upload_volume(pieces).await
+        });
+        restored.await.map_err(broke_off)?
+    }
+
+    /// The one document of an answer that began long before.
+    pub(super) async fn last_document<T: DeserializeOwned + 'static>(
+        &self,
+        answer: Reply<Streaming<Json<T>>>,
+    ) -> Result<T, CallError> {
+        let mut answers = std::pin::pin!(self.documents(answer)?);
+        let broke_off = || Err(Error::internal("the daemon ended without an answer").into());
+        answers.next().await.unwrap_or_else(broke_off)
+    }
+
+    /// The log lines of a service.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn logs(
+        &self,
+        request: proto::LogsRequest,
+    ) -> Result<impl Stream<Item = Result<proto::LogsLine, CallError>> + use<>, CallError> {
+        let mut client = LogsClient::new(self.channel());
+        let answer = client.stream(self.request(request)).await;
+        let stream = self.message(answer)?;
+        let client = self.clone();
+        Ok(stream.map(move |item| item.map_err(|status| client.failed(&status))))
+    }
+
+    /// Runs a command in a container, or in a one-off container.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn exec(
+        &self,
+        start: proto::ExecStart,
+        input: Box<dyn ExecInputs>,
+    ) -> Result<impl Stream<Item = Result<proto::ExecOutput, CallError>> + use<>, CallError> {
+        let mut client = ExecClient::new(self.channel());
+        let is_one_off = start.one_off;
+        let request = self.signed(inputs(start, input));
+        let output = match is_one_off {
+            true => client.run_one_off(request).await,
+            false => client.run(request).await,
+        };
+        let output = self.message(output)?;
+        let client = self.clone();
+        Ok(output.map(move |item| item.map_err(|status| client.failed(&status))))
+    }
+}
+
+pub(super) fn parse<T: DeserializeOwned>(document: &Json<T>) -> Result<T, CallError> {
+    document
+        .parse()
+        .map_err(|error| Error::internal(error).into())
+}
+
+/// An archive that this machine did not give to its end.
+fn broke_off(reason: String) -> Error {
+    Error::new(ErrorCode::ValidationFailed, reason)
+}
+
+/// A content as messages; an empty one is a message as well.
+fn pieces(bytes: &[u8]) -> Vec<proto::ContentPiece> {
+    let piece = |data: &[u8]| proto::ContentPiece {
+        data: data.to_vec(),
+        last: false,
+    };
+    let mut pieces: Vec<_> = bytes.chunks(CHUNK_BYTES).map(piece).collect();
+    if pieces.is_empty() {
+        pieces.push(piece(&[]));
+    }
+    if let Some(end) = pieces.last_mut() {
+        end.last = true;
+    }
+    pieces
 }

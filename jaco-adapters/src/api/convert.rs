@@ -6,7 +6,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Response, Status};
 
 use crate::transport::Reply;
-use crate::transport::proto::v1::Document;
+use crate::transport::json::Json;
 
 /// The metadata key of a write's id: 64 hex digits that only its sender knows.
 pub(super) const WRITE_ID: &str = "jaco-write-id";
@@ -41,21 +41,31 @@ pub(super) fn from_status(status: &Status) -> Option<Error> {
     serde_json::from_slice(&json).ok()
 }
 
-/// A document of one of the shapes of spec 09.
-pub(super) fn document<T: Serialize>(value: &T) -> Result<Document, Status> {
-    let json = serde_json::to_string(value).map_err(|error| to_status(&Error::internal(error)))?;
-    Ok(Document { json })
+/// Serializes an answer.
+pub(super) fn document<T: Serialize>(value: &T) -> Result<Json<T>, Status> {
+    Json::new(value).map_err(|error| to_status(&Error::internal(error)))
 }
 
-/// What most calls answer with.
-pub(super) type Answer = Reply<Document>;
+/// The result of a call with one JSON answer.
+pub(super) type JsonReply<T> = Reply<Json<T>>;
 
-/// A call's whole answer.
-pub(super) fn answer<T: Serialize>(value: &T) -> Answer {
+/// Returns `value` as the answer of a call.
+pub(super) fn answer<T: Serialize>(value: &T) -> JsonReply<T> {
     document(value).map(Response::new)
 }
 
 /// A request that breaks its schema.
 pub(super) fn invalid(field: &str, message: impl Into<String>) -> Status {
     to_status(&Error::new(ErrorCode::ValidationFailed, message).with("field", field))
+}
+
+/// Returns the innermost cause. The outer errors report only that the transport failed.
+pub(super) fn root_cause(status: &Status) -> String {
+    let mut reason = status.message().to_owned();
+    let mut source = std::error::Error::source(status);
+    while let Some(inner) = source {
+        reason = inner.to_string();
+        source = inner.source();
+    }
+    reason
 }

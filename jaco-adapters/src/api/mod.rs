@@ -1,6 +1,10 @@
 //! The gRPC interface: the server of a daemon, and the client of the command line (spec 09).
 
+#[macro_use]
+mod stubs;
+
 mod archive;
+mod calls;
 pub mod client;
 mod convert;
 pub mod exec;

@@ -10,6 +10,7 @@ pub mod gate;
 pub(crate) mod histogram;
 #[cfg(target_os = "linux")]
 pub mod incoming;
+pub mod json;
 #[cfg(target_os = "linux")]
 pub(crate) mod links;
 #[cfg(target_os = "linux")]
@@ -38,6 +39,9 @@ use proto::v1;
 
 /// The largest message that is taken from the network, bytes.
 pub const MAX_MESSAGE: usize = 64 << 20;
+
+/// The size of one chunk of a streamed blob, bytes.
+pub(crate) const CHUNK_BYTES: usize = 512 << 10;
 
 /// What a service answers a call with.
 pub(crate) type Reply<T> = Result<tonic::Response<T>, tonic::Status>;

@@ -10,7 +10,6 @@ use clap::{CommandFactory, FromArgMatches};
 use clap_complete::env::Shells;
 use clap_complete::{ArgValueCompleter, CompleteEnv, CompletionCandidate, Shell};
 use jaco_core::error::{Error, ErrorCode};
-use serde_json::Value;
 
 use super::args::Global;
 use super::contexts::Contexts;
@@ -160,62 +159,63 @@ async fn listed(names: Names, global: &Global) -> Result<Vec<String>, Failure> {
     };
     let read = messages::ReadRequest { consistent: false };
     let status = messages::StatusRequest::default();
-    let (answer, list, keys): (Value, &str, &[&str]) = match names {
-        Names::Codes => {
-            let codes = ErrorCode::ALL.iter().map(|code| code.as_str().to_owned());
-            return Ok(codes.collect());
+    Ok(match names {
+        Names::Codes => names_of(ErrorCode::ALL, |code| code.as_str()),
+        Names::Contexts => names_of(Contexts::of_user().list()?.contexts, |row| row.name),
+        Names::Deployments => {
+            let rows = client(global)?.status(status).await?.deployments;
+            names_of(rows, |row| row.name)
         }
-        Names::Contexts => {
-            let contexts = Contexts::of_user().list()?.contexts.into_iter();
-            return Ok(contexts.map(|context| context.name).collect());
-        }
-        Names::Deployments => (
-            client(global)?.status(status).await?,
-            "deployments",
-            &["name"],
-        ),
         Names::Services => {
-            let keys = &["deployment", "service"];
-            (client(global)?.status(status).await?, "replicas", keys)
+            let rows = client(global)?.status(status).await?.replicas;
+            names_of(rows, |row| format!("{}/{}", row.deployment, row.service))
         }
-        Names::Replicas => (client(global)?.status(status).await?, "replicas", &["id"]),
-        Names::Domains => (client(global)?.status(status).await?, "routes", &["domain"]),
-        Names::Nodes => (
-            client(global)?.cluster_status(read).await?,
-            "nodes",
-            &["hostname"],
-        ),
-        Names::Networks => (client(global)?.networks(read).await?, "networks", &["name"]),
-        Names::Receivers => (
-            client(global)?.receivers(read).await?,
-            "receivers",
-            &["name"],
-        ),
-        Names::Registries => (
-            client(global)?.registries(read).await?,
-            "registries",
-            &["registry"],
-        ),
-        Names::Tokens => (client(global)?.tokens(read).await?, "tokens", &["name"]),
-        Names::Secrets => (
-            client(global)?.files(file("secret")).await?,
-            "files",
-            &["name"],
-        ),
-        Names::Configs => (
-            client(global)?.files(file("config")).await?,
-            "files",
-            &["name"],
-        ),
+        Names::Replicas => {
+            let rows = client(global)?.status(status).await?.replicas;
+            names_of(rows, |row| row.id)
+        }
+        Names::Domains => {
+            let rows = client(global)?.status(status).await?.routes;
+            names_of(rows, |row| row.domain)
+        }
+        Names::Nodes => {
+            let rows = client(global)?.cluster_status(read).await?.nodes;
+            names_of(rows, |row| row.hostname)
+        }
+        Names::Networks => {
+            let rows = client(global)?.networks(read).await?.networks;
+            names_of(rows, |row| row.name)
+        }
+        Names::Receivers => {
+            let rows = client(global)?.receivers(read).await?.receivers;
+            names_of(rows, |row| row.name)
+        }
+        Names::Registries => {
+            let rows = client(global)?.registries(read).await?.registries;
+            names_of(rows, |row| row.registry)
+        }
+        Names::Tokens => {
+            let rows = client(global)?.tokens(read).await?.tokens;
+            names_of(rows, |row| row.name)
+        }
+        Names::Secrets => {
+            let rows = client(global)?.files(file("secret")).await?.files;
+            names_of(rows, |row| row.name)
+        }
+        Names::Configs => {
+            let rows = client(global)?.files(file("config")).await?.files;
+            names_of(rows, |row| row.name)
+        }
         Names::Volumes => {
-            let keys = &["deployment", "volume"];
-            (client(global)?.volumes(read).await?, "volumes", keys)
+            let rows = client(global)?.volumes(read).await?.volumes;
+            names_of(rows, |row| format!("{}/{}", row.deployment, row.volume))
         }
-    };
-    let rows = answer[list].as_array().into_iter().flatten();
-    let name = |row: &Value| {
-        let parts = keys.iter().filter_map(|key| row[*key].as_str());
-        parts.collect::<Vec<_>>().join("/")
-    };
-    Ok(rows.map(name).collect())
+    })
+}
+
+fn names_of<R, N: ToString>(
+    rows: impl IntoIterator<Item = R>,
+    name: impl Fn(R) -> N,
+) -> Vec<String> {
+    rows.into_iter().map(|row| name(row).to_string()).collect()
 }

@@ -14,6 +14,11 @@ use super::go_output;
 const GOES_ON: &str = "the cluster keeps trying, or returns to the version before; `jaco status \
                        --watch` shows what it does";
 
+/// Converts an answer to JSON with the keys of all objects in alphabetical order.
+pub(super) fn sorted(answer: &impl Serialize) -> Result<serde_json::Value, Failure> {
+    Ok(serde_json::to_value(answer).map_err(Error::internal)?)
+}
+
 /// Prints in the format that was asked for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Printer {

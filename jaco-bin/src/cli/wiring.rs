@@ -30,7 +30,7 @@ use super::exit::{self, Failure};
 use crate::platform::{self, LocalSocket};
 
 pub(super) use jaco_adapters::api::Client;
-pub(super) use jaco_adapters::api::client::messages;
+pub(super) use jaco_adapters::api::client::{GetQuery, messages};
 pub(super) use jaco_adapters::release::{fetch, verify};
 pub(super) use jaco_adapters::seal::archive::is_sealed;
 pub(super) use jaco_adapters::transport::otlp::Spans;
@@ -181,7 +181,7 @@ pub(super) async fn complete_server_flags(global: &mut Global) {
     }
     let read = messages::ReadRequest { consistent: false };
     let daemon = Client::local(socket.clone());
-    let status = poll(|| daemon.cluster_status::<ClusterStatus>(read)).await;
+    let status = poll(|| daemon.cluster_status(read)).await;
     let addresses = context::listed(&addresses);
     let is_own = |it: &ClusterStatus| addresses.iter().any(|at| context::is_member(it, at));
     let Some(status) = status.ok().filter(is_own) else {

@@ -45,6 +45,26 @@ pub struct ExposedSecrets {
     pub certificates: Vec<Domain>,
 }
 
+/// Everything that a compromised node could read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeExposure {
+    #[serde(flatten)]
+    pub secrets: ExposedSecrets,
+    /// See [`exposed_files`].
+    #[serde(default)]
+    pub cluster_files: Vec<String>,
+}
+
+impl NodeExposure {
+    /// Collects what any member of this cluster can read.
+    pub fn of(state: &ClusterState) -> Self {
+        Self {
+            secrets: exposed(state),
+            cluster_files: exposed_files(state),
+        }
+    }
+}
+
 /// The rotations that are under way.
 pub fn rotations(state: &ClusterState) -> Vec<Rotation> {
     let Some(cluster) = &state.cluster else {

@@ -18,6 +18,7 @@ pub mod keys;
 pub mod logs;
 pub mod network;
 pub mod one_off;
+pub mod receipt;
 pub mod receiver;
 pub mod registry;
 pub mod replica;

@@ -24,6 +24,24 @@ pub struct Status {
     pub certs: Vec<CertRow>,
 }
 
+/// The answer to `jaco get deployments`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeploymentList {
+    pub deployments: Vec<DeploymentRow>,
+}
+
+/// The answer to `jaco get replicas`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaList {
+    pub replicas: Vec<ReplicaRow>,
+}
+
+/// The answer to `jaco get routes`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteList {
+    pub routes: Vec<RouteRow>,
+}
+
 /// One deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentRow {

@@ -143,7 +143,7 @@ impl Node<'_> {
             runtime.block_on(async {
                 let address = format!("{}:7000", self.host.address());
                 let client = Client::remote(&[address], Trust::Certificate(self.ca), self.token)?;
-                let answer = client.plan::<Value>(request).await;
+                let answer = client.plan(request).await;
                 Ok(answer.map_or_else(|error| format!("{error:?}"), |_| "planned".to_owned()))
             })
         })?

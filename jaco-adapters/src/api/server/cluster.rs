@@ -1,4 +1,4 @@
-//! `Cluster`: forming, joining, members.
+//! `Cluster`: membership, keys, shared networks, registries, backups, images and diagnostics.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +11,25 @@ use jaco_core::id::NodeName;
 use jaco_core::images::registries::RegistryName;
 use jaco_core::ports::control_plane::{AdmissionRequest, JoinRequest, JoinTokenRequest};
 use jaco_core::view;
-use jaco_core::view::cluster::ClusterStatus;
-use serde_json::json;
+use jaco_core::view::backup::ScheduledBackups;
+use jaco_core::view::check::NetworkCheck;
+use jaco_core::view::cluster::{ClusterStatus, NodeList};
+use jaco_core::view::doctor::Diagnosis;
+use jaco_core::view::image::ImageList;
+use jaco_core::view::keys::NodeExposure;
+use jaco_core::view::network::SharedNetworks;
+use jaco_core::view::receipt::{
+    BackupScheduleRemoved, BackupScheduleSet, NetworkCreated, NetworkRemoved, NodeDraining,
+    NodeJoined, NodeLabels, NodeRemoved, RegistryLoggedIn, RegistryLoggedOut, RotationsStarted,
+};
+use jaco_core::view::registry::RegistryList;
+use jaco_core::view::top::Top;
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
 use super::turns::STATUS_TURNS;
 use super::{Api, refuse};
-use crate::api::convert::{Answer, answer, invalid};
+use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::Reply;
 use crate::transport::incoming;
 use crate::transport::proto::v1 as proto;
@@ -43,7 +54,7 @@ impl Cluster for Api {
         }))
     }
 
-    async fn join(&self, request: Request<proto::JoinRequest>) -> Answer {
+    async fn join(&self, request: Request<proto::JoinRequest>) -> JsonReply<NodeJoined> {
         let request = request.into_inner();
         let ca_cert = Some(request.ca_cert).filter(|pem| !pem.is_empty());
         let join = JoinRequest {
@@ -52,10 +63,13 @@ impl Cluster for Api {
             ca_cert,
         };
         self.control_plane.join(join).await.map_err(refuse)?;
-        answer(&json!({"hostname": self.control_plane.node(), "joined": true}))
+        answer(&NodeJoined {
+            hostname: self.control_plane.node(),
+            joined: true,
+        })
     }
 
-    async fn status(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn status(&self, request: Request<proto::ReadRequest>) -> JsonReply<ClusterStatus> {
         let consistent = request.get_ref().consistent;
         let state = match self.control_plane.state(consistent).await {
             Err(error) if error.code == ErrorCode::ClusterUninitialized => {
@@ -128,13 +142,16 @@ impl Cluster for Api {
         }))
     }
 
-    async fn nodes(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeList> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::cluster::nodes(&state))
     }
 
-    async fn drain_node(&self, request: Request<proto::DrainNodeRequest>) -> Answer {
+    async fn drain_node(
+        &self,
+        request: Request<proto::DrainNodeRequest>,
+    ) -> JsonReply<NodeDraining> {
         let (caller, request) = self.open(request)?;
         let (node, drain) = (NodeName::new(request.hostname), request.drain);
         let command = Command::NodeDrain {
@@ -142,10 +159,13 @@ impl Cluster for Api {
             drain,
         };
         self.write(&caller, command).await?;
-        answer(&json!({"hostname": node, "draining": drain}))
+        answer(&NodeDraining {
+            hostname: node,
+            draining: drain,
+        })
     }
 
-    async fn label_node(&self, request: Request<proto::LabelNodeRequest>) -> Answer {
+    async fn label_node(&self, request: Request<proto::LabelNodeRequest>) -> JsonReply<NodeLabels> {
         let (caller, request) = self.open(request)?;
         let node = NodeName::new(request.hostname);
         let command = Command::NodeLabel {
@@ -157,10 +177,16 @@ impl Cluster for Api {
         // The leader has applied it; this node may be a moment behind.
         let state = self.control_plane.state(true).await.map_err(refuse)?;
         let labels = state.node(&node).map_err(refuse)?.labels();
-        answer(&json!({"hostname": node, "labels": labels}))
+        answer(&NodeLabels {
+            hostname: node,
+            labels,
+        })
     }
 
-    async fn remove_node(&self, request: Request<proto::RemoveNodeRequest>) -> Answer {
+    async fn remove_node(
+        &self,
+        request: Request<proto::RemoveNodeRequest>,
+    ) -> JsonReply<NodeRemoved> {
         let (caller, request) = self.open(request)?;
         let node = NodeName::new(request.hostname);
         let command = Command::NodeRemove {
@@ -170,15 +196,17 @@ impl Cluster for Api {
         };
         let state = self.control_plane.state(false).await.map_err(refuse)?;
         self.write(&caller, command).await?;
-        let mut removed = json!({"hostname": node, "removed": true});
-        if request.compromised {
-            removed["exposed"] = json!(view::keys::exposed(&state));
-            removed["exposed"]["cluster_files"] = json!(view::keys::exposed_files(&state));
-        }
-        answer(&removed)
+        answer(&NodeRemoved {
+            exposed: request.compromised.then(|| NodeExposure::of(&state)),
+            hostname: node,
+            removed: true,
+        })
     }
 
-    async fn rotate_keys(&self, request: Request<proto::RotateKeysRequest>) -> Answer {
+    async fn rotate_keys(
+        &self,
+        request: Request<proto::RotateKeysRequest>,
+    ) -> JsonReply<RotationsStarted> {
         let (caller, request) = self.open(request)?;
         let proto::RotateKeysRequest { ca, state_key } = request;
         if !ca && !state_key {
@@ -188,32 +216,46 @@ impl Cluster for Api {
         self.write(&caller, command).await?;
         // The leader has applied it; this node may be a moment behind.
         let state = self.control_plane.state(true).await.map_err(refuse)?;
-        answer(&json!({"rotations": view::keys::rotations(&state)}))
+        answer(&RotationsStarted {
+            rotations: view::keys::rotations(&state),
+        })
     }
 
-    async fn networks(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn networks(&self, request: Request<proto::ReadRequest>) -> JsonReply<SharedNetworks> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::network::shared(&state))
     }
 
-    async fn create_network(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn create_network(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<NetworkCreated> {
         let (caller, request) = self.open(request)?;
         let name = request.name;
         let command = Command::NetworkCreate { name: name.clone() };
         self.write(&caller, command).await?;
-        answer(&json!({"name": name, "created": true}))
+        answer(&NetworkCreated {
+            name,
+            created: true,
+        })
     }
 
-    async fn remove_network(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn remove_network(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<NetworkRemoved> {
         let (caller, request) = self.open(request)?;
         let name = request.name;
         let command = Command::NetworkRemove { name: name.clone() };
         self.write(&caller, command).await?;
-        answer(&json!({"name": name, "removed": true}))
+        answer(&NetworkRemoved {
+            name,
+            removed: true,
+        })
     }
 
-    async fn diagnose(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn diagnose(&self, request: Request<proto::ReadRequest>) -> JsonReply<Diagnosis> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         let consensus = self.control_plane.consensus();
@@ -226,19 +268,22 @@ impl Cluster for Api {
         answer(&diagnosis)
     }
 
-    async fn top(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn top(&self, request: Request<proto::ReadRequest>) -> JsonReply<Top> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::top::top(&state))
     }
 
-    async fn registries(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn registries(&self, request: Request<proto::ReadRequest>) -> JsonReply<RegistryList> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::registry::list(&state))
     }
 
-    async fn log_in_to_registry(&self, request: Request<proto::RegistryLogin>) -> Answer {
+    async fn log_in_to_registry(
+        &self,
+        request: Request<proto::RegistryLogin>,
+    ) -> JsonReply<RegistryLoggedIn> {
         let (caller, request) = self.open(request)?;
         let registry = RegistryName::parse(&request.registry).map_err(refuse)?;
         let (username, password) = (request.username, request.password.into());
@@ -246,17 +291,23 @@ impl Cluster for Api {
             self.control_plane
                 .log_in_to_registry(&caller, registry.clone(), username, password);
         login.await.map_err(refuse)?;
-        answer(&json!({"registry": registry}))
+        answer(&RegistryLoggedIn { registry })
     }
 
-    async fn log_out_of_registry(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn log_out_of_registry(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<RegistryLoggedOut> {
         let (caller, request) = self.open(request)?;
         let registry = RegistryName::parse(&request.name).map_err(refuse)?;
         let command = Command::RegistryLogout {
             registry: registry.clone(),
         };
         self.write(&caller, command).await?;
-        answer(&json!({"registry": registry, "removed": true}))
+        answer(&RegistryLoggedOut {
+            registry,
+            removed: true,
+        })
     }
 
     async fn backup(&self, request: Request<proto::Empty>) -> Reply<Self::BackupStream> {
@@ -268,13 +319,19 @@ impl Cluster for Api {
         Ok(self.stream_archive(caller, archive, code, piece))
     }
 
-    async fn backup_schedule(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn backup_schedule(
+        &self,
+        request: Request<proto::ReadRequest>,
+    ) -> JsonReply<ScheduledBackups> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::backup::scheduled(&state))
     }
 
-    async fn schedule_backups(&self, request: Request<proto::ScheduleBackupsRequest>) -> Answer {
+    async fn schedule_backups(
+        &self,
+        request: Request<proto::ScheduleBackupsRequest>,
+    ) -> JsonReply<BackupScheduleSet> {
         let (caller, request) = self.open(request)?;
         let destination = match Bucket::parse(&request.destination) {
             None => Destination::Directory(request.destination),
@@ -302,26 +359,32 @@ impl Cluster for Api {
             .control_plane
             .schedule_backups(&caller, plan, secret_key);
         scheduled.await.map_err(refuse)?;
-        answer(&json!({"destination": destination, "shared": is_shared}))
+        answer(&BackupScheduleSet {
+            destination,
+            shared: is_shared,
+        })
     }
 
-    async fn end_backup_schedule(&self, request: Request<proto::Empty>) -> Answer {
+    async fn end_backup_schedule(
+        &self,
+        request: Request<proto::Empty>,
+    ) -> JsonReply<BackupScheduleRemoved> {
         let (caller, _) = self.open(request)?;
         self.write(&caller, Command::Backups(BackupStep::End))
             .await?;
-        answer(&json!({"removed": true}))
+        answer(&BackupScheduleRemoved { removed: true })
     }
 
-    async fn check_network(&self, _: Request<proto::Empty>) -> Answer {
+    async fn check_network(&self, _: Request<proto::Empty>) -> JsonReply<NetworkCheck> {
         let checked = self.control_plane.check_network().await.map_err(refuse)?;
         answer(&checked)
     }
 
-    async fn images(&self, _: Request<proto::Empty>) -> Answer {
+    async fn images(&self, _: Request<proto::Empty>) -> JsonReply<ImageList> {
         answer(&self.control_plane.images(false).await.map_err(refuse)?)
     }
 
-    async fn prune_images(&self, request: Request<proto::Empty>) -> Answer {
+    async fn prune_images(&self, request: Request<proto::Empty>) -> JsonReply<ImageList> {
         let (caller, _) = self.open(request)?;
         self.write(&caller, Command::ImagePrune).await?;
         answer(&self.control_plane.images(true).await.map_err(refuse)?)

@@ -13,19 +13,28 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::bounds::MAX_CONTENTS;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Bundle, parse};
+use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::scheduler::forecast::{self, Forecast, Scenario};
 use jaco_core::view;
+use jaco_core::view::cert::CertList;
 use jaco_core::view::changes::Applied;
-use serde_json::json;
+use jaco_core::view::deployment::{DeploymentDetail, History};
+use jaco_core::view::image::ImagePush;
+use jaco_core::view::network::NetworkDetail;
+use jaco_core::view::receipt::{CertificateOrdering, DeploymentDeleting, RunStarted};
+use jaco_core::view::replica::ReplicaDetail;
+use jaco_core::view::route::DomainDetail;
+use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming, async_trait};
+use tonic::{Request, Response, Streaming, async_trait};
 
 use super::streams::Documents;
 use super::{Api, backlog, given, refuse};
 use crate::api::archive::Received;
-use crate::api::convert::{Answer, answer, document, invalid};
+use crate::api::calls::GetKinds;
+use crate::api::convert::{JsonReply, answer, document, invalid};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::deploy_server::Deploy;
@@ -53,7 +62,7 @@ fn readable(
 
 #[async_trait]
 impl Deploy for Api {
-    async fn apply(&self, request: Request<proto::ApplyRequest>) -> Answer {
+    async fn apply(&self, request: Request<proto::ApplyRequest>) -> JsonReply<Applied> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.open(request)?;
         let options = DeployOptions {
@@ -108,7 +117,7 @@ impl Deploy for Api {
         }))
     }
 
-    type PushImageStream = Documents;
+    type PushImageStream = Documents<ImagePush>;
 
     async fn push_image(
         &self,
@@ -143,7 +152,7 @@ impl Deploy for Api {
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
-    async fn plan(&self, request: Request<proto::PlanRequest>) -> Answer {
+    async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.open(request)?;
         let proto::PlanRequest { bundle, lose, pull } = request;
@@ -176,17 +185,20 @@ impl Deploy for Api {
         answer(&forecast)
     }
 
-    async fn delete(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn delete(&self, request: Request<proto::NameRequest>) -> JsonReply<DeploymentDeleting> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.name);
         let command = Command::Delete {
             deployment: deployment.clone(),
         };
         self.write(&caller, command).await?;
-        answer(&json!({"deployment": deployment, "deleting": true}))
+        answer(&DeploymentDeleting {
+            deployment,
+            deleting: true,
+        })
     }
 
-    async fn rollback(&self, request: Request<proto::RollbackRequest>) -> Answer {
+    async fn rollback(&self, request: Request<proto::RollbackRequest>) -> JsonReply<Applied> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let to = match request.to {
@@ -205,7 +217,7 @@ impl Deploy for Api {
         self.revise(&caller, &deployment, command).await
     }
 
-    async fn scale(&self, request: Request<proto::ScaleRequest>) -> Answer {
+    async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<Applied> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let command = Command::Scale {
@@ -216,7 +228,7 @@ impl Deploy for Api {
         self.revise(&caller, &deployment, command).await
     }
 
-    async fn restart(&self, request: Request<proto::RestartRequest>) -> Answer {
+    async fn restart(&self, request: Request<proto::RestartRequest>) -> JsonReply<Applied> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let command = Command::Restart {
@@ -226,21 +238,24 @@ impl Deploy for Api {
         self.revise(&caller, &deployment, command).await
     }
 
-    async fn run_now(&self, request: Request<proto::RestartRequest>) -> Answer {
+    async fn run_now(&self, request: Request<proto::RestartRequest>) -> JsonReply<RunStarted> {
         let (caller, request) = self.open(request)?;
         let command = Command::RunNow {
             deployment: DeploymentName::new(request.deployment),
             service: ServiceName::new(request.service),
         };
         match self.write(&caller, command).await? {
-            Outcome::OneOff { replica } => answer(&json!({ "replica": replica })),
+            Outcome::OneOff { replica } => answer(&RunStarted { replica }),
             other => Err(refuse(Error::internal(format!(
                 "unexpected outcome {other:?}"
             )))),
         }
     }
 
-    async fn status(&self, request: Request<proto::StatusRequest>) -> Answer {
+    async fn status(
+        &self,
+        request: Request<proto::StatusRequest>,
+    ) -> JsonReply<view::status::Status> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         let deployment = given(request.deployment);
@@ -249,59 +264,34 @@ impl Deploy for Api {
         answer(&status.map_err(refuse)?)
     }
 
-    async fn get(&self, request: Request<proto::GetRequest>) -> Answer {
+    async fn get(&self, request: Request<proto::GetRequest>) -> Reply<proto::Document> {
         let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
-        let name = request.name;
-        let all = || view::status::status(&state, None, None).map_err(refuse);
-        match request.kind.as_str() {
-            "deployments" => answer(&json!({"deployments": all()?.deployments})),
-            "replicas" => answer(&json!({"replicas": all()?.replicas})),
-            "routes" => answer(&json!({"routes": all()?.routes})),
-            "certs" => answer(&view::cert::list(&state)),
-            "deployment" => {
-                let name = DeploymentName::new(name);
-                if request.show_secrets {
-                    self.note_secrets_shown(&caller, &name).await?;
-                }
-                let bundle = &state.deployment(&name).map_err(refuse)?.revision().bundle;
-                let hashes = bundle.contents.keys().cloned().collect();
-                let contents = self.control_plane.contents(hashes).await;
-                let show = request.show_secrets;
-                let detail = view::deployment::detail(&state, &name, show, &contents);
-                answer(&detail.map_err(refuse)?)
-            }
-            "replica" => {
-                let detail = view::replica::detail(&state, &ReplicaId::new(name));
-                answer(&detail.map_err(refuse)?)
-            }
-            "route" => {
-                let domain = Domain::new(name.to_ascii_lowercase());
-                let detail = view::route::detail(&state, &self.control_plane.node(), &domain);
-                answer(&detail.map_err(refuse)?)
-            }
-            "network" => {
-                let Some(scope) = Scope::parse(&name) else {
-                    let message = format!("\"{name}\" is not <deployment>/<network>");
-                    return Err(invalid("name", message));
-                };
-                answer(&view::network::detail(&state, &scope).map_err(refuse)?)
-            }
-            other => Err(invalid("kind", format!("there is no kind \"{other}\""))),
-        }
+        let handler = GetHandler {
+            control_plane: &*self.control_plane,
+            state: self.seen(&caller, request.consistent).await?,
+            caller,
+            request: &request,
+        };
+        handler.get(&request.kind).await.map(Response::new)
     }
 
-    async fn renew_certificate(&self, request: Request<proto::RenewCertificateRequest>) -> Answer {
+    async fn renew_certificate(
+        &self,
+        request: Request<proto::RenewCertificateRequest>,
+    ) -> JsonReply<CertificateOrdering> {
         let (caller, request) = self.open(request)?;
         let domain = Domain::new(request.domain.to_ascii_lowercase());
         let command = Command::CertificateRenew {
             domain: domain.clone(),
         };
         self.write(&caller, command).await?;
-        answer(&json!({"domain": domain, "ordering": true}))
+        answer(&CertificateOrdering {
+            domain,
+            ordering: true,
+        })
     }
 
-    async fn history(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<History> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         let history = view::deployment::history(&state, &DeploymentName::new(request.name));
@@ -310,26 +300,13 @@ impl Deploy for Api {
 }
 
 impl Api {
-    /// Refuses who may not see secrets; commits the event that tells of the others.
-    async fn note_secrets_shown(
-        &self,
-        caller: &Caller,
-        name: &DeploymentName,
-    ) -> Result<(), Status> {
-        self.require(caller, Role::Deploy, name).await?;
-        let deployment = name.clone();
-        let command = Command::ShowSecrets { deployment };
-        let written = self.control_plane.write(caller, command).await;
-        written.map(drop).map_err(refuse)
-    }
-
     /// Commits a command that makes a new revision, and says what it changes.
     async fn revise(
         &self,
         caller: &Caller,
         deployment: &DeploymentName,
         command: Command,
-    ) -> Answer {
+    ) -> JsonReply<Applied> {
         let before = self.control_plane.state(false).await.map_err(refuse)?;
         let old = before
             .deployments
@@ -341,5 +318,71 @@ impl Api {
         let new = after.deployment(deployment).map_err(refuse)?.spec();
         let changes = view::changes(old.as_deref(), new);
         answer(&Applied::new(outcome, changes, Vec::new()).map_err(refuse)?)
+    }
+}
+
+/// One call of `Deploy.Get`.
+struct GetHandler<'a> {
+    control_plane: &'a dyn ControlPlane,
+    /// The part of the state that the caller may see.
+    state: Arc<ClusterState>,
+    caller: Caller,
+    request: &'a proto::GetRequest,
+}
+
+#[async_trait]
+impl GetKinds for GetHandler<'_> {
+    async fn get_deployments(&self) -> Result<DeploymentList, Error> {
+        let deployments = view::status::status(&self.state, None, None)?.deployments;
+        Ok(DeploymentList { deployments })
+    }
+
+    async fn get_replicas(&self) -> Result<ReplicaList, Error> {
+        let replicas = view::status::status(&self.state, None, None)?.replicas;
+        Ok(ReplicaList { replicas })
+    }
+
+    async fn get_routes(&self) -> Result<RouteList, Error> {
+        let routes = view::status::status(&self.state, None, None)?.routes;
+        Ok(RouteList { routes })
+    }
+
+    async fn get_certs(&self) -> Result<CertList, Error> {
+        Ok(view::cert::list(&self.state))
+    }
+
+    async fn get_deployment(&self) -> Result<DeploymentDetail, Error> {
+        let name = DeploymentName::new(&self.request.name);
+        let show_secrets = self.request.show_secrets;
+        if show_secrets {
+            let state = self.control_plane.state(false).await?;
+            self.caller.require(&state, Role::Deploy, Some(&name))?;
+            let deployment = name.clone();
+            self.control_plane
+                .write(&self.caller, Command::ShowSecrets { deployment })
+                .await?;
+        }
+        let bundle = &self.state.deployment(&name)?.revision().bundle;
+        let hashes = bundle.contents.keys().cloned().collect();
+        let contents = self.control_plane.contents(hashes).await;
+        view::deployment::detail(&self.state, &name, show_secrets, &contents)
+    }
+
+    async fn get_replica(&self) -> Result<ReplicaDetail, Error> {
+        view::replica::detail(&self.state, &ReplicaId::new(&self.request.name))
+    }
+
+    async fn get_route(&self) -> Result<DomainDetail, Error> {
+        let domain = Domain::new(self.request.name.to_ascii_lowercase());
+        view::route::detail(&self.state, &self.control_plane.node(), &domain)
+    }
+
+    async fn get_network(&self) -> Result<NetworkDetail, Error> {
+        let name = &self.request.name;
+        let scope = Scope::parse(name).ok_or_else(|| {
+            let message = format!("\"{name}\" is not <deployment>/<network>");
+            Error::new(ErrorCode::ValidationFailed, message).with("field", "name")
+        })?;
+        view::network::detail(&self.state, &scope)
     }
 }

@@ -3,11 +3,12 @@
 use jaco_core::cluster::Command;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view;
-use serde_json::json;
+use jaco_core::view::file::FileList;
+use jaco_core::view::receipt::{FileRemoved, FileStored};
 use tonic::{Request, Status, async_trait};
 
 use super::{Api, refuse};
-use crate::api::convert::{Answer, answer, invalid};
+use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::file_server::File;
 
@@ -28,13 +29,13 @@ fn kind(text: &str) -> Result<FileKind, Status> {
 
 #[async_trait]
 impl File for Api {
-    async fn list(&self, request: Request<proto::FileRequest>) -> Answer {
+    async fn list(&self, request: Request<proto::FileRequest>) -> JsonReply<FileList> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::file::list(&state, kind(&request.kind)?))
     }
 
-    async fn set(&self, request: Request<proto::SetFileRequest>) -> Answer {
+    async fn set(&self, request: Request<proto::SetFileRequest>) -> JsonReply<FileStored> {
         let (caller, request) = self.open(request)?;
         let state = self.control_plane.state(false).await.map_err(refuse)?;
         caller.require_all(&state).map_err(refuse)?;
@@ -51,16 +52,23 @@ impl File for Api {
             .control_plane
             .set_file(&caller, kind(&of)?, name.clone(), data);
         set.await.map_err(refuse)?;
-        answer(&json!({"kind": of, "name": name}))
+        answer(&FileStored {
+            kind: kind(&of)?,
+            name,
+        })
     }
 
-    async fn remove(&self, request: Request<proto::FileRequest>) -> Answer {
+    async fn remove(&self, request: Request<proto::FileRequest>) -> JsonReply<FileRemoved> {
         let (caller, request) = self.open(request)?;
         let command = Command::FileRemove {
             kind: kind(&request.kind)?,
             name: request.name.clone(),
         };
         self.write(&caller, command).await?;
-        answer(&json!({"kind": request.kind, "name": request.name, "removed": true}))
+        answer(&FileRemoved {
+            kind: kind(&request.kind)?,
+            name: request.name,
+            removed: true,
+        })
     }
 }

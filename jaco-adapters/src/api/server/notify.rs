@@ -4,23 +4,24 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::id::ReceiverName;
 use jaco_core::view;
-use serde_json::json;
+use jaco_core::view::receipt::{ReceiverAdded, ReceiverRemoved};
+use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
 use tonic::{Request, async_trait};
 
 use super::{Api, given, refuse};
-use crate::api::convert::{Answer, answer, invalid};
+use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::notify_server::Notify;
 
 #[async_trait]
 impl Notify for Api {
-    async fn list(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<ReceiverList> {
         let (caller, request) = self.open(request)?;
         let state = self.seen(&caller, request.consistent).await?;
         answer(&view::receiver::list(&state))
     }
 
-    async fn add(&self, request: Request<proto::ReceiverRequest>) -> Answer {
+    async fn add(&self, request: Request<proto::ReceiverRequest>) -> JsonReply<ReceiverAdded> {
         let (caller, request) = self.open(request)?;
         let proto::ReceiverRequest {
             kind,
@@ -36,18 +37,21 @@ impl Notify for Api {
             .control_plane
             .add_receiver(&caller, name.clone(), kind, address.into());
         added.await.map_err(refuse)?;
-        answer(&json!({"name": name, "kind": kind}))
+        answer(&ReceiverAdded { name, kind })
     }
 
-    async fn remove(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn remove(&self, request: Request<proto::NameRequest>) -> JsonReply<ReceiverRemoved> {
         let (caller, request) = self.open(request)?;
         let name = ReceiverName::new(request.name);
         let command = Command::ReceiverRemove { name: name.clone() };
         self.write(&caller, command).await?;
-        answer(&json!({"name": name, "removed": true}))
+        answer(&ReceiverRemoved {
+            name,
+            removed: true,
+        })
     }
 
-    async fn test(&self, request: Request<proto::NameRequest>) -> Answer {
+    async fn test(&self, request: Request<proto::NameRequest>) -> JsonReply<ReceiverTests> {
         let (_, request) = self.open(request)?;
         let tests = self.control_plane.test_receivers(given(request.name)).await;
         answer(&tests.map_err(refuse)?)

@@ -3,7 +3,7 @@
 //! A stream of a token that is revoked or expires ends with `token_revoked` within a second.
 
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::audit::EventType;
+use jaco_core::cluster::audit::{Event, EventType};
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::time::Timestamp;
 use jaco_core::view;
@@ -13,22 +13,23 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{Api, given, refuse};
-use crate::api::convert::{Answer, answer, document, invalid};
+use crate::api::convert::{JsonReply, answer, document, invalid};
 use crate::transport::Reply;
+use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::audit_server::Audit;
 use crate::transport::proto::v1::watch_server::Watch;
 
-pub(super) type Documents = ReceiverStream<Result<proto::Document, Status>>;
+pub(super) type Documents<T> = ReceiverStream<Result<Json<T>, Status>>;
 
 /// Documents that wait for a slow reader before the next state is looked at.
 const BUFFERED_MESSAGES: usize = 4;
 
 #[async_trait]
 impl Watch for Api {
-    type StatusStream = Documents;
+    type StatusStream = Documents<view::status::Status>;
 
-    async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<Documents> {
+    async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<Self::StatusStream> {
         let (caller, request) = self.open(request)?;
         let deployment: Option<DeploymentName> = given(request.deployment);
         let service: Option<ServiceName> = given(request.service);
@@ -58,9 +59,9 @@ impl Watch for Api {
 
 #[async_trait]
 impl Audit for Api {
-    type FollowStream = Documents;
+    type FollowStream = Documents<Event>;
 
-    async fn list(&self, request: Request<proto::AuditRequest>) -> Answer {
+    async fn list(&self, request: Request<proto::AuditRequest>) -> JsonReply<AuditLog> {
         let (caller, request) = self.open(request)?;
         let (since, types) = filter(&request)?;
         let state = self.seen(&caller, request.consistent).await?;
@@ -68,7 +69,7 @@ impl Audit for Api {
         answer(&AuditLog { events })
     }
 
-    async fn follow(&self, request: Request<proto::AuditRequest>) -> Reply<Documents> {
+    async fn follow(&self, request: Request<proto::AuditRequest>) -> Reply<Self::FollowStream> {
         let (caller, request) = self.open(request)?;
         let (since, types) = filter(&request)?;
         let api = self.clone();
@@ -93,7 +94,7 @@ fn status_of(
     state: &ClusterState,
     deployment: Option<&DeploymentName>,
     service: Option<&ServiceName>,
-) -> Result<proto::Document, Status> {
+) -> Result<Json<view::status::Status>, Status> {
     document(&view::status::status(state, deployment, service).map_err(refuse)?)
 }
 

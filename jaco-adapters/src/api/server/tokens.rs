@@ -7,12 +7,12 @@ use jaco_core::cluster::Command;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::view;
-use jaco_core::view::cluster::OwnRights;
-use serde_json::json;
+use jaco_core::view::cluster::{OwnRights, TokenList};
+use jaco_core::view::receipt::TokenRevoked;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{Api, refuse};
-use crate::api::convert::{Answer, answer, invalid};
+use crate::api::convert::{JsonReply, answer, invalid};
 use crate::system::SystemIds;
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
@@ -72,7 +72,7 @@ impl Token for Api {
         }))
     }
 
-    async fn revoke(&self, request: Request<proto::RevokeTokenRequest>) -> Answer {
+    async fn revoke(&self, request: Request<proto::RevokeTokenRequest>) -> JsonReply<TokenRevoked> {
         let (caller, request) = self.open(request)?;
         let name = Identity::new(request.name);
         let command = Command::TokenRevoke {
@@ -80,10 +80,13 @@ impl Token for Api {
             force: request.force,
         };
         self.write(&caller, command).await?;
-        answer(&json!({"name": name, "revoked": true}))
+        answer(&TokenRevoked {
+            name,
+            revoked: true,
+        })
     }
 
-    async fn list(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<TokenList> {
         let state = self
             .control_plane
             .state(request.get_ref().consistent)
@@ -92,7 +95,7 @@ impl Token for Api {
         answer(&view::cluster::tokens(&state))
     }
 
-    async fn own(&self, request: Request<proto::Empty>) -> Answer {
+    async fn own(&self, request: Request<proto::Empty>) -> JsonReply<OwnRights> {
         let (caller, _) = self.open(request)?;
         answer(&OwnRights {
             name: caller.identity,

@@ -7,8 +7,9 @@ use jaco_core::access::{Caller, Role};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::control_plane::BackupOptions;
+use jaco_core::view::receipt::VolumeRemoved;
+use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::Wanted;
-use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
@@ -17,7 +18,7 @@ use super::archives::Messages;
 use super::streams::Documents;
 use super::{Api, given, refuse};
 use crate::api::archive::Received;
-use crate::api::convert::{Answer, answer, document};
+use crate::api::convert::{JsonReply, answer, document};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::volume_server::Volume;
@@ -33,9 +34,9 @@ fn wanted(request: proto::VolumeRequest) -> Wanted {
 #[async_trait]
 impl Volume for Api {
     type BackupStream = Messages<proto::VolumePiece>;
-    type RestoreStream = Documents;
+    type RestoreStream = Documents<VolumeRow>;
 
-    async fn list(&self, request: Request<proto::ReadRequest>) -> Answer {
+    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<VolumeList> {
         let (caller, _) = self.open(request)?;
         let mut list = self.control_plane.volumes().await.map_err(refuse)?;
         let is_seen = |name: &DeploymentName| caller.rights.covers(name);
@@ -79,13 +80,17 @@ impl Volume for Api {
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
-    async fn remove(&self, request: Request<proto::VolumeRequest>) -> Answer {
+    async fn remove(&self, request: Request<proto::VolumeRequest>) -> JsonReply<VolumeRemoved> {
         let (caller, request): (Caller, _) = self.open(request)?;
         let wanted = wanted(request);
         self.require(&caller, Role::Deploy, &wanted.deployment)
             .await?;
         let removed = self.control_plane.remove_volume(&caller, &wanted).await;
         let row = removed.map_err(refuse)?;
-        answer(&json!({"deployment": row.deployment, "volume": row.volume, "node": row.node}))
+        answer(&VolumeRemoved {
+            deployment: row.deployment,
+            volume: row.volume,
+            node: row.node,
+        })
     }
 }

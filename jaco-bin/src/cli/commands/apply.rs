@@ -176,8 +176,7 @@ async fn follow(
     };
     let mut shown = Progress::new(context.printer);
     loop {
-        let mut stream =
-            Box::pin(with_retries(|| client.watch_status::<Status>(request.clone())).await?);
+        let mut stream = Box::pin(with_retries(|| client.watch_status(request.clone())).await?);
         while let Some(Ok(status)) = stream.next().await {
             let seen = status.deployments.first().map(|row| row.applied_revision);
             if seen < Some(applied.revision) {

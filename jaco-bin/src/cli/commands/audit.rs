@@ -26,8 +26,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &Audit) -> Result<(), F
         return context.printer.document(&log, render);
     }
     loop {
-        let mut events =
-            Box::pin(with_retries(|| client.follow_audit::<Event>(request.clone())).await?);
+        let mut events = Box::pin(with_retries(|| client.follow_audit(request.clone())).await?);
         while let Some(event) = events.next().await {
             let event = event?;
             context.printer.item(&event, line)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use jaco_core::time::{Timestamp, in_words};
 use jaco_core::view::backup::{ScheduledBackups, cleartext_warning};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::file;
 use crate::cli::archive::{Saved, size};
@@ -26,8 +26,7 @@ pub(in crate::cli) async fn run(context: &Context, args: args::Backup) -> Result
 async fn schedule(context: &Context, args: BackupSchedule) -> Result<(), Failure> {
     let client = client(&context.global)?;
     if let Some(BackupScheduleCommand::Remove) = args.command {
-        let done: Value =
-            with_retries(|| client.end_backup_schedule(messages::Empty::default())).await?;
+        let done = with_retries(|| client.end_backup_schedule(messages::Empty::default())).await?;
         let line = "No more backups are taken; those that exist stay where they are\n";
         return context.printer.document(&done, |_| line.to_owned());
     }
@@ -56,12 +55,13 @@ async fn schedule(context: &Context, args: BackupSchedule) -> Result<(), Failure
         cron: args.cron.unwrap_or_default(),
         keep: args.keep,
     };
-    let done: Value = with_retries(|| client.schedule_backups(request.clone())).await?;
+    let done = with_retries(|| client.schedule_backups(request.clone())).await?;
     context.printer.document(&done, |done| {
-        let destination = done["destination"].as_str().unwrap_or_default();
-        let who = match done["shared"].as_bool() {
-            Some(true) => "The leader",
-            _ => "Every node",
+        let destination = &done.destination;
+        let who = if done.shared {
+            "The leader"
+        } else {
+            "Every node"
         };
         format!("{who} backs up the cluster to {destination}, for the first time now\n")
     })?;

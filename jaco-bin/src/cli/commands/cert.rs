@@ -1,23 +1,21 @@
 //! `cert list`, `renew`.
 
 use jaco_core::view::cert::{CertList, CertRow};
-use serde_json::Value;
 
 use crate::cli::args::CertCommand;
 use crate::cli::printer::{row, table, upper};
-use crate::cli::wiring::{client, messages, with_retries};
+use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
 pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
     match command {
         CertCommand::List => {
-            let request = messages::GetRequest {
-                kind: "certs".to_owned(),
+            let query = GetQuery {
                 consistent: context.global.consistent,
                 ..Default::default()
             };
-            let list: CertList = with_retries(|| client.get(request.clone())).await?;
+            let list: CertList = with_retries(|| client.get_certs(query.clone())).await?;
             context
                 .printer
                 .document(&list, |list| match list.certs[..] {
@@ -29,7 +27,7 @@ pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Resu
             let request = messages::RenewCertificateRequest {
                 domain: domain.clone(),
             };
-            let answer: Value = with_retries(|| client.renew_certificate(request.clone())).await?;
+            let answer = with_retries(|| client.renew_certificate(request.clone())).await?;
             context.printer.document(&answer, |_| {
                 format!("Ordering a certificate for {domain}\n")
             })

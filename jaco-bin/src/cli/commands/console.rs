@@ -19,7 +19,6 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::view::cluster::OwnRights;
-use jaco_core::view::top::Top;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
@@ -88,7 +87,7 @@ async fn record(console: Arc<Console>) {
     loop {
         ticks.tick().await;
         let request = messages::ReadRequest { consistent: false };
-        let top = wiring::poll(|| console.client.top::<Top>(request)).await;
+        let top = wiring::poll(|| console.client.top(request)).await;
         match top {
             Ok(top) => console.usage.lock().record(wiring::now(), &top),
             // The plots have a gap then.

@@ -7,7 +7,6 @@ use crossterm::terminal;
 use futures::StreamExt;
 use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
-use serde_json::Value;
 use tokio::sync::mpsc;
 
 use crate::cli::args::{Exec, Run};
@@ -75,8 +74,8 @@ async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {
         deployment: deployment.to_owned(),
         service: service.to_owned(),
     };
-    let begun: Value = with_retries(|| client.run_now(request.clone())).await?;
-    let id = begun["replica"].as_str().unwrap_or_default().to_owned();
+    let begun = with_retries(|| client.run_now(request.clone())).await?;
+    let id = &begun.replica;
     context
         .printer
         .document(&begun, |_| format!("Started {id}\n"))

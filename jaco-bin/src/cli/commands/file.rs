@@ -7,7 +7,6 @@ use jaco_core::cluster::files::word;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::file::{FileList, FileRow};
-use serde_json::Value;
 
 use crate::cli::args::FileCommand;
 use crate::cli::printer::{row, table};
@@ -39,7 +38,7 @@ pub(in crate::cli) async fn run(
                      `printf %s` writes none",
                 );
             }
-            let set: Value = with_retries(|| client.set_file(request.clone())).await?;
+            let set = with_retries(|| client.set_file(request.clone())).await?;
             let line = format!("Set {word} {name}\n");
             context.printer.document(&set, |_| line)
         }
@@ -57,7 +56,7 @@ pub(in crate::cli) async fn run(
             context.printer.document(&file, history)
         }
         FileCommand::Remove { name } => {
-            let gone: Value = with_retries(|| client.remove_file(request(&name))).await?;
+            let gone = with_retries(|| client.remove_file(request(&name))).await?;
             let line = format!("Removed {word} {name}\n");
             context.printer.document(&gone, |_| line)
         }

@@ -5,96 +5,65 @@ use jaco_core::view::deployment::DeploymentDetail;
 use jaco_core::view::network::NetworkDetail;
 use jaco_core::view::replica::ReplicaDetail;
 use jaco_core::view::route::DomainDetail;
-use jaco_core::view::status::Status;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::cli::args::GetCommand;
-use crate::cli::printer::{row, table, upper};
-use crate::cli::wiring::{client, messages, with_retries};
+use crate::cli::printer::{row, sorted, table, upper};
+use crate::cli::wiring::{GetQuery, client, with_retries};
 use crate::cli::{Context, Failure};
 
 use super::status;
 
 pub(in crate::cli) async fn run(context: &Context, command: GetCommand) -> Result<(), Failure> {
+    let (client, printer) = (client(&context.global)?, context.printer);
+    let query = |name: &str| GetQuery {
+        consistent: context.global.consistent,
+        ..GetQuery::named(name)
+    };
+    let matches =
+        |filter: &Option<String>, value: &str| filter.as_ref().is_none_or(|it| it == value);
     match command {
         GetCommand::Deployments => {
-            list(context, "deployments", &[], |s| {
-                status::deployments(&s.deployments)
-            })
-            .await
+            let list = with_retries(|| client.get_deployments(query(""))).await?;
+            printer.document(&sorted(&list)?, |_| status::deployments(&list.deployments))
         }
         GetCommand::Replicas {
             deployment,
             service,
         } => {
-            let wanted = [("deployment", deployment), ("service", service)];
-            list(context, "replicas", &wanted, |s| {
-                status::replicas(&s.replicas)
-            })
-            .await
+            let mut list = with_retries(|| client.get_replicas(query(""))).await?;
+            list.replicas.retain(|row| {
+                matches(&deployment, row.deployment.as_str())
+                    && matches(&service, row.service.as_str())
+            });
+            printer.document(&sorted(&list)?, |_| status::replicas(&list.replicas))
         }
         GetCommand::Routes { domain } => {
-            let wanted = [("domain", domain)];
-            list(context, "routes", &wanted, |s| status::routes(&s.routes)).await
+            let mut list = with_retries(|| client.get_routes(query(""))).await?;
+            list.routes
+                .retain(|row| matches(&domain, row.domain.as_str()));
+            printer.document(&sorted(&list)?, |_| status::routes(&list.routes))
         }
         GetCommand::Deployment { name, show_secrets } => {
-            get(context, "deployment", name, show_secrets, deployment).await
+            let query = GetQuery {
+                show_secrets,
+                ..query(&name)
+            };
+            let detail = with_retries(|| client.get_deployment(query.clone())).await?;
+            printer.document(&detail, deployment)
         }
-        GetCommand::Replica { id } => get(context, "replica", id, false, replica).await,
-        GetCommand::Route { domain } => get(context, "route", domain, false, route).await,
-        GetCommand::Network { name } => get(context, "network", name, false, network).await,
+        GetCommand::Replica { id } => {
+            let detail = with_retries(|| client.get_replica(query(&id))).await?;
+            printer.document(&detail, replica)
+        }
+        GetCommand::Route { domain } => {
+            let detail = with_retries(|| client.get_route(query(&domain))).await?;
+            printer.document(&detail, route)
+        }
+        GetCommand::Network { name } => {
+            let detail = with_retries(|| client.get_network(query(&name))).await?;
+            printer.document(&detail, network)
+        }
     }
-}
-
-async fn fetch<T: DeserializeOwned>(
-    context: &Context,
-    kind: &str,
-    name: String,
-    show_secrets: bool,
-) -> Result<T, Failure> {
-    let client = client(&context.global)?;
-    let request = messages::GetRequest {
-        kind: kind.to_owned(),
-        name,
-        show_secrets,
-        consistent: context.global.consistent,
-    };
-    with_retries(|| client.get(request.clone())).await
-}
-
-pub(super) async fn get<T: DeserializeOwned + Serialize>(
-    context: &Context,
-    kind: &str,
-    name: String,
-    show_secrets: bool,
-    render: impl FnOnce(&T) -> String,
-) -> Result<(), Failure> {
-    let value: T = fetch(context, kind, name, show_secrets).await?;
-    context.printer.document(&value, render)
-}
-
-/// A list is a part of a status document, and is printed like it. Only rows with the wanted values
-/// are shown.
-async fn list(
-    context: &Context,
-    kind: &str,
-    wanted: &[(&str, Option<String>)],
-    render: impl FnOnce(&Status) -> String,
-) -> Result<(), Failure> {
-    let mut answer: Value = fetch(context, kind, String::new(), false).await?;
-    if let Some(rows) = answer[kind].as_array_mut() {
-        let has = |row: &Value, (key, value): &(&str, Option<String>)| {
-            value.as_ref().is_none_or(|value| row[*key] == **value)
-        };
-        rows.retain(|row| wanted.iter().all(|it| has(row, it)));
-    }
-    context.printer.document(&answer, |answer| {
-        let mut whole = serde_json::to_value(Status::default()).unwrap_or_default();
-        whole[kind] = answer[kind].clone();
-        render(&serde_json::from_value(whole).unwrap_or_default())
-    })
 }
 
 fn deployment(detail: &DeploymentDetail) -> String {

@@ -1,7 +1,6 @@
 //! `network`: the networks that deployments share.
 
 use jaco_core::view::network::SharedNetworks;
-use serde_json::Value;
 
 use crate::cli::args::NetworkCommand;
 use crate::cli::printer::{row, table};
@@ -26,13 +25,13 @@ pub(in crate::cli) async fn run(context: &Context, command: NetworkCommand) -> R
             })
         }
         NetworkCommand::Create { name } => {
-            let made: Value = with_retries(|| client.create_network(request(&name))).await?;
+            let made = with_retries(|| client.create_network(request(&name))).await?;
             context.printer.document(&made, |_| {
                 format!("Created {name}. Compose files join it with `external: true`.\n")
             })
         }
         NetworkCommand::Remove { name } => {
-            let gone: Value = with_retries(|| client.remove_network(request(&name))).await?;
+            let gone = with_retries(|| client.remove_network(request(&name))).await?;
             context
                 .printer
                 .document(&gone, |_| format!("Removed {name}\n"))

@@ -6,7 +6,7 @@ mod remove;
 use std::time::{Duration, Instant};
 
 use jaco_core::view::cluster::{ClusterStatus, NodeList, NodeRow, Usage};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::args::{LabelChange, NodeCommand};
 use crate::cli::printer::{row, table, upper};
@@ -44,7 +44,7 @@ pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Resu
         NodeCommand::Drain { hostname, no_wait } => drain::run(context, hostname, !no_wait).await,
         NodeCommand::Undrain { hostname } => {
             let answer = drain::set(context, &hostname, false).await?;
-            let words = |_: &Value| format!("{hostname} takes replicas again\n");
+            let words = |_: &_| format!("{hostname} takes replicas again\n");
             context.printer.document(&answer, words)
         }
         NodeCommand::Label { hostname, labels } => label(context, hostname, labels).await,
@@ -105,14 +105,14 @@ async fn join(context: &Context, peer: String, token: String) -> Result<(), Fail
             .map_err(|error| crate::cli::exit::file("read CA certificate", path, &error))?,
         None => String::new(),
     };
-    let answer: Value = client
+    let answer = client
         .join(messages::JoinRequest {
             peer,
             token,
             ca_cert,
         })
         .await?;
-    let hostname = answer["hostname"].as_str().unwrap_or_default().to_owned();
+    let hostname = answer.hostname.to_string();
     let begin = Instant::now();
     loop {
         let request = messages::ReadRequest { consistent: false };
@@ -226,10 +226,10 @@ async fn label(
             None => request.remove.push(key),
         }
     }
-    let answer: Value = with_retries(|| client.label_node(request.clone())).await?;
+    let answer = with_retries(|| client.label_node(request.clone())).await?;
     context.printer.document(&answer, |answer| {
-        let labels = answer["labels"].as_object().into_iter().flatten();
-        let words = labels.map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or_default()));
+        let labels = answer.labels.iter();
+        let words = labels.map(|(k, v)| format!("{k}={v}"));
         format!("{hostname}: {}\n", words.collect::<Vec<_>>().join(","))
     })
 }

@@ -1,7 +1,6 @@
 //! `notify add`, `list`, `remove`, `test`.
 
 use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
-use serde_json::Value;
 
 use super::doctor::FOUND;
 use super::file;
@@ -23,12 +22,9 @@ pub(in crate::cli) async fn run(context: &Context, command: NotifyCommand) -> Re
                 address: String::from_utf8_lossy(&typed).trim().to_owned(),
                 name,
             };
-            let done: Value = with_retries(|| client.add_receiver(request.clone())).await?;
+            let done = with_retries(|| client.add_receiver(request.clone())).await?;
             context.printer.document(&done, |done| {
-                format!(
-                    "{} took a test message, and is notified now\n",
-                    name_in(done)
-                )
+                format!("{} took a test message, and is notified now\n", done.name)
             })
         }
         NotifyCommand::List => {
@@ -38,10 +34,10 @@ pub(in crate::cli) async fn run(context: &Context, command: NotifyCommand) -> Re
         }
         NotifyCommand::Remove { name } => {
             let request = named(name);
-            let done: Value = with_retries(|| client.remove_receiver(request.clone())).await?;
+            let done = with_retries(|| client.remove_receiver(request.clone())).await?;
             context
                 .printer
-                .document(&done, |done| format!("{} removed\n", name_in(done)))
+                .document(&done, |done| format!("{} removed\n", done.name))
         }
         NotifyCommand::Test { name } => {
             let request = named(name.unwrap_or_default());
@@ -54,10 +50,6 @@ pub(in crate::cli) async fn run(context: &Context, command: NotifyCommand) -> Re
             }
         }
     }
-}
-
-fn name_in(done: &Value) -> &str {
-    done["name"].as_str().unwrap_or_default()
 }
 
 fn render(list: &ReceiverList) -> String {

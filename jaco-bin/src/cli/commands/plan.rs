@@ -10,10 +10,10 @@ use jaco_core::view::replica::ReplicaDetail;
 
 use crate::cli::args::Plan;
 use crate::cli::printer::upper;
-use crate::cli::wiring::{client, messages, with_retries};
+use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-use super::{apply, get};
+use super::apply;
 
 pub(in crate::cli) async fn run(context: &Context, args: &Plan) -> Result<(), Failure> {
     let here = || args.lose.is_none().then_some(Path::new("jaco.yaml"));
@@ -61,7 +61,13 @@ fn told(forecast: &Forecast) -> String {
 }
 
 pub(in crate::cli) async fn why(context: &Context, replica: String) -> Result<(), Failure> {
-    get::get(context, "replica", replica, false, reasons).await
+    let client = client(&context.global)?;
+    let query = GetQuery {
+        consistent: context.global.consistent,
+        ..GetQuery::named(replica)
+    };
+    let detail = with_retries(|| client.get_replica(query.clone())).await?;
+    context.printer.document(&detail, reasons)
 }
 
 fn reasons(detail: &ReplicaDetail) -> String {

@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal};
 
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::view::registry::RegistryList;
-use serde_json::Value;
 
 use crate::cli::args::RegistryCommand;
 use crate::cli::printer::{row, table};
@@ -31,9 +30,9 @@ pub(in crate::cli) async fn run(
                 password: password(password_stdin)?,
                 registry,
             };
-            let done: Value = with_retries(|| client.log_in_to_registry(request.clone())).await?;
+            let done = with_retries(|| client.log_in_to_registry(request.clone())).await?;
             context.printer.document(&done, |done| {
-                format!("Logged in to {} on all nodes\n", name(done))
+                format!("Logged in to {} on all nodes\n", done.registry)
             })
         }
         RegistryCommand::Logout { registry } => {
@@ -41,10 +40,10 @@ pub(in crate::cli) async fn run(
                 name: registry,
                 consistent,
             };
-            let done: Value = with_retries(|| client.log_out_of_registry(request.clone())).await?;
+            let done = with_retries(|| client.log_out_of_registry(request.clone())).await?;
             context
                 .printer
-                .document(&done, |done| format!("Logged out of {}\n", name(done)))
+                .document(&done, |done| format!("Logged out of {}\n", done.registry))
         }
         RegistryCommand::List => {
             let request = messages::ReadRequest { consistent };
@@ -52,10 +51,6 @@ pub(in crate::cli) async fn run(
             context.printer.document(&list, render)
         }
     }
-}
-
-fn name(done: &Value) -> &str {
-    done["registry"].as_str().unwrap_or_default()
 }
 
 fn ask_username(registry: &str) -> Result<String, Failure> {

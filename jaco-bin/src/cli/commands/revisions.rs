@@ -5,11 +5,10 @@ use std::path::Path;
 
 use jaco_core::view::changes::Applied;
 use jaco_core::view::deployment::{DeploymentDetail, History};
-use serde_json::Value;
 
 use crate::cli::args::Scaling;
 use crate::cli::printer::{row, table};
-use crate::cli::wiring::{client, messages, with_retries};
+use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure, exit, go_output};
 
 /// The exit code when a question was answered with no.
@@ -21,7 +20,7 @@ pub(in crate::cli) async fn delete(context: &Context, deployment: String) -> Res
         name: deployment.clone(),
         consistent: false,
     };
-    let answer: Value = with_retries(|| client.delete(request.clone())).await?;
+    let answer = with_retries(|| client.delete(request.clone())).await?;
     context.printer.document(&answer, |_| {
         go_output::either(
             format!("Deleting {deployment}\n"),
@@ -46,13 +45,12 @@ pub(in crate::cli) async fn rollback(
 
 pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let get = messages::GetRequest {
-        kind: "deployment".to_owned(),
-        name: target.deployment.clone(),
-        ..messages::GetRequest::default()
-    };
+    let query = GetQuery::named(&target.deployment);
     // A wrong target is reported by the change itself.
-    let deployment: Option<DeploymentDetail> = with_retries(|| client.get(get.clone())).await.ok();
+    let deployment: Option<DeploymentDetail> =
+        with_retries(|| client.get_deployment(query.clone()))
+            .await
+            .ok();
     let services = deployment
         .iter()
         .flat_map(|deployment| &deployment.services);

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use jaco_core::view::cluster::ClusterStatus;
 use jaco_core::view::keys::{RotatedKey, Rotation};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
@@ -19,7 +19,7 @@ pub(in crate::cli) async fn run(context: &Context, key: RotatedKey) -> Result<()
         ca: key == RotatedKey::Ca,
         state_key: key == RotatedKey::StateKey,
     };
-    let _: Value = with_retries(|| client.rotate_keys(request)).await?;
+    with_retries(|| client.rotate_keys(request)).await?;
     let begun = Instant::now();
     let left = loop {
         let request = messages::ReadRequest { consistent: true };

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use jaco_core::cluster::node::FailedUpgrade;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::release::{Release, Version, architecture};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::cli::args::SelfUpgrade;
 use crate::cli::programs::{Programs, Unpacked, unpack};
 use crate::cli::releases::{SignedRelease, unverified};
-use crate::cli::wiring::{local_client, messages, now};
+use crate::cli::wiring::{local_client, now};
 use crate::cli::{Context, Failure, systemd};
 
 /// How long `jacod --version` may take.
@@ -164,8 +164,7 @@ async fn restart(context: &Context, programs: &Programs) -> bool {
     }
     let client = local_client(&context.global);
     let answers = async {
-        let question = messages::ReadRequest { consistent: false };
-        while client.cluster_status::<Value>(question).await.is_err() || !runs(programs) {
+        while client.ping().await.is_err() || !runs(programs) {
             sleep(POLL_INTERVAL).await;
         }
     };

@@ -33,8 +33,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &Status) -> Result<(), 
     }
     let in_place = std::io::stdout().is_terminal() && context.printer.is_table();
     loop {
-        let mut stream =
-            Box::pin(with_retries(|| client.watch_status::<StatusView>(request.clone())).await?);
+        let mut stream = Box::pin(with_retries(|| client.watch_status(request.clone())).await?);
         while let Some(status) = stream.next().await {
             let Ok(status) = status else { break };
             if in_place {

@@ -3,7 +3,7 @@
 use jaco_core::id::DeploymentName;
 use jaco_core::time::Timestamp;
 use jaco_core::view::cluster::TokenList;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::args::{IssueToken, TokenCommand};
 use crate::cli::printer::{row, table};
@@ -28,7 +28,7 @@ pub(in crate::cli) async fn run(context: &Context, command: TokenCommand) -> Res
                 name: name.clone(),
                 force,
             };
-            let answer: Value = with_retries(|| client.revoke_token(request.clone())).await?;
+            let answer = with_retries(|| client.revoke_token(request.clone())).await?;
             context
                 .printer
                 .document(&answer, |_| format!("Revoked {name}\n"))

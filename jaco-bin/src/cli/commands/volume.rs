@@ -5,7 +5,7 @@ use std::path::Path;
 use futures::StreamExt;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::args::{VolumeCommand, VolumeName};
 use crate::cli::printer::{row, table};
@@ -48,9 +48,9 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
         VolumeCommand::Remove { volume } => {
             let client = client(&context.global)?;
             let request = request(&volume);
-            let gone: Value = with_retries(|| client.remove_volume(request.clone())).await?;
+            let gone = with_retries(|| client.remove_volume(request.clone())).await?;
             context.printer.document(&gone, |gone| {
-                let node = gone["node"].as_str().unwrap_or_default();
+                let node = &gone.node;
                 format!("Removed {} from {node}\n", full_name(&volume))
             })
         }

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::cli::Failure;
 use crate::cli::args::Global;
+use crate::cli::printer::sorted;
 use crate::cli::wiring::{client, messages, with_retries};
 
 /// Bytes of a request; names are short.
@@ -54,7 +55,7 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
                 deployment,
                 service,
             };
-            with_retries(|| client.restart(request.clone())).await
+            sorted(&with_retries(|| client.restart(request.clone())).await?)
         }
         Action::Scale {
             deployment,
@@ -66,21 +67,21 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
                 service,
                 replicas,
             };
-            with_retries(|| client.scale(request.clone())).await
+            sorted(&with_retries(|| client.scale(request.clone())).await?)
         }
         Action::Rollback { deployment, to } => {
             let request = messages::RollbackRequest {
                 deployment,
                 to: Some(to),
             };
-            with_retries(|| client.rollback(request.clone())).await
+            sorted(&with_retries(|| client.rollback(request.clone())).await?)
         }
         Action::Drain { node, drain } => {
             let request = messages::DrainNodeRequest {
                 hostname: node,
                 drain,
             };
-            with_retries(|| client.drain_node(request.clone())).await
+            sorted(&with_retries(|| client.drain_node(request.clone())).await?)
         }
     }
 }

@@ -12,7 +12,8 @@ use super::page::{self, Body};
 use crate::cli::Failure;
 use crate::cli::commands::logs;
 use crate::cli::commands::target::moment;
-use crate::cli::wiring::{messages, poll};
+use crate::cli::printer::sorted;
+use crate::cli::wiring::{GetQuery, messages, poll};
 
 /// Lines that a log begins with.
 const TAIL: u32 = 300;
@@ -23,34 +24,32 @@ impl Console {
         let client = &self.client;
         let now = messages::ReadRequest { consistent: false };
         match *what {
-            ["cluster"] => poll(|| client.cluster_status(now)).await,
-            ["doctor"] => poll(|| client.diagnose(now)).await,
-            ["rights"] => poll(|| client.own_rights(messages::Empty {})).await,
-            ["status"] => poll(|| client.status(messages::StatusRequest::default())).await,
-            ["top"] => poll(|| client.top(now)).await,
+            ["cluster"] => sorted(&poll(|| client.cluster_status(now)).await?),
+            ["doctor"] => sorted(&poll(|| client.diagnose(now)).await?),
+            ["rights"] => sorted(&poll(|| client.own_rights(messages::Empty {})).await?),
+            ["status"] => {
+                sorted(&poll(|| client.status(messages::StatusRequest::default())).await?)
+            }
+            ["top"] => sorted(&poll(|| client.top(now)).await?),
             ["usage"] => Ok(json!(*self.usage.lock())),
             ["audit", since] => {
                 let request = messages::AuditRequest {
                     since: moment(Some(since))?,
                     ..messages::AuditRequest::default()
                 };
-                poll(|| client.audit(request.clone())).await
+                sorted(&poll(|| client.audit(request.clone())).await?)
             }
             ["history", deployment] => {
                 let request = messages::NameRequest {
                     name: deployment.to_owned(),
                     consistent: false,
                 };
-                poll(|| client.history(request.clone())).await
+                sorted(&poll(|| client.history(request.clone())).await?)
             }
-            [kind @ ("deployment" | "replica"), name] => {
-                let request = messages::GetRequest {
-                    kind: kind.to_owned(),
-                    name: name.to_owned(),
-                    ..messages::GetRequest::default()
-                };
-                poll(|| client.get(request.clone())).await
+            ["deployment", name] => {
+                sorted(&poll(|| client.get_deployment(GetQuery::named(name))).await?)
             }
+            ["replica", name] => sorted(&poll(|| client.get_replica(GetQuery::named(name))).await?),
             _ => {
                 let message = format!("the console has no document {}", what.join("/"));
                 Err(Error::new(ErrorCode::ValidationFailed, message).into())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::view::cluster::{NodeList, NodeRow};
-use serde_json::Value;
+use jaco_core::view::receipt::NodeDraining;
 
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
@@ -25,7 +25,11 @@ pub(super) async fn run(context: &Context, hostname: String, waits: bool) -> Res
 }
 
 /// Wants the node drained, or not.
-pub(super) async fn set(context: &Context, hostname: &str, drain: bool) -> Result<Value, Failure> {
+pub(super) async fn set(
+    context: &Context,
+    hostname: &str,
+    drain: bool,
+) -> Result<NodeDraining, Failure> {
     let client = client(&context.global)?;
     let request = messages::DrainNodeRequest {
         hostname: hostname.to_owned(),

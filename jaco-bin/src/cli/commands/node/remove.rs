@@ -1,12 +1,12 @@
 //! `node remove`, and what is to be done about a node that strangers may have.
 
 use jaco_core::cluster::node::NodeStatus;
-use jaco_core::view::keys::ExposedSecrets;
-use serde_json::Value;
+use jaco_core::view::keys::NodeExposure;
 
 use super::drain;
 use crate::cli::commands::rotate::NEW_STATE_KEY;
 use crate::cli::exit::INTERRUPTED;
+use crate::cli::printer::sorted;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
 
@@ -36,8 +36,7 @@ pub(super) async fn run(
             force,
             compromised,
         };
-        let removed: Value = with_retries(|| client.remove_node(request.clone())).await?;
-        Ok(removed)
+        with_retries(|| client.remove_node(request.clone())).await
     };
     let removed = tokio::select! {
         removed = work => removed,
@@ -55,20 +54,23 @@ pub(super) async fn run(
         });
     }
     let answer = removed?;
-    let exposed = serde_json::from_value(answer["exposed"].clone()).unwrap_or_default();
-    let files = answer["exposed"]["cluster_files"].clone();
-    let files: Vec<String> = serde_json::from_value(files).unwrap_or_default();
-    context.printer.document(&answer, |_| match compromised {
-        false => go_output::either(
-            format!("{hostname} removed\n"),
-            format!("Removed node {hostname}\n"),
-        ),
-        true => format!("{hostname} removed\n{}", advice(&exposed, &files)),
-    })
+    context
+        .printer
+        .document(&sorted(&answer)?, |_| match &answer.exposed {
+            None => go_output::either(
+                format!("{hostname} removed\n"),
+                format!("Removed node {hostname}\n"),
+            ),
+            Some(exposure) => format!("{hostname} removed\n{}", advice(exposure)),
+        })
 }
 
 /// What that node could read and only a person can replace.
-fn advice(exposed: &ExposedSecrets, cluster_files: &[String]) -> String {
+fn advice(exposure: &NodeExposure) -> String {
+    let NodeExposure {
+        secrets: exposed,
+        cluster_files,
+    } = exposure;
     let mut text = "\nJACO is replacing the CA, the state key and all certificate keys; `jaco \
                     cluster status` shows the progress.\n"
         .to_owned();

@@ -1,0 +1,153 @@
+//! The table of API calls: `client method = service::rpc(request) -> answer`.
+//!
+//! `build.rs` puts each answer type into the generated gRPC client and server trait, and `stubs.rs`
+//! turns each row into a method of [`Client`](super::Client). A caller or a handler that uses
+//! another type does not compile. Paths of answers start in `jaco_core`.
+//!
+//! Calls that carry bytes (archives, logs, exec) have protobuf answers; they are in `client.rs`.
+
+calls! {
+    // One JSON answer.
+    documents {
+        /// Joins the daemon to a cluster.
+        join = ClusterClient::join(JoinRequest) -> view::receipt::NodeJoined;
+        /// Returns the cluster and its members.
+        cluster_status = ClusterClient::status(ReadRequest) -> view::cluster::ClusterStatus;
+        /// Lists the nodes with their resources.
+        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeList;
+        /// Lists the shared networks.
+        networks = ClusterClient::networks(ReadRequest) -> view::network::SharedNetworks;
+        /// Creates a shared network.
+        create_network = ClusterClient::create_network(NameRequest)
+            -> view::receipt::NetworkCreated;
+        /// Removes an unused shared network.
+        remove_network = ClusterClient::remove_network(NameRequest)
+            -> view::receipt::NetworkRemoved;
+        /// Runs the network checks on every node.
+        check_network = ClusterClient::check_network(Empty) -> view::check::NetworkCheck;
+        /// Returns current and upcoming problems.
+        diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
+        /// Returns the resource usage of nodes and replicas.
+        top = ClusterClient::top(ReadRequest) -> view::top::Top;
+        /// Lists the registries that the cluster has credentials for.
+        registries = ClusterClient::registries(ReadRequest) -> view::registry::RegistryList;
+        /// Stores the credential of a registry.
+        log_in_to_registry = ClusterClient::log_in_to_registry(RegistryLogin)
+            -> view::receipt::RegistryLoggedIn;
+        /// Removes the credential of a registry.
+        log_out_of_registry = ClusterClient::log_out_of_registry(NameRequest)
+            -> view::receipt::RegistryLoggedOut;
+        /// Returns the backup schedule.
+        backup_schedule = ClusterClient::backup_schedule(ReadRequest)
+            -> view::backup::ScheduledBackups;
+        /// Sets the backup schedule.
+        schedule_backups = ClusterClient::schedule_backups(ScheduleBackupsRequest)
+            -> view::receipt::BackupScheduleSet;
+        /// Removes the backup schedule.
+        end_backup_schedule = ClusterClient::end_backup_schedule(Empty)
+            -> view::receipt::BackupScheduleRemoved;
+        /// Lists the images on every node.
+        images = ClusterClient::images(Empty) -> view::image::ImageList;
+        /// Removes unused images now.
+        prune_images = ClusterClient::prune_images(Empty) -> view::image::ImageList;
+        /// Starts or ends the drain of a node.
+        drain_node = ClusterClient::drain_node(DrainNodeRequest) -> view::receipt::NodeDraining;
+        /// Sets or removes labels of a node.
+        label_node = ClusterClient::label_node(LabelNodeRequest) -> view::receipt::NodeLabels;
+        /// Removes a node from the cluster.
+        remove_node = ClusterClient::remove_node(RemoveNodeRequest) -> view::receipt::NodeRemoved;
+        /// Starts the rotation of cluster keys.
+        rotate_keys = ClusterClient::rotate_keys(RotateKeysRequest)
+            -> view::receipt::RotationsStarted;
+        /// Checks and commits manifests.
+        apply = DeployClient::apply(ApplyRequest) -> view::changes::Applied;
+        /// Predicts the effect of an apply, or of losing a node.
+        plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
+        /// Deletes a deployment.
+        delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
+        /// Restores an older revision.
+        rollback = DeployClient::rollback(RollbackRequest) -> view::changes::Applied;
+        /// Orders a certificate now.
+        renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest)
+            -> view::receipt::CertificateOrdering;
+        /// Changes a replica count.
+        scale = DeployClient::scale(ScaleRequest) -> view::changes::Applied;
+        /// Replaces replicas with new ones.
+        restart = DeployClient::restart(RestartRequest) -> view::changes::Applied;
+        /// Starts a run of a scheduled service.
+        run_now = DeployClient::run_now(RestartRequest) -> view::receipt::RunStarted;
+        /// Returns deployments, replicas, routes and certificates.
+        status = DeployClient::status(StatusRequest) -> view::status::Status;
+        /// Lists the kept revisions.
+        history = DeployClient::history(NameRequest) -> view::deployment::History;
+        /// Lists the secrets or configs of the cluster.
+        files = FileClient::list(FileRequest) -> view::file::FileList;
+        /// Sets a secret or config.
+        set_file = FileClient::set(SetFileRequest) -> view::receipt::FileStored;
+        /// Removes an unused secret or config.
+        remove_file = FileClient::remove(FileRequest) -> view::receipt::FileRemoved;
+        /// Lists the receivers of notifications.
+        receivers = NotifyClient::list(ReadRequest) -> view::receiver::ReceiverList;
+        /// Adds a receiver.
+        add_receiver = NotifyClient::add(ReceiverRequest) -> view::receipt::ReceiverAdded;
+        /// Removes a receiver.
+        remove_receiver = NotifyClient::remove(NameRequest) -> view::receipt::ReceiverRemoved;
+        /// Sends test messages.
+        test_receivers = NotifyClient::test(NameRequest) -> view::receiver::ReceiverTests;
+        /// Lists the volumes of deployments.
+        volumes = VolumeClient::list(ReadRequest) -> view::volume::VolumeList;
+        /// Removes an unused volume.
+        remove_volume = VolumeClient::remove(VolumeRequest) -> view::receipt::VolumeRemoved;
+        /// Revokes an operator token.
+        revoke_token = TokenClient::revoke(RevokeTokenRequest) -> view::receipt::TokenRevoked;
+        /// Lists the operator tokens.
+        tokens = TokenClient::list(ReadRequest) -> view::cluster::TokenList;
+        /// Returns the caller's name and rights.
+        own_rights = TokenClient::own(Empty) -> view::cluster::OwnRights;
+        /// Returns the audit log.
+        audit = AuditClient::list(AuditRequest) -> view::cluster::AuditLog;
+    }
+    // A stream of JSON answers.
+    streams {
+        /// Streams the status, now and after each change.
+        watch_status = WatchClient::status(StatusRequest) -> view::status::Status;
+        /// Streams the matching events, including new ones.
+        follow_audit = AuditClient::follow(AuditRequest) -> cluster::audit::Event;
+    }
+    // A stream of requests, then one JSON answer.
+    uploads {
+        /// Uploads an image to the nodes.
+        upload_image = DeployClient::push_image(ImagePiece) -> view::image::ImagePush;
+        /// Uploads an archive into a volume.
+        upload_volume = VolumeClient::restore(VolumePiece) -> view::volume::VolumeRow;
+    }
+    // The kinds of `Deploy.Get`.
+    kinds {
+        /// Lists the deployments.
+        get_deployments = "deployments" -> view::status::DeploymentList;
+        /// Lists the replicas.
+        get_replicas = "replicas" -> view::status::ReplicaList;
+        /// Lists the routes.
+        get_routes = "routes" -> view::status::RouteList;
+        /// Lists the certificates.
+        get_certs = "certs" -> view::cert::CertList;
+        /// Returns a deployment with its manifests.
+        get_deployment = "deployment" -> view::deployment::DeploymentDetail;
+        /// Returns a replica with the reasons for its placement.
+        get_replica = "replica" -> view::replica::ReplicaDetail;
+        /// Returns the routes of a domain.
+        get_route = "route" -> view::route::DomainDetail;
+        /// Returns a network with its addresses.
+        get_network = "network" -> view::network::NetworkDetail;
+    }
+    // One protobuf answer.
+    messages {
+        /// Creates a cluster.
+        init = ClusterClient::init(InitRequest) -> InitAnswer;
+        /// Issues a join token.
+        issue_join_token = ClusterClient::issue_join_token(IssueJoinTokenRequest)
+            -> JoinTokenAnswer;
+        /// Issues an operator token.
+        issue_token = TokenClient::issue(IssueTokenRequest) -> IssueTokenAnswer;
+    }
+}

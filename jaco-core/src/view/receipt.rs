@@ -1,0 +1,155 @@
+//! The answers that confirm a change.
+//!
+//! Fields are in alphabetical order, because `-o json` prints them in that order.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::keys::{NodeExposure, Rotation};
+use crate::cluster::incidents::ReceiverKind;
+use crate::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId};
+use crate::images::registries::RegistryName;
+use crate::manifest::spec::FileKind;
+
+/// The answer to `jaco node join`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeJoined {
+    pub hostname: NodeName,
+    pub joined: bool,
+}
+
+/// The answer to `jaco node drain` and `jaco node undrain`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeDraining {
+    pub draining: bool,
+    pub hostname: NodeName,
+}
+
+/// The answer to `jaco node label`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeLabels {
+    pub hostname: NodeName,
+    pub labels: BTreeMap<String, String>,
+}
+
+/// The answer to `jaco node remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeRemoved {
+    /// Present if the node was removed as compromised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exposed: Option<NodeExposure>,
+    pub hostname: NodeName,
+    pub removed: bool,
+}
+
+/// The key rotations in progress, including the requested ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotationsStarted {
+    pub rotations: Vec<Rotation>,
+}
+
+/// The answer to `jaco network create`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkCreated {
+    pub created: bool,
+    pub name: String,
+}
+
+/// The answer to `jaco network remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkRemoved {
+    pub name: String,
+    pub removed: bool,
+}
+
+/// The answer to `jaco registry login`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistryLoggedIn {
+    pub registry: RegistryName,
+}
+
+/// The answer to `jaco registry logout`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistryLoggedOut {
+    pub registry: RegistryName,
+    pub removed: bool,
+}
+
+/// The answer to `jaco backup schedule <destination>`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupScheduleSet {
+    pub destination: String,
+    /// True if the leader writes one backup for all nodes.
+    pub shared: bool,
+}
+
+/// The answer to `jaco backup schedule remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupScheduleRemoved {
+    pub removed: bool,
+}
+
+/// The answer to `jaco delete`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeploymentDeleting {
+    pub deleting: bool,
+    pub deployment: DeploymentName,
+}
+
+/// A run of a scheduled service that was started on request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunStarted {
+    pub replica: ReplicaId,
+}
+
+/// The answer to `jaco cert renew`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateOrdering {
+    pub domain: Domain,
+    pub ordering: bool,
+}
+
+/// The answer to `jaco secret set` and `jaco config set`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileStored {
+    pub kind: FileKind,
+    pub name: String,
+}
+
+/// The answer to `jaco secret remove` and `jaco config remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileRemoved {
+    pub kind: FileKind,
+    pub name: String,
+    pub removed: bool,
+}
+
+/// The answer to `jaco notify add`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReceiverAdded {
+    pub kind: ReceiverKind,
+    pub name: ReceiverName,
+}
+
+/// The answer to `jaco notify remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReceiverRemoved {
+    pub name: ReceiverName,
+    pub removed: bool,
+}
+
+/// The answer to `jaco token revoke`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenRevoked {
+    pub name: Identity,
+    pub revoked: bool,
+}
+
+/// The answer to `jaco volume remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeRemoved {
+    pub deployment: DeploymentName,
+    pub node: NodeName,
+    pub volume: String,
+}
