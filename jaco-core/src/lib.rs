@@ -25,5 +25,6 @@ pub mod secret;
 mod serde_text;
 pub mod time;
 pub mod trace;
+pub mod use_cases;
 pub mod view;
 pub mod volumes;

@@ -89,6 +89,7 @@ mod top;
 mod traffic_props;
 mod unnamed_volumes;
 mod usage_props;
+mod use_cases;
 mod volumes_props;
 mod voters_props;
 mod which_address;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, precheck};
+use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, precheck, version_skew};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower, MAX_ENTRY};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, Measured, Meter};
@@ -239,10 +239,10 @@ impl Shared {
         let answer = answer.map_err(|_| ConsensusError::Unknown)?;
         let answer = match answer {
             Ok(answer) => answer,
-            // It does not know the command at all. Members repeat theirs until it does.
+            // The leader failed to decode the command.
             Err(status)
                 if status.code() == Code::InvalidArgument
-                    && !matches!(author, Author::Member(_)) =>
+                    && version_skew::needs_full_support(author) =>
             {
                 return Ok(Err(entry::newer_than_leader()));
             }

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, Command, vouching};
+use jaco_core::cluster::{Applied, Command, version_skew, vouching};
 use openraft::raft::AppendEntriesResponse;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::consensus::{Refusal, Shared};
@@ -38,31 +37,6 @@ pub struct Handler {
 fn decode<T: DeserializeOwned>(frame: &Frame) -> Result<T, Status> {
     serde_json::from_slice(&frame.json)
         .map_err(|error| Status::invalid_argument(format!("malformed frame: {error}")))
-}
-
-/// Whether a frame has nothing that this version does not know and would drop. What members report
-/// of themselves may have more.
-fn was_read_whole<T: Serialize>(frame: &Frame, read: &T) -> bool {
-    let sent = serde_json::from_slice(&frame.json);
-    let read = serde_json::to_value(read);
-    sent.is_ok_and(|sent| read.is_ok_and(|read| has_all(&read, &sent)))
-}
-
-/// Whether everything that was sent is in what was read, which may have defaults besides.
-fn has_all(read: &Value, sent: &Value) -> bool {
-    match (read, sent) {
-        (Value::Object(read), Value::Object(sent)) => sent
-            .iter()
-            .all(|(key, sent)| read.get(key).is_some_and(|read| has_all(read, sent))),
-        (Value::Array(read), Value::Array(sent)) => {
-            read.len() == sent.len()
-                && read
-                    .iter()
-                    .zip(sent)
-                    .all(|(read, sent)| has_all(read, sent))
-        }
-        (read, sent) => read == sent,
-    }
 }
 
 fn encode<T: Serialize>(answer: &T) -> Reply<Frame> {
@@ -142,15 +116,13 @@ impl Service for Handler {
     async fn propose(&self, request: Request<Frame>) -> Reply<Proposed> {
         let member = request.extensions().get::<CallingMember>().cloned();
         let sent = request.into_inner();
-        let proposed: (Author, Command) = decode(&sent)?;
-        let is_whole = matches!(proposed.0, Author::Member(_)) || was_read_whole(&sent, &proposed);
-        let (author, command) = proposed;
+        let (author, command): (Author, Command) = decode(&sent)?;
         let CallingMember(member) =
             member.ok_or_else(|| Status::unauthenticated("only a member can propose"))?;
-        let answer: Result<Applied, Refusal> = match entry::may_pass_on(&member, &author, &command)
-        {
+        let checked = entry::may_pass_on(&member, &author, &command)
+            .and_then(|()| version_skew::check_decoded(&sent.json, &author, &command));
+        let answer: Result<Applied, Refusal> = match checked {
             Err(refused) => Ok(Err(refused)),
-            Ok(()) if !is_whole => Ok(Err(entry::newer_than_leader())),
             Ok(()) => self.shared.lead_write(&author, command).await,
         };
         let Frame { json } = encode(&answer)?.into_inner();
@@ -173,21 +145,5 @@ impl Service for Handler {
 
     async fn understands(&self, request: Request<Frame>) -> Reply<Frame> {
         encode(&decode::<Command>(request.get_ref()).is_ok())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_command_that_would_lose_a_field_is_noticed() {
-        let read = json!({"image": "web", "ports": [{"from": 80}], "new_default": 0});
-        let same = json!({"image": "web", "ports": [{"from": 80}]});
-        let newer = json!({"image": "web", "ports": [{"from": 80, "to": 90}]});
-        assert!(has_all(&read, &same));
-        assert!(!has_all(&read, &newer));
     }
 }

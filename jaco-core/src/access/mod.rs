@@ -8,6 +8,7 @@
 //! deployments.
 
 pub mod entry;
+pub mod limits;
 pub mod logins;
 mod rights;
 pub mod rpc;

@@ -30,6 +30,7 @@ pub mod succession;
 pub mod token;
 pub mod traffic;
 pub mod usage;
+pub mod version_skew;
 pub mod volumes;
 pub mod voters;
 pub mod vouching;

@@ -1,6 +1,7 @@
 //! The operations behind the API. The API server calls this port; the daemon implements it.
 //!
 //! One trait per subject: a new call changes one of them, and one file that implements it.
+//! Operations that only combine these calls are in [`crate::use_cases`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

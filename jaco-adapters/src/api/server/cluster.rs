@@ -1,8 +1,8 @@
 //! `Cluster`: membership, keys, shared networks, registries, backups, images and diagnostics.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Rhythm};
@@ -34,8 +34,6 @@ use crate::transport::Reply;
 use crate::transport::incoming;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::cluster_server::Cluster;
-
-const MAX_JOIN_TOKEN_TTL_SECONDS: u64 = 30 * 86_400;
 
 #[async_trait]
 impl Cluster for Api {
@@ -92,18 +90,12 @@ impl Cluster for Api {
         request: Request<proto::IssueJoinTokenRequest>,
     ) -> Reply<proto::JoinTokenAnswer> {
         let (caller, request) = self.open(request)?;
-        if request.ttl_seconds == 0 || request.ttl_seconds > MAX_JOIN_TOKEN_TTL_SECONDS {
-            return Err(invalid(
-                "ttl",
-                "a join token lives between 1 second and 30 days",
-            ));
-        }
         let invitation = JoinTokenRequest {
             node: Some(request.node_name)
                 .filter(|name| !name.is_empty())
                 .map(NodeName::new),
             sans: request.sans,
-            ttl: Duration::from_secs(request.ttl_seconds),
+            ttl: limits::join_token_ttl(request.ttl_seconds).map_err(refuse)?,
         };
         let invited = self
             .control_plane

@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use jaco_core::access::{Caller, Role};
+use jaco_core::access::{Caller, Role, limits};
 use jaco_core::cluster::addresses::Scope;
-use jaco_core::cluster::apply::{admits, rollback_target};
-use jaco_core::cluster::{ClusterState, Command, Outcome, precheck};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 use jaco_core::images::push::PushedImage;
-use jaco_core::manifest::bounds::MAX_CONTENTS;
-use jaco_core::manifest::spec::DeploymentSpec;
-use jaco_core::manifest::{Bundle, parse};
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
-use jaco_core::scheduler::forecast::{self, Forecast, Scenario};
+use jaco_core::scheduler::forecast::Forecast;
+use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle};
 use jaco_core::view;
 use jaco_core::view::cert::CertList;
 use jaco_core::view::changes::Applied;
@@ -31,34 +28,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
 use super::streams::Documents;
+use super::turns::{MANIFEST_TURNS, ManifestExecutor};
 use super::{Api, backlog, given, refuse};
 use crate::api::archive::Received;
 use crate::api::calls::GetKinds;
-use crate::api::convert::{JsonReply, answer, document, invalid};
+use crate::api::convert::{JsonReply, answer, document};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::deploy_server::Deploy;
-
-fn bundle(bytes: &[u8]) -> Result<Bundle, Error> {
-    serde_json::from_slice(bytes).map_err(|error| {
-        let message = format!("the bundle is malformed: {error}");
-        Error::new(ErrorCode::ValidationFailed, message).with("field", "bundle")
-    })
-}
-
-/// The manifests of a bundle, for a caller who may read the deployment and could apply them.
-fn readable(
-    state: &ClusterState,
-    caller: &Caller,
-    bytes: &[u8],
-) -> Result<(Bundle, DeploymentSpec), Error> {
-    let bundle = bundle(bytes)?;
-    let spec = parse(&bundle)?;
-    caller.require(state, Role::Read, Some(&spec.name))?;
-    admits(state, &spec, &caller.rights)?;
-    precheck::check_revision(state, &spec, &caller.rights)?;
-    Ok((bundle, spec))
-}
 
 #[async_trait]
 impl Deploy for Api {
@@ -69,7 +46,10 @@ impl Deploy for Api {
             dry_run: request.dry_run,
             pull: request.pull,
         };
-        let bundle = self.apart(move || bundle(&request.bundle)).await?;
+        let bundle = MANIFEST_TURNS
+            .run(move || decode_bundle(&request.bundle))
+            .await
+            .map_err(refuse)?;
         let applied = self.control_plane.deploy(&caller, bundle, options).await;
         answer(&applied.map_err(refuse)?)
     }
@@ -93,10 +73,7 @@ impl Deploy for Api {
         while let Some(piece) = pieces.next().await {
             let proto::ContentPiece { data, last } = piece?;
             total += data.len();
-            if total > MAX_CONTENTS {
-                let message = format!("more than {MAX_CONTENTS} bytes of contents");
-                return Err(invalid("contents", message));
-            }
+            limits::check_upload_size(total).map_err(refuse)?;
             bytes.extend(data);
             if last {
                 let whole = std::mem::take(&mut bytes);
@@ -155,34 +132,13 @@ impl Deploy for Api {
     async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.open(request)?;
-        let proto::PlanRequest { bundle, lose, pull } = request;
-        let state = self.seen(&caller, false).await?;
-        let mut scenario = Scenario {
-            change: None,
-            loss: given(lose),
+        let query = PlanQuery {
+            bundle: Some(request.bundle).filter(|json| !json.is_empty()),
+            lose: given(request.lose),
+            pull: request.pull,
         };
-        let mut notices = Vec::new();
-        if !bundle.is_empty() {
-            let (seen, reader) = (Arc::clone(&state), caller.clone());
-            let read = self.apart(move || readable(&seen, &reader, &bundle));
-            let (bundle, mut spec) = read.await?;
-            let pinned = self
-                .control_plane
-                .pin_images(&caller, &state, &mut spec, pull);
-            notices = pinned.await;
-            let apply = Command::Apply {
-                bundle: Arc::new(bundle),
-                spec: Arc::new(spec),
-                privileged: caller.rights.allow_privileged,
-            };
-            scenario.change = Some((caller.identity.clone(), apply));
-        }
-        let forecast = self.apart(move || forecast::predict(&state, &scenario, state.clock));
-        let forecast = Forecast {
-            notices,
-            ..forecast.await?
-        };
-        answer(&forecast)
+        let forecast = self.control_plane.plan(&caller, query, &ManifestExecutor);
+        answer(&forecast.await.map_err(refuse)?)
     }
 
     async fn delete(&self, request: Request<proto::NameRequest>) -> JsonReply<DeploymentDeleting> {
@@ -201,55 +157,36 @@ impl Deploy for Api {
     async fn rollback(&self, request: Request<proto::RollbackRequest>) -> JsonReply<Applied> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
-        let to = match request.to {
-            Some(to) => to,
-            None => {
-                self.require(&caller, Role::Deploy, &deployment).await?;
-                // A node that lags behind would take an earlier revision for the current one.
-                let state = self.control_plane.state(true).await.map_err(refuse)?;
-                rollback_target(&state, &deployment).map_err(refuse)?
-            }
-        };
-        let command = Command::Rollback {
-            deployment: deployment.clone(),
-            to: Some(to),
-        };
-        self.revise(&caller, &deployment, command).await
+        let applied = self
+            .control_plane
+            .rollback(&caller, &deployment, request.to);
+        answer(&applied.await.map_err(refuse)?)
     }
 
     async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<Applied> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
-        let command = Command::Scale {
-            deployment: deployment.clone(),
-            service: ServiceName::new(request.service),
-            replicas: request.replicas,
-        };
-        self.revise(&caller, &deployment, command).await
+        let service = ServiceName::new(request.service);
+        let applied = self
+            .control_plane
+            .scale(&caller, &deployment, service, request.replicas);
+        answer(&applied.await.map_err(refuse)?)
     }
 
     async fn restart(&self, request: Request<proto::RestartRequest>) -> JsonReply<Applied> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
-        let command = Command::Restart {
-            deployment: deployment.clone(),
-            service: given(request.service),
-        };
-        self.revise(&caller, &deployment, command).await
+        let service = given(request.service);
+        let applied = self.control_plane.restart(&caller, &deployment, service);
+        answer(&applied.await.map_err(refuse)?)
     }
 
     async fn run_now(&self, request: Request<proto::RestartRequest>) -> JsonReply<RunStarted> {
         let (caller, request) = self.open(request)?;
-        let command = Command::RunNow {
-            deployment: DeploymentName::new(request.deployment),
-            service: ServiceName::new(request.service),
-        };
-        match self.write(&caller, command).await? {
-            Outcome::OneOff { replica } => answer(&RunStarted { replica }),
-            other => Err(refuse(Error::internal(format!(
-                "unexpected outcome {other:?}"
-            )))),
-        }
+        let deployment = DeploymentName::new(request.deployment);
+        let service = ServiceName::new(request.service);
+        let started = self.control_plane.run_now(&caller, &deployment, service);
+        answer(&started.await.map_err(refuse)?)
     }
 
     async fn status(
@@ -299,28 +236,6 @@ impl Deploy for Api {
     }
 }
 
-impl Api {
-    /// Commits a command that makes a new revision, and says what it changes.
-    async fn revise(
-        &self,
-        caller: &Caller,
-        deployment: &DeploymentName,
-        command: Command,
-    ) -> JsonReply<Applied> {
-        let before = self.control_plane.state(false).await.map_err(refuse)?;
-        let old = before
-            .deployments
-            .get(deployment)
-            .map(|d| Arc::clone(d.spec()));
-        let outcome = self.write(caller, command).await?;
-        // The leader has applied it; this node may be a moment behind.
-        let after = self.control_plane.state(true).await.map_err(refuse)?;
-        let new = after.deployment(deployment).map_err(refuse)?.spec();
-        let changes = view::changes(old.as_deref(), new);
-        answer(&Applied::new(outcome, changes, Vec::new()).map_err(refuse)?)
-    }
-}
-
 /// One call of `Deploy.Get`.
 struct GetHandler<'a> {
     control_plane: &'a dyn ControlPlane,
@@ -353,19 +268,9 @@ impl GetKinds for GetHandler<'_> {
 
     async fn get_deployment(&self) -> Result<DeploymentDetail, Error> {
         let name = DeploymentName::new(&self.request.name);
-        let show_secrets = self.request.show_secrets;
-        if show_secrets {
-            let state = self.control_plane.state(false).await?;
-            self.caller.require(&state, Role::Deploy, Some(&name))?;
-            let deployment = name.clone();
-            self.control_plane
-                .write(&self.caller, Command::ShowSecrets { deployment })
-                .await?;
-        }
-        let bundle = &self.state.deployment(&name)?.revision().bundle;
-        let hashes = bundle.contents.keys().cloned().collect();
-        let contents = self.control_plane.contents(hashes).await;
-        view::deployment::detail(&self.state, &name, show_secrets, &contents)
+        self.control_plane
+            .describe(&self.caller, &self.state, &name, self.request.show_secrets)
+            .await
     }
 
     async fn get_replica(&self) -> Result<ReplicaDetail, Error> {

@@ -1,5 +1,6 @@
 //! `File`: the cluster's own secrets and configs.
 
+use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view;
@@ -11,9 +12,6 @@ use super::{Api, refuse};
 use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::file_server::File;
-
-/// The largest secret or config, bytes.
-const MAX_FILE_BYTES: usize = 1 << 20;
 
 #[allow(clippy::result_large_err)] // what the generated traits return
 fn kind(text: &str) -> Result<FileKind, Status> {
@@ -44,10 +42,7 @@ impl File for Api {
             name,
             data,
         } = request;
-        if data.len() > MAX_FILE_BYTES {
-            let message = format!("{} bytes; at most {MAX_FILE_BYTES} are allowed", data.len());
-            return Err(invalid("data", message));
-        }
+        limits::check_file_size(data.len()).map_err(refuse)?;
         let set = self
             .control_plane
             .set_file(&caller, kind(&of)?, name.clone(), data);

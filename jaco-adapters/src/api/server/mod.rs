@@ -154,14 +154,6 @@ impl Api {
         };
         Ok(state.seen_with(&rights))
     }
-
-    /// Runs long work outside the threads that carry consensus, a few requests at a time.
-    async fn apart<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Status> {
-        MANIFEST_TURNS.run(work).await.map_err(refuse)
-    }
 }
 
 /// Lets `?` turn an [`Error`] into the status that carries it.

@@ -1,8 +1,6 @@
 //! `Token`: operator tokens.
 
-use std::time::Duration;
-
-use jaco_core::access::{Rights, Role};
+use jaco_core::access::{Rights, Role, limits};
 use jaco_core::cluster::Command;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
@@ -18,9 +16,6 @@ use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::token_server::Token;
 
-/// Seconds that a token may be issued for: ten years.
-const MAX_TOKEN_TTL_SECONDS: u64 = 10 * 365 * 86_400;
-
 #[allow(clippy::result_large_err)] // what the generated traits return
 fn rights(request: &proto::IssueTokenRequest) -> Result<Rights, Status> {
     let role = match request.role.as_str() {
@@ -32,15 +27,6 @@ fn rights(request: &proto::IssueTokenRequest) -> Result<Rights, Status> {
             )
         })?,
     };
-    if request
-        .ttl_seconds
-        .is_some_and(|ttl| ttl == 0 || ttl > MAX_TOKEN_TTL_SECONDS)
-    {
-        return Err(invalid(
-            "ttl",
-            "a token lives between 1 second and 10 years",
-        ));
-    }
     let names = request.deployments.iter().map(DeploymentName::new);
     Ok(Rights {
         role,
@@ -63,7 +49,11 @@ impl Token for Api {
             hash: sha256_hex(token.as_bytes()),
             name: Identity::new(&request.name),
             rights,
-            ttl: request.ttl_seconds.map(Duration::from_secs),
+            ttl: request
+                .ttl_seconds
+                .map(limits::token_ttl)
+                .transpose()
+                .map_err(refuse)?,
         };
         self.write(&caller, command).await?;
         Ok(Response::new(proto::IssueTokenAnswer {

@@ -1,7 +1,9 @@
 //! Runs long computations outside the threads that carry consensus, a few at a time.
 
+use async_trait::async_trait;
 use jaco_core::error::Error;
 use jaco_core::node::backlog::MAX_THREADS;
+use jaco_core::use_cases::Offload;
 use tokio::sync::Semaphore;
 
 /// The turns for parsing manifests, plans and dry runs, shared by all listeners of the process.
@@ -32,6 +34,19 @@ impl Turns {
             work()
         });
         done.await.map_err(Error::internal)?
+    }
+}
+
+/// An executor that takes its turns from [`MANIFEST_TURNS`].
+pub(super) struct ManifestExecutor;
+
+#[async_trait]
+impl Offload for ManifestExecutor {
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        MANIFEST_TURNS.run(work).await
     }
 }
 

@@ -1,0 +1,215 @@
+//! API operations that combine several reads and writes of the control plane.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use crate::access::{Caller, Role};
+use crate::cluster::apply::{admits, rollback_target};
+use crate::cluster::{ClusterState, Command, Outcome, precheck};
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::{Bundle, parse};
+use crate::ports::control_plane::{DeploymentCalls, StateCalls};
+use crate::scheduler::forecast::{self, Forecast, Scenario};
+use crate::view;
+use crate::view::changes::Applied;
+use crate::view::deployment::DeploymentDetail;
+use crate::view::receipt::RunStarted;
+
+/// An executor for long computations, which would otherwise delay consensus.
+#[async_trait]
+pub trait Offload: Sync {
+    /// Runs `work` and returns its result.
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error>;
+}
+
+/// The input of `jaco plan`.
+#[derive(Clone, Default)]
+pub struct PlanQuery {
+    /// The JSON of a [`Bundle`] to apply. Decoding it is part of the offloaded work.
+    pub bundle: Option<Vec<u8>>,
+    /// A node to treat as lost.
+    pub lose: Option<NodeName>,
+    /// Resolves the tags of images again.
+    pub pull: bool,
+}
+
+/// The operations on deployments that every [`ControlPlane`](crate::ports::ControlPlane) has.
+#[async_trait]
+pub trait UseCases: StateCalls + DeploymentCalls {
+    /// Predicts the effect of an apply, of losing a node, or of both. Writes nothing.
+    async fn plan(
+        &self,
+        caller: &Caller,
+        query: PlanQuery,
+        executor: &impl Offload,
+    ) -> Result<Forecast, Error> {
+        let state = self.state(false).await?.seen_with(&caller.rights);
+        let mut scenario = Scenario {
+            change: None,
+            loss: query.lose,
+        };
+        let mut notices = Vec::new();
+        if let Some(json) = query.bundle {
+            let (visible, reader) = (Arc::clone(&state), caller.clone());
+            let (bundle, mut spec) = executor
+                .offload(move || check_bundle(&visible, &reader, &json))
+                .await?;
+            notices = self.pin_images(caller, &state, &mut spec, query.pull).await;
+            let apply = Command::Apply {
+                bundle: Arc::new(bundle),
+                spec: Arc::new(spec),
+                privileged: caller.rights.allow_privileged,
+            };
+            scenario.change = Some((caller.identity.clone(), apply));
+        }
+        let forecast = executor
+            .offload(move || forecast::predict(&state, &scenario, state.clock))
+            .await?;
+        Ok(Forecast {
+            notices,
+            ..forecast
+        })
+    }
+
+    /// Sets the replica count of a service in a new revision.
+    async fn scale(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        service: ServiceName,
+        replicas: u32,
+    ) -> Result<Applied, Error> {
+        let command = Command::Scale {
+            deployment: deployment.clone(),
+            service,
+            replicas,
+        };
+        revise(self, caller, deployment, command).await
+    }
+
+    /// Restores revision `to`, or else the latest earlier revision that did not fail.
+    async fn rollback(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        to: Option<u64>,
+    ) -> Result<Applied, Error> {
+        let to = match to {
+            Some(to) => to,
+            None => {
+                caller.require(&*self.state(false).await?, Role::Deploy, Some(deployment))?;
+                // A node that lags behind would take an earlier revision for the current one.
+                rollback_target(&*self.state(true).await?, deployment)?
+            }
+        };
+        let command = Command::Rollback {
+            deployment: deployment.clone(),
+            to: Some(to),
+        };
+        revise(self, caller, deployment, command).await
+    }
+
+    /// Replaces the replicas of one service, or of all, in a new revision.
+    async fn restart(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, Error> {
+        let command = Command::Restart {
+            deployment: deployment.clone(),
+            service,
+        };
+        revise(self, caller, deployment, command).await
+    }
+
+    /// Starts a run of a scheduled service.
+    async fn run_now(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        service: ServiceName,
+    ) -> Result<RunStarted, Error> {
+        let command = Command::RunNow {
+            deployment: deployment.clone(),
+            service,
+        };
+        match self.write(caller, command).await? {
+            Outcome::OneOff { replica } => Ok(RunStarted { replica }),
+            other => Err(Error::internal(format!("unexpected outcome {other:?}"))),
+        }
+    }
+
+    /// Returns a deployment of the `visible` state with its manifests. Showing secrets requires
+    /// the deploy role, and commits an audit event first.
+    async fn describe(
+        &self,
+        caller: &Caller,
+        visible: &ClusterState,
+        name: &DeploymentName,
+        show_secrets: bool,
+    ) -> Result<DeploymentDetail, Error> {
+        if show_secrets {
+            caller.require(&*self.state(false).await?, Role::Deploy, Some(name))?;
+            let deployment = name.clone();
+            self.write(caller, Command::ShowSecrets { deployment })
+                .await?;
+        }
+        let bundle = &visible.deployment(name)?.revision().bundle;
+        let hashes = bundle.contents.keys().cloned().collect();
+        let contents = self.contents(hashes).await;
+        view::deployment::detail(visible, name, show_secrets, &contents)
+    }
+}
+
+impl<T: StateCalls + DeploymentCalls + ?Sized> UseCases for T {}
+
+/// Decodes the bundle of a request.
+///
+/// # Errors
+/// `validation_failed` for malformed JSON.
+pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, Error> {
+    serde_json::from_slice(bytes).map_err(|error| {
+        let message = format!("the bundle is malformed: {error}");
+        Error::new(ErrorCode::ValidationFailed, message).with("field", "bundle")
+    })
+}
+
+/// Parses a bundle, and checks that the caller may read the deployment and could apply it.
+fn check_bundle(
+    state: &ClusterState,
+    caller: &Caller,
+    bytes: &[u8],
+) -> Result<(Bundle, DeploymentSpec), Error> {
+    let bundle = decode_bundle(bytes)?;
+    let spec = parse(&bundle)?;
+    caller.require(state, Role::Read, Some(&spec.name))?;
+    admits(state, &spec, &caller.rights)?;
+    precheck::check_revision(state, &spec, &caller.rights)?;
+    Ok((bundle, spec))
+}
+
+/// Commits a command that creates a revision, and returns its changes.
+async fn revise(
+    control_plane: &(impl StateCalls + DeploymentCalls + ?Sized),
+    caller: &Caller,
+    deployment: &DeploymentName,
+    command: Command,
+) -> Result<Applied, Error> {
+    let before = control_plane.state(false).await?;
+    let old = before
+        .deployments
+        .get(deployment)
+        .map(|it| Arc::clone(it.spec()));
+    let outcome = control_plane.write(caller, command).await?;
+    // The leader has applied the command, but this node may lag behind.
+    let after = control_plane.state(true).await?;
+    let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
+    Applied::new(outcome, changes, Vec::new())
+}

@@ -1,0 +1,311 @@
+//! The use cases of the API, on a follower that lags behind its leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+use async_trait::async_trait;
+use jaco_core::access::{Caller, Rights, Role};
+use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
+use jaco_core::images::push::PushedImage;
+use jaco_core::manifest::Bundle;
+use jaco_core::manifest::schedule::{Concurrency, Schedule};
+use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::ports::RuntimeError;
+use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
+use jaco_core::ports::container_logs::{LogLines, LogOptions};
+use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
+use jaco_core::use_cases::{Offload, PlanQuery, UseCases};
+use jaco_core::view::changes::Applied;
+use jaco_core::view::image::ImagePush;
+use jaco_testkit::builders::{Cluster, deployment, service};
+
+const COMPOSE: &str = "services: {web: {image: nginx, deploy: {replicas: 2}}}";
+
+#[test]
+fn scale_reports_the_new_count_despite_lag() {
+    let applied = Follower::new().scale_web(3);
+    assert_eq!((applied.revision, applied.changed), (2, true));
+    assert_eq!(applied.changes[0].replicas, Some([1, 3]));
+}
+
+#[test]
+fn scale_to_the_same_count_creates_no_revision() {
+    let applied = Follower::new().scale_web(1);
+    assert_eq!((applied.revision, applied.changed), (1, false));
+}
+
+#[test]
+fn rollback_picks_its_target_from_the_leaders_state() {
+    let node = Follower::new();
+    let stale = node.local.lock().unwrap().clone();
+    node.scale_web(2);
+    node.scale_web(3);
+    *node.local.lock().unwrap() = stale;
+    let applied = ready(node.rollback(&root(), &shop(), None)).unwrap();
+    assert_eq!(applied.changes[0].replicas, Some([3, 2]));
+    let applied = ready(node.rollback(&root(), &shop(), Some(1))).unwrap();
+    assert_eq!(applied.changes[0].replicas, Some([2, 1]));
+}
+
+#[test]
+fn rollback_checks_rights_before_revisions() {
+    let node = Follower::new();
+    let code = |caller| {
+        ready(node.rollback(&caller, &shop(), None))
+            .unwrap_err()
+            .code
+    };
+    assert_eq!(code(root()), ErrorCode::NoPreviousRevision);
+    assert_eq!(code(reader()), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn restart_creates_a_revision_for_a_known_service() {
+    let node = Follower::new();
+    let restart = |name| ready(node.restart(&root(), &shop(), Some(ServiceName::new(name))));
+    assert_eq!(restart("web").unwrap().revision, 2);
+    assert_eq!(restart("db").unwrap_err().code, ErrorCode::ServiceNotFound);
+}
+
+#[test]
+fn run_now_starts_only_scheduled_services() {
+    let node = Follower::new();
+    let run = |name| ready(node.run_now(&root(), &shop(), ServiceName::new(name)));
+    assert_eq!(run("web").unwrap_err().code, ErrorCode::ValidationFailed);
+    let replica = run("job").unwrap().replica;
+    let state = node.leader.lock().unwrap();
+    assert!(
+        state.deployments[&shop()]
+            .one_offs
+            .values()
+            .any(|run| run.replica == replica)
+    );
+}
+
+#[test]
+fn plan_offloads_its_work_and_writes_nothing() {
+    let (node, executor) = (Follower::new(), CountingExecutor::default());
+    let index = node.last_index();
+    let forecast = ready(node.plan(&root(), blog(), &executor)).unwrap();
+    assert_eq!((forecast.revision, forecast.placed.len()), (Some(1), 2));
+    assert_eq!(forecast.notices, ["pinned"]);
+    assert_eq!(*executor.0.lock().unwrap(), 2, "parsing and predicting");
+    assert_eq!(node.last_index(), index);
+}
+
+#[test]
+fn plan_refuses_a_deployment_outside_the_callers_scope() {
+    let mut caller = reader();
+    caller.rights.deployments = Some(BTreeSet::from([shop()]));
+    let planned = ready(Follower::new().plan(&caller, blog(), &CountingExecutor::default()));
+    assert_eq!(planned.unwrap_err().code, ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn showing_secrets_needs_the_deploy_role_and_is_audited() {
+    let node = Follower::new();
+    let state = ready(node.state(false)).unwrap();
+    let describe = |caller, secrets| ready(node.describe(&caller, &state, &shop(), secrets));
+    describe(reader(), false).unwrap();
+    assert_eq!(
+        describe(reader(), true).unwrap_err().code,
+        ErrorCode::PermissionDenied
+    );
+    assert_eq!(node.last_index(), state.index);
+    describe(root(), true).unwrap();
+    let leader = node.leader.lock().unwrap();
+    assert_eq!(leader.audit.last().unwrap().kind.as_str(), "secrets_shown");
+}
+
+fn shop() -> DeploymentName {
+    DeploymentName::new("shop")
+}
+
+fn blog() -> PlanQuery {
+    let bundle = Bundle {
+        jaco: "deployment: blog\n".to_owned(),
+        compose: COMPOSE.to_owned(),
+        ..Bundle::default()
+    };
+    PlanQuery {
+        bundle: Some(serde_json::to_vec(&bundle).unwrap()),
+        ..PlanQuery::default()
+    }
+}
+
+fn root() -> Caller {
+    Caller::local(NodeName::new("n1"), 0, "root".to_owned())
+}
+
+fn reader() -> Caller {
+    Caller {
+        rights: Rights::of(Role::Read),
+        ..root()
+    }
+}
+
+fn ready<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(value) => value,
+        Poll::Pending => panic!("the fakes never wait"),
+    }
+}
+
+#[derive(Default)]
+struct CountingExecutor(Mutex<usize>);
+
+#[async_trait]
+impl Offload for CountingExecutor {
+    async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        *self.0.lock().unwrap() += 1;
+        work()
+    }
+}
+
+/// A node whose local state catches up only on a consistent read.
+struct Follower {
+    leader: Mutex<ClusterState>,
+    local: Mutex<ClusterState>,
+}
+
+impl Follower {
+    fn new() -> Self {
+        let mut job = service(0, "job");
+        job.schedule = Some(Schedule {
+            cron: "0 3 * * *".to_owned(),
+            timezone: "UTC".to_owned(),
+            concurrency: Concurrency::Forbid,
+        });
+        let mut cluster = Cluster::of(2);
+        cluster
+            .deploy(deployment(
+                "shop",
+                [("web", service(1, "web")), ("job", job)],
+            ))
+            .unwrap();
+        Self {
+            leader: Mutex::new(cluster.state.clone()),
+            local: Mutex::new(cluster.state),
+        }
+    }
+
+    fn scale_web(&self, replicas: u32) -> Applied {
+        ready(self.scale(&root(), &shop(), ServiceName::new("web"), replicas)).unwrap()
+    }
+
+    fn last_index(&self) -> u64 {
+        self.leader.lock().unwrap().index
+    }
+}
+
+#[async_trait]
+impl StateCalls for Follower {
+    fn node(&self) -> NodeName {
+        unreachable!()
+    }
+
+    async fn state(&self, consistent: bool) -> Result<Arc<ClusterState>, Error> {
+        let mut local = self.local.lock().unwrap();
+        if consistent {
+            *local = self.leader.lock().unwrap().clone();
+        }
+        Ok(Arc::new(local.clone()))
+    }
+
+    fn consensus(&self) -> ConsensusStatus {
+        unreachable!()
+    }
+
+    async fn changed_after(&self, _: u64) {
+        unreachable!()
+    }
+
+    async fn contents(&self, _: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
+        BTreeMap::new()
+    }
+
+    async fn exec(
+        &self,
+        _: &ReplicaId,
+        _: &ExecRequest,
+        _: Box<dyn ExecInputs>,
+    ) -> Result<Box<dyn ExecOutputs>, RuntimeError> {
+        unreachable!()
+    }
+
+    async fn logs(&self, _: &ReplicaId, _: &LogOptions) -> Result<Box<dyn LogLines>, RuntimeError> {
+        unreachable!()
+    }
+}
+
+#[async_trait]
+impl DeploymentCalls for Follower {
+    async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
+        let mut state = self.leader.lock().unwrap();
+        let proposal = Proposal {
+            at: state.clock,
+            identity: caller.identity.clone(),
+            author: Some(caller.author.clone()),
+            command,
+        };
+        let index = state.index + 1;
+        apply(&mut state, &Entry { index, proposal })
+    }
+
+    async fn run(
+        &self,
+        _: &Caller,
+        _: (DeploymentName, ServiceName),
+        _: &ExecRequest,
+        _: Box<dyn ExecInputs>,
+    ) -> Result<Box<dyn ExecOutputs>, Error> {
+        unreachable!()
+    }
+
+    async fn missing(
+        &self,
+        _: &Caller,
+        _: &DeploymentName,
+        _: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Error> {
+        unreachable!()
+    }
+
+    async fn send(&self, _: &Caller, _: Vec<u8>) -> Result<(), Error> {
+        unreachable!()
+    }
+
+    async fn deploy(&self, _: &Caller, _: Bundle, _: DeployOptions) -> Result<Applied, Error> {
+        unreachable!()
+    }
+
+    async fn set_file(&self, _: &Caller, _: FileKind, _: String, _: Vec<u8>) -> Result<(), Error> {
+        unreachable!()
+    }
+
+    async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {
+        unreachable!()
+    }
+
+    async fn push_image(&self, _: PushedImage, _: Box<dyn Parts>) -> Result<ImagePush, Error> {
+        unreachable!()
+    }
+
+    async fn pin_images(
+        &self,
+        _: &Caller,
+        _: &ClusterState,
+        _: &mut DeploymentSpec,
+        _: bool,
+    ) -> Vec<String> {
+        vec!["pinned".to_owned()]
+    }
+}
