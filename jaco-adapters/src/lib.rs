@@ -1,7 +1,7 @@
 //! The adapters of JACO: one module per technology, behind the ports of `jaco-core`.
 //!
-//! No adapter depends on another. What several of them need, such as TLS and the generated
-//! messages, is in [`transport`].
+//! No adapter depends on another. They share three modules, which depend on no adapter:
+//! [`transport`] (TLS, HTTP, generated messages), [`system`] (clock, randomness) and `command`.
 //!
 //! Nodes run on Linux. Other systems get only the adapters of the command line.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]

@@ -17,33 +17,52 @@ pub struct SmtpMailer;
 #[async_trait]
 impl Mailer for SmtpMailer {
     async fn send(&self, mail: Mail) -> Result<(), String> {
-        let tls = match mail.needs_tls {
-            true => "required",
-            false => "opportunistic",
-        };
-        let is_encrypted = mail.server.starts_with("smtps://");
-        let server = match is_encrypted {
-            true => mail.server.to_string(),
-            false => format!("{}?tls={tls}", &*mail.server),
-        };
-        let transport = AsyncSmtpTransport::<Tokio1Executor>::from_url(&server);
-        let transport = transport.map_err(|_| "its address names no mail server".to_owned())?;
-        let mailbox = |address: &String| {
-            let parsed = address.parse();
-            parsed.map_err(|_| format!("{address} is not a mail address"))
-        };
-        let mut message = Message::builder()
-            .from(mailbox(&mail.from)?)
-            .subject(mail.subject)
-            .message_id(None)
-            .header(ContentType::TEXT_PLAIN);
-        for address in &mail.to {
-            message = message.to(mailbox(address)?);
-        }
-        let message = message.body(mail.text).map_err(|error| error.to_string())?;
-        let transport = transport.timeout(Some(TIMEOUT)).build();
-        let sent = tokio::time::timeout(TIMEOUT * 3, transport.send(message)).await;
-        let sent = sent.map_err(|_| "no answer".to_owned())?;
-        sent.map(drop).map_err(|error| error.to_string())
+        deliver(mail).await.map_err(|error| error.to_string())
     }
+}
+
+/// The reason why a mail was not delivered.
+#[derive(Debug, thiserror::Error)]
+enum MailError {
+    #[error("its address names no mail server")]
+    InvalidServer,
+    #[error("{0} is not a mail address")]
+    InvalidAddress(String),
+    #[error(transparent)]
+    Message(#[from] lettre::error::Error),
+    #[error("no answer")]
+    Timeout,
+    #[error(transparent)]
+    Smtp(#[from] lettre::transport::smtp::Error),
+}
+
+async fn deliver(mail: Mail) -> Result<(), MailError> {
+    let tls = match mail.needs_tls {
+        true => "required",
+        false => "opportunistic",
+    };
+    let is_encrypted = mail.server.starts_with("smtps://");
+    let server = match is_encrypted {
+        true => mail.server.to_string(),
+        false => format!("{}?tls={tls}", &*mail.server),
+    };
+    let transport = AsyncSmtpTransport::<Tokio1Executor>::from_url(&server);
+    let transport = transport.map_err(|_| MailError::InvalidServer)?;
+    let mailbox = |address: &String| {
+        let parsed = address.parse();
+        parsed.map_err(|_| MailError::InvalidAddress(address.clone()))
+    };
+    let mut message = Message::builder()
+        .from(mailbox(&mail.from)?)
+        .subject(mail.subject)
+        .message_id(None)
+        .header(ContentType::TEXT_PLAIN);
+    for address in &mail.to {
+        message = message.to(mailbox(address)?);
+    }
+    let message = message.body(mail.text)?;
+    let transport = transport.timeout(Some(TIMEOUT)).build();
+    let sent = tokio::time::timeout(TIMEOUT * 3, transport.send(message)).await;
+    sent.map_err(|_| MailError::Timeout)??;
+    Ok(())
 }

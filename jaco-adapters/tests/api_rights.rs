@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use http_body_util::{BodyExt, Full};
 use jaco_adapters::api::client::messages as proto;
-use jaco_adapters::api::server::{Authentication, Gate, MANIFEST_TURNS, routes};
+use jaco_adapters::api::server::{ApiGate, Authentication, MANIFEST_TURNS, routes};
 use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming::Connection;
 use jaco_core::access::rpc::{Need, RPCS, Rpc};
@@ -188,7 +188,7 @@ async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<Stri
         _ => Authentication::Remote,
     };
     let plane = || Arc::clone(daemon) as Arc<dyn ControlPlane>;
-    let service = Gated(Gate::new(plane(), entrance)).layer(routes(plane()));
+    let service = Gated(ApiGate::new(plane(), entrance)).layer(routes(plane()));
     let body = framed(request(rpc));
     let mut request = http::Request::post(format!("http://daemon/jaco.v1.{}", rpc.path))
         .header("content-type", "application/grpc")
@@ -345,7 +345,7 @@ async fn failed_logins_are_told_once_and_secrets_shown_are_told_first() {
 async fn a_stranger_is_refused_before_its_body_is_read() {
     let daemon = daemon();
     let plane = || Arc::clone(&daemon) as Arc<dyn ControlPlane>;
-    let service = Gated(Gate::new(plane(), Authentication::Remote)).layer(routes(plane()));
+    let service = Gated(ApiGate::new(plane(), Authentication::Remote)).layer(routes(plane()));
     let endless = futures::stream::pending::<Result<hyper::body::Frame<Bytes>, tonic::Status>>();
     let body = Body::new(http_body_util::StreamBody::new(endless));
     let request = http::Request::post("http://daemon/jaco.v1.Deploy/Apply")
@@ -395,7 +395,7 @@ async fn waiting_plans_are_bounded_and_do_not_block_status() {
     }
     let daemon = daemon();
     let plane = || Arc::clone(&daemon) as Arc<dyn ControlPlane>;
-    let service = Gated(Gate::new(plane(), Authentication::Remote)).layer(routes(plane()));
+    let service = Gated(ApiGate::new(plane(), Authentication::Remote)).layer(routes(plane()));
     let size = 3 << 20;
     let plan = |token: &str| {
         let message = proto::PlanRequest {

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-fn member(ca: &str, ca_key: &str, name: &str) -> pki::Identity {
+fn member(ca: &str, ca_key: &str, name: &str) -> pki::TlsIdentity {
     let (key, request) = pki::new_request(name).unwrap();
     let sans = ["127.0.0.1".to_owned()];
     let authority = Authority {
@@ -20,7 +20,7 @@ fn member(ca: &str, ca_key: &str, name: &str) -> pki::Identity {
     };
     let (leaf, _) = pki::sign_node(authority, &request, name, &sans).unwrap();
     let chain = leaf + ca;
-    pki::Identity { chain, key }
+    pki::TlsIdentity { chain, key }
 }
 
 fn nobody() -> tls::Refused {
@@ -28,7 +28,7 @@ fn nobody() -> tls::Refused {
 }
 
 /// Whether a member that trusts `client.0` reaches one that trusts `server.0`, both ways.
-async fn reaches(client: (&str, &pki::Identity), server: (&str, &pki::Identity)) -> bool {
+async fn reaches(client: (&str, &pki::TlsIdentity), server: (&str, &pki::TlsIdentity)) -> bool {
     let acceptor = TlsAcceptor::from(tls::member_server(server.0, server.1, nobody()).unwrap());
     let connector = TlsConnector::from(tls::member_client(client.0, client.1, nobody()).unwrap());
     let (near, far) = tokio::io::duplex(1 << 16);
@@ -59,7 +59,7 @@ async fn members_of_the_old_ca_and_of_the_new_one_accept_each_other() {
     let second_for_third = vouch(&second, &second_key, &third_key);
     let renewed = |cert: &str, key: &str, chain: String| {
         let leaf = pki::renew_node(Authority { cert, key }, &old, "n1").unwrap();
-        pki::Identity {
+        pki::TlsIdentity {
             chain: leaf + &chain + cert,
             key: old.key.clone(),
         }

@@ -50,7 +50,7 @@ impl Member {
         };
         let (leaf, _) = pki::sign_node(authority, &request, "n1", &[]).unwrap();
         let chain = leaf + &ca;
-        let identity = pki::Identity { chain, key };
+        let identity = pki::TlsIdentity { chain, key };
         let nobody: tls::Refused = Arc::new(|_, _| false);
         let tls = tls::member_client(&ca, &identity, nobody).unwrap();
         let sealer = Arc::new(AesSealer::new(&[7; 32]));
@@ -213,6 +213,6 @@ proptest! {
         let _ = serde_json::from_slice::<VoteRequest<Types>>(&bytes);
         let _ = serde_json::from_slice::<AppendEntriesRequest<Types>>(&bytes);
         let _ = serde_json::from_slice::<SnapshotMetaOf<Types>>(&bytes);
-        let _ = serde_json::from_slice::<raft::Record>(&bytes);
+        let _ = serde_json::from_slice::<raft::RaftRecord>(&bytes);
     }
 }

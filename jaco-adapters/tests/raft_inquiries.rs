@@ -8,7 +8,7 @@ use jaco_adapters::raft::{self, MemberGate, RaftConsensus};
 use jaco_adapters::seal::AesSealer;
 use jaco_adapters::system::SystemClock;
 use jaco_adapters::transport::gate::Gate;
-use jaco_adapters::transport::incoming::{self, Certificate, Connection};
+use jaco_adapters::transport::incoming::{self, Connection, PeerCertificate};
 use jaco_adapters::transport::{pki, tls};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
@@ -31,7 +31,7 @@ async fn stale_member(dir: &TempDir, routes: fn(&RaftConsensus) -> Routes) -> Ra
         key: &ca_key,
     };
     let (leaf, _) = pki::sign_node(authority, &request, "n", &["127.0.0.1".to_owned()]).unwrap();
-    let identity = pki::Identity {
+    let identity = pki::TlsIdentity {
         chain: leaf + &ca,
         key,
     };
@@ -73,7 +73,7 @@ async fn stale_member(dir: &TempDir, routes: fn(&RaftConsensus) -> Routes) -> Ra
 }
 
 async fn may_append(gate: &MemberGate, key_hash: &str) -> bool {
-    let certificate = Some(Certificate {
+    let certificate = Some(PeerCertificate {
         key_hash: key_hash.into(),
         serial: "01".into(),
     });

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use jaco_adapters::raft::{LogStore, Record, StateMachine, Types};
+use jaco_adapters::raft::{LogStore, RaftRecord, StateMachine, Types};
 use jaco_adapters::seal::AesSealer;
 use jaco_core::cluster::{Command, Proposal};
 use jaco_core::id::Identity;
@@ -147,7 +147,7 @@ fn entry(index: u64) -> EntryOf<Types> {
         author: None,
         command,
     };
-    EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), Record(proposal))
+    EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), RaftRecord(proposal))
 }
 
 proptest! {
@@ -251,7 +251,7 @@ async fn a_follower_is_sent_no_more_at_once_than_fits_one_message() {
             author: None,
             command,
         };
-        EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), Record(proposal))
+        EntryOf::<Types>::new_normal(LogIdOf::<Types>::new(leader, index), RaftRecord(proposal))
     };
     store
         .append((1..=6).map(large), IOFlushed::noop())

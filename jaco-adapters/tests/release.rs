@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use jaco_adapters::release::fetch;
+use jaco_adapters::release::{FetchError, fetch};
 
 /// Serves one file, in as many ways as there are paths. Returns where.
 fn server() -> String {
@@ -35,9 +35,18 @@ async fn a_file_comes_whole_and_in_bounds_or_not_at_all() {
     let get = async |path: &str, max_bytes| fetch(&format!("{url}/{path}"), max_bytes).await;
     assert_eq!(get("file", 5).await.unwrap(), b"hello");
     assert_eq!(get("moved", 5).await.unwrap(), b"hello");
-    assert!(get("file", 4).await.unwrap_err().contains("larger than 4"));
-    assert!(get("circle", 5).await.unwrap_err().contains("redirects"));
-    assert!(get("absent", 5).await.unwrap_err().contains("404"));
+    assert!(matches!(
+        get("file", 4).await,
+        Err(FetchError::TooLarge { max_bytes: 4 })
+    ));
+    assert!(matches!(
+        get("circle", 5).await,
+        Err(FetchError::TooManyRedirects)
+    ));
+    assert!(matches!(
+        get("absent", 5).await,
+        Err(FetchError::Status(http::StatusCode::NOT_FOUND))
+    ));
     get("cut", 9).await.unwrap_err();
     fetch("no url", 5).await.unwrap_err();
 }

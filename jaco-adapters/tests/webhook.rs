@@ -7,7 +7,7 @@ use std::thread;
 
 use jaco_adapters::webhook::HttpWebhook;
 use jaco_core::ports::Webhook;
-use jaco_core::ports::webhook::Reply;
+use jaco_core::ports::webhook::WebhookReply;
 
 const JSON: &str = r#"{"text":"hello"}"#;
 
@@ -38,7 +38,7 @@ async fn a_message_arrives_as_it_is_and_the_answer_comes_back() {
     let post = async |url: String| HttpWebhook.post(&url, JSON.to_owned()).await;
     let reply = |status, text: &str| {
         let text = text.to_owned();
-        Ok(Reply { status, text })
+        Ok(WebhookReply { status, text })
     };
     let good = post(format!("http://{address}/good?key=1")).await;
     assert_eq!(good, reply(204, ""));

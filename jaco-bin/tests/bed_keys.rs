@@ -66,7 +66,7 @@ fn impersonate(bed: &Bed, key: &[u8; 32]) -> Code {
     let (leaf, _) = pki::sign_node(authority, &request, "node-9", &[]).unwrap();
     let chain = leaf + &cluster.ca_cert;
     let nobody: tls::Refused = Arc::new(|_, _| false);
-    let identity = pki::Identity { chain, key };
+    let identity = pki::TlsIdentity { chain, key };
     let client = tls::member_client(&cluster.ca_cert, &identity, nobody).unwrap();
     let address = format!("{}:7001", bed.host(2).address());
     let ask = || {

@@ -23,7 +23,7 @@ pub use upgrade::{Upgrade, upgrades};
 const MAX_CLOCK_DIFFERENCE: i64 = 1_000;
 /// What came of looking at a host.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum HostInspection {
     /// Nobody could log in; why.
     Unreachable(String),
     /// The user is not root, and cannot become root without a password.
@@ -32,6 +32,9 @@ pub enum Answer {
     Host(Box<Facts>),
 }
 
+/// The former name of [`HostInspection`].
+pub use HostInspection as Answer;
+
 /// One look at a host, with the caller's time before and after it.
 #[derive(Clone, Debug)]
 pub struct Visit {
@@ -39,15 +42,15 @@ pub struct Visit {
     pub target: String,
     pub begin: Timestamp,
     pub end: Timestamp,
-    pub answer: Answer,
+    pub answer: HostInspection,
 }
 
 impl Visit {
     /// What the host is like, if it told.
     pub fn facts(&self) -> Option<&Facts> {
         match &self.answer {
-            Answer::Host(facts) => Some(facts),
-            Answer::Unreachable(_) | Answer::NotRoot => None,
+            HostInspection::Host(facts) => Some(facts),
+            HostInspection::Unreachable(_) | HostInspection::NotRoot => None,
         }
     }
 
@@ -133,18 +136,18 @@ pub fn goes_on_without(visit: &Visit, all: &[Visit]) -> bool {
 /// Why nothing can be done on a host, if that is so.
 pub fn silent(visit: &Visit) -> Option<Finding> {
     let (problem, advice) = match &visit.answer {
-        Answer::Unreachable(reason) => (
+        HostInspection::Unreachable(reason) => (
             format!("cannot log in: {reason}"),
             format!(
                 "`ssh {} true` must work without a question",
                 ssh_word(&visit.target)
             ),
         ),
-        Answer::NotRoot => (
+        HostInspection::NotRoot => (
             "the user is not root, and sudo needs a password or is not there".to_owned(),
             "log in as root, or allow the user sudo without a password".to_owned(),
         ),
-        Answer::Host(_) => return None,
+        HostInspection::Host(_) => return None,
     };
     Some(Finding::on(&visit.target, problem, &advice))
 }

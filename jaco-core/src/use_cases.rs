@@ -14,7 +14,7 @@ use crate::manifest::{Bundle, parse};
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::scheduler::forecast::{self, Forecast, Scenario};
 use crate::view;
-use crate::view::changes::Applied;
+use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
 use crate::view::receipt::RunStarted;
 
@@ -84,7 +84,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         deployment: &DeploymentName,
         service: ServiceName,
         replicas: u32,
-    ) -> Result<Applied, Error> {
+    ) -> Result<AppliedRevision, Error> {
         let command = Command::Scale {
             deployment: deployment.clone(),
             service,
@@ -99,7 +99,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         caller: &Caller,
         deployment: &DeploymentName,
         to: Option<u64>,
-    ) -> Result<Applied, Error> {
+    ) -> Result<AppliedRevision, Error> {
         let to = match to {
             Some(to) => to,
             None => {
@@ -121,7 +121,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         caller: &Caller,
         deployment: &DeploymentName,
         service: Option<ServiceName>,
-    ) -> Result<Applied, Error> {
+    ) -> Result<AppliedRevision, Error> {
         let command = Command::Restart {
             deployment: deployment.clone(),
             service,
@@ -201,7 +201,7 @@ async fn revise(
     caller: &Caller,
     deployment: &DeploymentName,
     command: Command,
-) -> Result<Applied, Error> {
+) -> Result<AppliedRevision, Error> {
     let before = control_plane.state(false).await?;
     let old = before
         .deployments
@@ -211,5 +211,5 @@ async fn revise(
     // The leader has applied the command, but this node may lag behind.
     let after = control_plane.state(true).await?;
     let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
-    Applied::new(outcome, changes, Vec::new())
+    AppliedRevision::new(outcome, changes, Vec::new())
 }

@@ -7,7 +7,7 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::id::NodeName;
 use jaco_core::node::bridges::{self, ObservedBridge};
 use jaco_core::node::checks::{self, Check, CheckOutcome, SMALL_PROBE_BYTES, Tables};
-use jaco_core::node::dns::{Answer, Kind, Question, zones};
+use jaco_core::node::dns::{DnsAnswer, QueryKind, Question, zones};
 use jaco_core::node::{firewall, mesh};
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
@@ -49,9 +49,9 @@ proptest! {
             for check in &wanted {
                 if let Check::Name { resolver, name, address, .. } = check {
                     asked.insert(*resolver);
-                    let question = Question { name, kind: Kind::A };
+                    let question = Question { name, kind: QueryKind::A };
                     let answer = zones.answer(*resolver, *resolver, &question, 0);
-                    prop_assert_eq!(answer, Answer::Addresses(vec![*address]));
+                    prop_assert_eq!(answer, DnsAnswer::Addresses(vec![*address]));
                     let found = CheckOutcome::Addresses(BTreeSet::from([*address]));
                     prop_assert!(checks::row(node, check, &found).ok);
                     let nothing = CheckOutcome::Addresses(BTreeSet::new());
@@ -96,7 +96,8 @@ fn tables(
         routes: mesh.routes(),
         peers: mesh.peers.into_values().collect(),
         bridges: bridges.map(observed).collect(),
-        ruleset: firewall::desired(state, &firewall::Local::default(), &resolve).unwrap(),
+        ruleset: firewall::desired(state, &firewall::LocalFirewallInputs::default(), &resolve)
+            .unwrap(),
     }
 }
 
@@ -109,7 +110,7 @@ proptest! {
     ) {
         let mut cluster = cluster(nodes, &counts);
         let number = |host: &str| host.trim_start_matches('n').parse::<u8>().ok();
-        let local = firewall::Local::default();
+        let local = firewall::LocalFirewallInputs::default();
         let resolve = |host: &str| Some(IpAddr::from([10, 99, 0, number(host)?]));
         let before = cluster.state.clone();
         let nodes: Vec<NodeName> = before.nodes.keys().cloned().collect();

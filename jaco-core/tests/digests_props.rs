@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
-use jaco_core::images::digests::{Answer, DigestSource, missing, pin, questions};
+use jaco_core::images::digests::{DigestLookup, DigestSource, missing, pin, questions};
 use jaco_core::images::{Digest, LocalImage};
 use jaco_core::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 use jaco_testkit::builders::{Cluster, deployment, service};
@@ -43,7 +43,10 @@ fn policy() -> impl Strategy<Value = PullPolicy> {
     ])
 }
 
-fn answers(world: &World, asked: &BTreeMap<String, DigestSource>) -> BTreeMap<String, Answer> {
+fn answers(
+    world: &World,
+    asked: &BTreeMap<String, DigestSource>,
+) -> BTreeMap<String, DigestLookup> {
     let answer = |(image, whom): (&String, &DigestSource)| {
         let (digest, nodes) = &world[image];
         let digest = digest.filter(|_| *whom == DigestSource::Registry);
@@ -58,7 +61,7 @@ fn answers(world: &World, asked: &BTreeMap<String, DigestSource>) -> BTreeMap<St
             let node = NodeName::new(format!("n{node}"));
             Some((node, local((*id)?)))
         });
-        let answer = Answer {
+        let answer = DigestLookup {
             registry: registry.ok_or_else(|| "it is silent".to_owned()),
             nodes: nodes.collect(),
         };
@@ -252,7 +255,7 @@ fn an_image_that_its_registry_does_not_know_is_missing() {
     let text = spec(&[(1, PullPolicy::Missing)]);
     let is_missing = |reason: &str, nodes: &[&str]| {
         let local = |node: &&str| (NodeName::new(*node), LocalImage::default());
-        let answer = Answer {
+        let answer = DigestLookup {
             registry: Err(reason.to_owned()),
             nodes: nodes.iter().map(local).collect(),
         };
@@ -288,7 +291,7 @@ fn an_image_without_a_registry_is_replaced_by_the_one_of_its_name() {
             digests: vec![format!("image@{id}")],
             ..LocalImage::default()
         };
-        let answer = |pulled: [bool; 2]| Answer {
+        let answer = |pulled: [bool; 2]| DigestLookup {
             registry: Err("it is silent".to_owned()),
             nodes: ["n1", "n2"]
                 .map(NodeName::new)
@@ -298,7 +301,7 @@ fn an_image_without_a_registry_is_replaced_by_the_one_of_its_name() {
         };
         (answer([false, false]), answer([false, true]))
     };
-    let pinned = |old: Option<&DeploymentSpec>, answer: Answer| {
+    let pinned = |old: Option<&DeploymentSpec>, answer: DigestLookup| {
         let mut cluster = Cluster::of(1);
         if let Some(old) = old {
             cluster.deploy(old.clone()).unwrap();

@@ -9,7 +9,7 @@ use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::id::{NetworkName, NodeName, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, NetworkAttachment, NetworkMode, ServiceSpec};
 use jaco_core::node::blocks::Block;
-use jaco_core::node::dns::{Answer, Kind, Question, Zones, zones};
+use jaco_core::node::dns::{DnsAnswer, QueryKind, Question, Zones, zones};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -76,18 +76,18 @@ fn node() -> NodeName {
 
 fn ask(zones: &Zones, asker: &Replica, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
     let from = asker.address().unwrap();
-    match answered(zones, from, name, Kind::A) {
-        Answer::Addresses(addresses) => {
+    match answered(zones, from, name, QueryKind::A) {
+        DnsAnswer::Addresses(addresses) => {
             let set: BTreeSet<_> = addresses.iter().copied().collect();
             assert_eq!(set.len(), addresses.len(), "{name}: {addresses:?}");
             Some(set)
         }
-        Answer::Empty => Some(BTreeSet::new()),
+        DnsAnswer::Empty => Some(BTreeSet::new()),
         _ => None,
     }
 }
 
-fn answered<'a>(zones: &'a Zones, from: Ipv4Addr, name: &str, kind: Kind) -> Answer<'a> {
+fn answered<'a>(zones: &'a Zones, from: Ipv4Addr, name: &str, kind: QueryKind) -> DnsAnswer<'a> {
     let gateway = zones.gateways().next().unwrap_or(Ipv4Addr::UNSPECIFIED);
     zones.answer(gateway, from, &Question { name, kind }, 7)
 }
@@ -177,18 +177,20 @@ proptest! {
             for name in everything.difference(&known) {
                 for form in [name.clone(), format!("{name}.jaco.internal")] {
                     let from = asker.address().unwrap();
-                    let answer = answered(&zones, from, &form, Kind::A);
-                    prop_assert_eq!(answer, Answer::NxDomain, "{}", form);
+                    let answer = answered(&zones, from, &form, QueryKind::A);
+                    prop_assert_eq!(answer, DnsAnswer::NxDomain, "{}", form);
                 }
             }
             for other in DEPLOYMENTS.iter().filter(|other| **other != asker.deployment.as_str()) {
                 for name in &everything {
                     let form = format!("{name}.{other}.jaco.internal");
                     let from = asker.address().unwrap();
-                    prop_assert_eq!(answered(&zones, from, &form, Kind::A), Answer::NxDomain);
+                    let got = answered(&zones, from, &form, QueryKind::A);
+                    prop_assert_eq!(got, DnsAnswer::NxDomain);
                     // Outside our domain it may be anybody's name.
                     let form = format!("{name}.{other}");
-                    prop_assert_eq!(answered(&zones, from, &form, Kind::A), Answer::Forward);
+                    let got = answered(&zones, from, &form, QueryKind::A);
+                    prop_assert_eq!(got, DnsAnswer::Forward);
                 }
             }
         }
@@ -205,13 +207,13 @@ proptest! {
                     let from = asker.address().unwrap();
                     let shared = replica.deployment == asker.deployment
                         && asker.addresses.contains_key(network);
-                    match answered(&zones, from, &question, Kind::Ptr) {
-                        Answer::Pointer(name) => {
+                    match answered(&zones, from, &question, QueryKind::Ptr) {
+                        DnsAnswer::Pointer(name) => {
                             prop_assert!(shared, "{name} is told");
                             let back = ask(&zones, &asker, name).unwrap();
                             prop_assert_eq!(back.contains(address), replica.is_serving());
                         }
-                        answer => prop_assert!(!shared && answer == Answer::NxDomain),
+                        answer => prop_assert!(!shared && answer == DnsAnswer::NxDomain),
                     }
                 }
             }
@@ -236,10 +238,10 @@ proptest! {
                 let serving = cluster.state.replicas().filter(of_scope);
                 let serving = serving.filter(|r| r.service.as_str() == name && r.is_serving());
                 let serving: BTreeSet<_> = serving.map(|r| r.addresses[&scope.network]).collect();
-                let question = Question { name, kind: Kind::A };
+                let question = Question { name, kind: QueryKind::A };
                 // The host itself, for one.
                 let told = match zones.answer(gateway, gateway, &question, 1) {
-                    Answer::Addresses(told) => told.into_iter().collect(),
+                    DnsAnswer::Addresses(told) => told.into_iter().collect(),
                     _ => BTreeSet::new(),
                 };
                 prop_assert_eq!(told, serving, "{} on {}", name, scope);
@@ -252,9 +254,9 @@ proptest! {
         let zones = zones(&cluster.state, &node());
         for asker in askers(&cluster) {
             for name in expected(&cluster, &asker).keys() {
-                for kind in [Kind::Other, Kind::Ptr] {
+                for kind in [QueryKind::Other, QueryKind::Ptr] {
                     let from = asker.address().unwrap();
-                    prop_assert_eq!(answered(&zones, from, name, kind), Answer::Empty);
+                    prop_assert_eq!(answered(&zones, from, name, kind), DnsAnswer::Empty);
                 }
             }
         }
@@ -266,7 +268,7 @@ proptest! {
         cluster.deploy(spec("shop", &[(3, 1, None); 3])).unwrap();
         cluster.settle();
         let zones = zones(&cluster.state, &node());
-        for kind in [Kind::A, Kind::Ptr, Kind::Other] {
+        for kind in [QueryKind::A, QueryKind::Ptr, QueryKind::Other] {
             let question = Question { name: &name, kind };
             let gateway = zones.gateways().next().unwrap();
             let _ = zones.answer(gateway, gateway, &question, random);
@@ -289,23 +291,39 @@ fn what_is_not_ours_is_forwarded_and_what_is_below_our_domain_is_not() {
     let (cluster, zones) = shop(&[(1, 1, None); 3]);
     let from = askers(&cluster)[0].address().unwrap();
     let cases = [
-        ("example.com", Kind::A, Answer::Forward),
-        ("example.com", Kind::Other, Answer::Forward),
+        ("example.com", QueryKind::A, DnsAnswer::Forward),
+        ("example.com", QueryKind::Other, DnsAnswer::Forward),
         // `shop` is a top-level domain, too.
-        ("example.shop", Kind::A, Answer::Forward),
-        ("", Kind::Other, Answer::Forward),
-        ("jaco.internal", Kind::Other, Answer::Empty),
-        ("shop.jaco.internal", Kind::A, Answer::Empty),
-        ("nobody.jaco.internal", Kind::A, Answer::NxDomain),
-        ("nobody.shop.jaco.internal", Kind::Other, Answer::NxDomain),
-        ("web.blog.jaco.internal", Kind::A, Answer::NxDomain),
-        ("notjaco.internal", Kind::A, Answer::Forward),
-        ("nobody", Kind::A, Answer::NxDomain),
-        ("nobody", Kind::Other, Answer::NxDomain),
-        ("1.1.168.192.in-addr.arpa", Kind::Ptr, Answer::Forward),
-        ("200.0.244.10.in-addr.arpa", Kind::Ptr, Answer::NxDomain),
-        ("1.0.244.10.in-addr.arpa", Kind::Ptr, Answer::NxDomain),
-        ("0.244.10.in-addr.arpa", Kind::Ptr, Answer::Forward),
+        ("example.shop", QueryKind::A, DnsAnswer::Forward),
+        ("", QueryKind::Other, DnsAnswer::Forward),
+        ("jaco.internal", QueryKind::Other, DnsAnswer::Empty),
+        ("shop.jaco.internal", QueryKind::A, DnsAnswer::Empty),
+        ("nobody.jaco.internal", QueryKind::A, DnsAnswer::NxDomain),
+        (
+            "nobody.shop.jaco.internal",
+            QueryKind::Other,
+            DnsAnswer::NxDomain,
+        ),
+        ("web.blog.jaco.internal", QueryKind::A, DnsAnswer::NxDomain),
+        ("notjaco.internal", QueryKind::A, DnsAnswer::Forward),
+        ("nobody", QueryKind::A, DnsAnswer::NxDomain),
+        ("nobody", QueryKind::Other, DnsAnswer::NxDomain),
+        (
+            "1.1.168.192.in-addr.arpa",
+            QueryKind::Ptr,
+            DnsAnswer::Forward,
+        ),
+        (
+            "200.0.244.10.in-addr.arpa",
+            QueryKind::Ptr,
+            DnsAnswer::NxDomain,
+        ),
+        (
+            "1.0.244.10.in-addr.arpa",
+            QueryKind::Ptr,
+            DnsAnswer::NxDomain,
+        ),
+        ("0.244.10.in-addr.arpa", QueryKind::Ptr, DnsAnswer::Forward),
     ];
     for (name, kind, expected) in cases {
         assert_eq!(
@@ -351,9 +369,9 @@ fn every_address_comes_first_about_as_often_as_any_other() {
     for random in 0..6_000 {
         let question = Question {
             name: "web",
-            kind: Kind::A,
+            kind: QueryKind::A,
         };
-        let Answer::Addresses(order) = zones.answer(from, from, &question, random) else {
+        let DnsAnswer::Addresses(order) = zones.answer(from, from, &question, random) else {
             panic!("web is known");
         };
         *first.entry(order).or_default() += 1;

@@ -9,7 +9,7 @@ use jaco_core::cluster::token::JoinToken;
 use jaco_core::error::ErrorCode;
 use jaco_core::node::blocks::Block;
 use jaco_core::node::bridges;
-use jaco_core::node::firewall::{self, Local, Ruleset, Step};
+use jaco_core::node::firewall::{self, FirewallStep, LocalFirewallInputs, Ruleset};
 use jaco_core::ports::HostError;
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};
@@ -26,9 +26,9 @@ fn desired(state: &ClusterState) -> Ruleset {
     firewall::desired(state, &local(), resolve).unwrap()
 }
 
-fn local() -> Local {
-    Local {
-        deny: Local::read_deny(&["169.254.169.254/32".to_owned()]).unwrap(),
+fn local() -> LocalFirewallInputs {
+    LocalFirewallInputs {
+        deny: LocalFirewallInputs::read_deny(&["169.254.169.254/32".to_owned()]).unwrap(),
         control_ports: vec![7_000, 7_001],
         allow: vec![Block::read("203.0.113.0/24").unwrap()],
     }
@@ -211,7 +211,7 @@ proptest! {
         prop_assert_eq!(&wanted, &desired(&cluster.state));
         let found = Ruleset::of_listing(&listing(&wanted));
         prop_assert_eq!(wanted.differences(&found), Vec::<String>::new());
-        prop_assert_eq!(firewall::step(&wanted, None, &found), Step::Nothing);
+        prop_assert_eq!(firewall::step(&wanted, None, &found), FirewallStep::Nothing);
     }
 
     #[test]
@@ -285,7 +285,7 @@ fn strangers_find_the_control_plane_closed() {
         "n1" => Some([192, 0, 2, 1].into()),
         other => resolve(other),
     };
-    let welcome = |local: &Local| {
+    let welcome = |local: &LocalFirewallInputs| {
         let table = firewall::desired(&state, local, far).unwrap();
         let table = table.replacement();
         let commands = table["nftables"].as_array().unwrap().clone();
@@ -324,7 +324,7 @@ fn strangers_find_the_control_plane_closed() {
 #[test]
 fn without_a_known_leader_only_the_control_plane_is_open() {
     let open = local().without_known_leader();
-    let expected = Local {
+    let expected = LocalFirewallInputs {
         control_ports: Vec::new(),
         ..local()
     };
@@ -359,8 +359,8 @@ fn names_that_clean_to_the_same_set_are_kept_apart() {
 fn a_change_by_others_is_a_repair_and_a_change_of_the_state_is_not() {
     let cluster = cluster(2, &["shop".to_owned()]);
     let (before, empty) = (desired(&cluster.state), Ruleset::default());
-    assert_eq!(firewall::step(&before, None, &empty), Step::Load);
-    let Step::Repair(diff) = firewall::step(&before, Some(&before), &empty) else {
+    assert_eq!(firewall::step(&before, None, &empty), FirewallStep::Load);
+    let FirewallStep::Repair(diff) = firewall::step(&before, Some(&before), &empty) else {
         panic!("a flush of the table is drift");
     };
     assert!(
@@ -372,7 +372,7 @@ fn a_change_by_others_is_a_repair_and_a_change_of_the_state_is_not() {
         "expr": [{"accept": null}]}});
     meddled["nftables"].as_array_mut().unwrap().push(rule);
     let found = Ruleset::of_listing(&meddled);
-    let Step::Repair(diff) = firewall::step(&before, Some(&before), &found) else {
+    let FirewallStep::Repair(diff) = firewall::step(&before, Some(&before), &found) else {
         panic!("an added rule is drift");
     };
     assert_eq!(diff.len(), 1);
@@ -381,7 +381,10 @@ fn a_change_by_others_is_a_repair_and_a_change_of_the_state_is_not() {
         "{diff:?}"
     );
     let other = desired(&Cluster::of(2).state);
-    assert_eq!(firewall::step(&before, Some(&other), &other), Step::Load);
+    assert_eq!(
+        firewall::step(&before, Some(&other), &other),
+        FirewallStep::Load
+    );
 }
 
 #[test]

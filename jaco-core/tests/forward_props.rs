@@ -6,7 +6,8 @@ use std::time::Duration;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::error::ErrorCode;
 use jaco_core::node::forward::{
-    HELD_BACK, MAX_CACHE_TTL_SECONDS, Next, Outcome, after, is_dead, kept_for, order, upstreams,
+    ForwardOutcome, HELD_BACK, MAX_CACHE_TTL_SECONDS, Next, after, is_dead, kept_for, order,
+    upstreams,
 };
 use proptest::prelude::*;
 
@@ -110,12 +111,12 @@ fn only_a_final_answer_ends_the_search() {
             0 | 3 => Next::Final,
             _ => Next::NextUpstream,
         };
-        assert_eq!(after(Outcome::Answered(code)), expected, "{code}");
-        assert!(!is_dead(Outcome::Answered(code)));
+        assert_eq!(after(ForwardOutcome::Answered(code)), expected, "{code}");
+        assert!(!is_dead(ForwardOutcome::Answered(code)));
     }
-    assert_eq!(after(Outcome::Failed), Next::NextUpstream);
-    assert_eq!(after(Outcome::Truncated), Next::OverTcp);
-    assert!(is_dead(Outcome::Failed));
+    assert_eq!(after(ForwardOutcome::Failed), Next::NextUpstream);
+    assert_eq!(after(ForwardOutcome::Truncated), Next::OverTcp);
+    assert!(is_dead(ForwardOutcome::Failed));
 }
 
 proptest! {

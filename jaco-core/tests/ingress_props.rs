@@ -11,8 +11,8 @@ use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{self, DeploymentSpec, PublishedPort, RouteSpec};
 use jaco_core::node::balance::{
-    Failure, Load, RETRIES, RETRY_WINDOW, RetryDecision, after, is_idempotent, least_connections,
-    power_of_two,
+    AttemptFailure, RETRIES, RETRY_WINDOW, RetryDecision, UpstreamLoad, after, is_idempotent,
+    least_connections, power_of_two,
 };
 use jaco_core::node::blocks::{Block, apart};
 use jaco_core::node::health::probed_ports;
@@ -20,7 +20,7 @@ use jaco_core::node::ingress::{
     Route, RouteTable, Upstream, covers, is_cut_off, matched_path, table,
 };
 use jaco_core::node::protocol::{
-    KnownProtocol, Protocol, RequestKind, begins_http2, choose, is_grpc,
+    KnownProtocol, RequestKind, UpstreamProtocol, begins_http2, choose, is_grpc,
 };
 use jaco_core::node::trust::{ProxyHeaderPolicy, TrustedPeers, TrustedProxy};
 use jaco_testkit::builders::{Cluster, deployment, service};
@@ -34,14 +34,14 @@ fn upstream(number: usize, local: bool) -> Upstream {
     }
 }
 
-fn upstreams() -> impl Strategy<Value = Vec<(Upstream, Load)>> {
+fn upstreams() -> impl Strategy<Value = Vec<(Upstream, UpstreamLoad)>> {
     let one = (any::<bool>(), 0..4_u32, any::<bool>());
     proptest::collection::vec(one, 0..8).prop_map(|all| {
         let made = all
             .into_iter()
             .enumerate()
             .map(|(number, (local, in_flight, ejected))| {
-                (upstream(number, local), Load { in_flight, ejected })
+                (upstream(number, local), UpstreamLoad { in_flight, ejected })
             });
         made.collect()
     })
@@ -60,7 +60,7 @@ fn route(path: &str) -> Route {
 }
 
 /// What either rule chooses.
-fn choices(all: &[(Upstream, Load)], tried: &[usize], random: u64) -> [Option<usize>; 2] {
+fn choices(all: &[(Upstream, UpstreamLoad)], tried: &[usize], random: u64) -> [Option<usize>; 2] {
     let (upstreams, loads): (Vec<_>, Vec<_>) = all.iter().cloned().unzip();
     let load = |upstream: &Upstream| loads[usize::from(upstream.address.port())];
     [
@@ -99,7 +99,7 @@ proptest! {
     fn the_least_busy_of_all_is_taken_and_a_local_one_when_equal(all in upstreams()) {
         let [_, least] = choices(&all, &[], 0);
         if let Some(at) = least {
-            let rank = |(upstream, load): &(Upstream, Load)| {
+            let rank = |(upstream, load): &(Upstream, UpstreamLoad)| {
                 (load.ejected, load.in_flight, !upstream.local)
             };
             prop_assert!(all.iter().all(|other| rank(&all[at]) <= rank(other)));
@@ -136,7 +136,7 @@ proptest! {
             let drawn = RefCell::new(BTreeSet::new());
             power_of_two(&upstreams, &[], random.swap_bytes(), |upstream| {
                 drawn.borrow_mut().insert(upstream.address);
-                Load::default()
+                UpstreamLoad::default()
             });
             pairs.insert(drawn.into_inner());
         }
@@ -153,7 +153,7 @@ proptest! {
         pooled in any::<bool>(),
     ) {
         let elapsed = Duration::from_secs(seconds);
-        let failure = Failure { retries, elapsed, idempotent, sent, replayable, pooled };
+        let failure = AttemptFailure { retries, elapsed, idempotent, sent, replayable, pooled };
         let again = after(&failure) != RetryDecision::GiveUp;
         let allowed = (idempotent || !sent) && replayable;
         prop_assert_eq!(again, allowed && retries < RETRIES && elapsed < RETRY_WINDOW);
@@ -194,7 +194,7 @@ proptest! {
         let protocol = choose(known, RequestKind { http2, grpc, not_understood });
         let may_be = known == KnownProtocol::Unknown && (grpc || not_understood);
         let cause = known == KnownProtocol::H2c || may_be;
-        prop_assert_eq!(protocol == Protocol::H2c, http2 && cause);
+        prop_assert_eq!(protocol == UpstreamProtocol::H2c, http2 && cause);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{Condition, Dependency, ServiceKind, ServiceSpec};
 use jaco_core::node::containers;
 use jaco_core::node::gates::gates;
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::scheduler::{drain, plan};
 use jaco_core::view::replica::row;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
@@ -121,7 +121,7 @@ fn a_job_that_is_done_stays_so_without_its_container() {
     let desired = containers::desired(&cluster.state, &replica.node);
     assert_eq!(containers::diff(&desired, &[]), []);
     assert_eq!(
-        report::changes(&desired, &Local::default(), cluster.now),
+        report::changes(&desired, &LocalReportInputs::default(), cluster.now),
         []
     );
 }
@@ -267,7 +267,7 @@ fn what_was_done_as_a_job_runs_once_it_is_a_service() {
     deploy(&mut cluster, ServiceKind::Service, 1);
     cluster.schedule();
     let desired = containers::desired(&cluster.state, &replica.node);
-    let start = containers::Action::Start {
+    let start = containers::ContainerAction::Start {
         replica: replica.id.clone(),
     };
     assert_eq!(containers::diff(&desired, &[]), [start]);

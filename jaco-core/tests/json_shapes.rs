@@ -23,7 +23,7 @@ use jaco_core::notify::{BEGINS_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::forecast::{self, Scenario};
 use jaco_core::time::Timestamp;
-use jaco_core::view::changes::{Applied, changes};
+use jaco_core::view::changes::{AppliedRevision, changes};
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::cluster::{self, AuditLog, Suffrage};
 use jaco_core::view::status::{DeploymentStatus, status};
@@ -278,7 +278,7 @@ fn apply_keeps_its_shape() {
         &JACO.replace("/api", "/v2"),
         &COMPOSE.replace("web:1", "web:2").replace("9000", "9001"),
     );
-    let shape = Applied {
+    let shape = AppliedRevision {
         deployment: DeploymentName::new("shop"),
         revision: 2,
         changed: true,

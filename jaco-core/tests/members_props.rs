@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use jaco_core::cluster::members::{Action, CaughtUp, plan};
+use jaco_core::cluster::members::{CaughtUp, MembershipAction, plan};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{MemberId, NodeName};
@@ -50,13 +50,13 @@ impl Group {
         self.caught_up.update(&self.status, at);
     }
 
-    fn plan(&self, state: &ClusterState) -> Vec<Action> {
+    fn plan(&self, state: &ClusterState) -> Vec<MembershipAction> {
         plan(state, &self.status, &self.caught_up, UNREACHABLE_AFTER, NOW)
     }
 
-    fn execute(&mut self, action: &Action) {
+    fn execute(&mut self, action: &MembershipAction) {
         match action {
-            Action::AddLearner { member, .. } => {
+            MembershipAction::AddLearner { member, .. } => {
                 self.status.learners.insert(*member);
                 let (lag, silent_for) = (0, Duration::ZERO);
                 self.status
@@ -64,7 +64,7 @@ impl Group {
                     .insert(*member, Follower { lag, silent_for });
                 self.look(Timestamp(0));
             }
-            Action::ChangeVoters {
+            MembershipAction::ChangeVoters {
                 voters, removed, ..
             } => {
                 let members = self.status.voters.union(&self.status.learners);
@@ -72,13 +72,13 @@ impl Group {
                 self.status.learners = others.copied().collect();
                 self.status.voters = voters.clone();
             }
-            Action::SetCondition { .. } => {}
+            MembershipAction::SetCondition { .. } => {}
         }
     }
 }
 
-fn is_change(action: &Action) -> bool {
-    !matches!(action, Action::SetCondition { .. })
+fn is_change(action: &MembershipAction) -> bool {
+    !matches!(action, MembershipAction::SetCondition { .. })
 }
 
 fn remove(cluster: &mut Cluster, name: &str) {
@@ -144,7 +144,7 @@ fn a_removed_node_leaves_the_group_once_it_knows() {
     group.status.followers.get_mut(&4).unwrap().lag = 1;
     assert_eq!(group.plan(&cluster.state), []);
     group.status.followers.get_mut(&4).unwrap().lag = 0;
-    let expect = Action::ChangeVoters {
+    let expect = MembershipAction::ChangeVoters {
         voters: BTreeSet::from([1, 2, 3]),
         promoted: vec![],
         removed: BTreeSet::from([4]),
@@ -158,7 +158,7 @@ fn regression_removing_one_of_three_voters_does_not_leave_two() {
     let group = Group::of(&[1, 2, 3], &[]);
     remove(&mut cluster, "n2");
     let actions = group.plan(&cluster.state);
-    let [Action::ChangeVoters { voters, .. }] = actions.as_slice() else {
+    let [MembershipAction::ChangeVoters { voters, .. }] = actions.as_slice() else {
         panic!("{actions:?}");
     };
     assert_eq!(*voters, BTreeSet::from([1]));
@@ -172,7 +172,7 @@ fn a_silent_node_is_unreachable_and_comes_back_with_a_margin() {
     for millis in [6_000, 4_000, 1_000] {
         group.status.followers.get_mut(&2).unwrap().silent_for = Duration::from_millis(millis);
         for action in group.plan(&cluster.state) {
-            if let Action::SetCondition { node, condition } = action {
+            if let MembershipAction::SetCondition { node, condition } = action {
                 seen.insert(millis, condition);
                 cluster.must(Command::NodeCondition { node, condition });
             }

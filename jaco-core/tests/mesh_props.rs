@@ -8,7 +8,7 @@ use jaco_core::cluster::node::NodeCondition;
 use jaco_core::id::{MeshKey, NodeName};
 use jaco_core::manifest::spec::{NetworkMode, Protocol, PublishedPort, RouteSpec};
 use jaco_core::node::ingress;
-use jaco_core::node::mesh::{self, Mesh, Peer, PeerAction, RouteAction};
+use jaco_core::node::mesh::{self, DesiredMesh, Peer, PeerAction, RouteAction};
 use jaco_testkit::builders::{Cluster, capacity, deployment, node_report, service};
 use proptest::prelude::*;
 
@@ -28,7 +28,7 @@ fn the_mtu_is_that_of_the_narrowest_way() {
     assert_eq!(mtu(&[(v4, 576)]), 1280);
 }
 
-fn desired(cluster: &Cluster, node: &str) -> Mesh {
+fn desired(cluster: &Cluster, node: &str) -> DesiredMesh {
     mesh::desired(&cluster.state, &NodeName::new(node), resolve).unwrap()
 }
 
@@ -44,7 +44,7 @@ fn running(nodes: usize, counts: &[u32]) -> Cluster {
 }
 
 /// Carries out actions on what a host would have.
-fn act(wanted: &Mesh, peers: &mut BTreeMap<MeshKey, Peer>, routes: &mut BTreeSet<Ipv4Addr>) {
+fn act(wanted: &DesiredMesh, peers: &mut BTreeMap<MeshKey, Peer>, routes: &mut BTreeSet<Ipv4Addr>) {
     let seen: Vec<Peer> = peers.values().cloned().collect();
     for action in mesh::diff_peers(wanted, &seen) {
         match action {

@@ -12,9 +12,9 @@ use jaco_core::manifest::spec::{
     Condition, Dependency, Healthcheck, NetworkAttachment, NetworkMode, ServiceKind,
 };
 use jaco_core::node::bridges::{self, ObservedBridge};
-use jaco_core::node::containers::{self, Action, Desired};
-use jaco_core::node::health::{self, Probe, Probes, SETTLED_AFTER};
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::containers::{self, ContainerAction, Desired};
+use jaco_core::node::health::{self, ProbeHistory, Probes, SETTLED_AFTER};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
@@ -75,11 +75,11 @@ fn node(replicas: u32) -> Cluster {
 fn execute(
     engine: &mut Vec<ObservedContainer>,
     desired: &BTreeMap<ReplicaId, Desired>,
-    action: &Action,
+    action: &ContainerAction,
 ) {
     match action {
-        Action::Remove { container_id, .. } => engine.retain(|c| c.id != *container_id),
-        Action::Start { replica } => {
+        ContainerAction::Remove { container_id, .. } => engine.retain(|c| c.id != *container_id),
+        ContainerAction::Start { replica } => {
             let wanted = &desired[replica].replica;
             let hash = wanted.spec_hash.as_str();
             engine.push(container(replica.as_str(), hash, wanted.generation));
@@ -112,14 +112,14 @@ fn what_shares_a_network_is_made_anew_when_its_peer_was_started_again() {
     assert_eq!(containers::diff(&desired, &engine), vec![]);
     engine[1].started_at = Some(Timestamp(3_000));
     let actions = containers::diff(&desired, &engine);
-    let [Action::Remove { replica, .. }] = &actions[..] else {
+    let [ContainerAction::Remove { replica, .. }] = &actions[..] else {
         panic!("{actions:?}");
     };
     assert_eq!(replica.as_str(), "d-side-1");
     engine.remove(0);
     let replica = replica.clone();
     let start = containers::diff(&desired, &engine);
-    assert_eq!(start, vec![Action::Start { replica }]);
+    assert_eq!(start, vec![ContainerAction::Start { replica }]);
 }
 
 #[test]
@@ -139,7 +139,8 @@ proptest! {
         let mut cluster = node(count);
         let observed = |cluster: &Cluster| {
             let desired = containers::desired(&cluster.state, &only_node());
-            let removes = |action: &Action| matches!(action, Action::Remove { .. });
+            let removes =
+                |action: &ContainerAction| matches!(action, ContainerAction::Remove { .. });
             let left = containers::diff(&desired, &engine).iter().any(removes);
             (left, containers::swept(&cluster.state, &only_node(), &desired, &engine))
         };
@@ -184,7 +185,7 @@ proptest! {
         });
         let kept: BTreeSet<&String> = engine.iter().filter(|c| wanted(c)).map(|c| &c.id).collect();
         for action in containers::diff(&desired, &engine) {
-            if let Action::Remove { container_id, .. } = &action {
+            if let ContainerAction::Remove { container_id, .. } = &action {
                 prop_assert!(!kept.contains(container_id));
             }
         }
@@ -194,7 +195,7 @@ proptest! {
     fn a_replica_has_one_action_at_most(count in 0..8u32, engine in containers()) {
         let desired = containers::desired(&node(count).state, &only_node());
         let actions = containers::diff(&desired, &engine);
-        let replicas: BTreeSet<_> = actions.iter().map(Action::replica).collect();
+        let replicas: BTreeSet<_> = actions.iter().map(ContainerAction::replica).collect();
         prop_assert_eq!(replicas.len(), actions.len());
     }
 
@@ -231,8 +232,8 @@ proptest! {
         };
         for action in bridges::diff(&desired, &list(&engine)) {
             match action {
-                bridges::Action::Remove(name) => drop(engine.remove(&name)),
-                bridges::Action::Ensure(bridge) => {
+                bridges::BridgeAction::Remove(name) => drop(engine.remove(&name)),
+                bridges::BridgeAction::Ensure(bridge) => {
                     let (engine_name, interface) = (bridge.engine_name.clone(), bridge.interface);
                     let subnet = bridge.subnet;
                     let made = ObservedBridge { engine_name, interface, subnet };
@@ -254,8 +255,8 @@ fn regression_a_bridge_with_another_subnet_is_made_anew() {
         interface: bridge.interface.clone(),
         subnet: "172.18.0.0/16".to_owned(),
     };
-    let removal = bridges::Action::Remove(bridge.engine_name.clone());
-    let making = bridges::Action::Ensure(bridge.clone());
+    let removal = bridges::BridgeAction::Remove(bridge.engine_name.clone());
+    let making = bridges::BridgeAction::Ensure(bridge.clone());
     assert_eq!(bridges::diff(&desired, &[seen]), [removal, making]);
 }
 
@@ -302,9 +303,9 @@ fn regression_the_running_count_survives_redispatch_and_disabled_checks_count_as
     cluster.deploy(deployment("d", [("web", web)])).unwrap();
     cluster.schedule();
     let desired = containers::desired(&cluster.state, &only_node());
-    let restarted = Local {
+    let restarted = LocalReportInputs {
         containers: BTreeMap::from([(one.replica.clone(), one)]),
-        ..Local::default()
+        ..LocalReportInputs::default()
     };
     let seen = report::changes(&desired, &restarted, Timestamp(settled));
     assert_eq!(seen[0].observation.state, ReplicaState::Running);
@@ -325,9 +326,9 @@ fn what_serves_goes_on_serving_when_its_daemon_starts_again() {
             health,
             ..one.clone()
         };
-        let local = Local {
+        let local = LocalReportInputs {
             containers: BTreeMap::from([(one.replica.clone(), same)]),
-            ..Local::default()
+            ..LocalReportInputs::default()
         };
         assert_eq!(told(&desired, &local), None);
     }
@@ -335,16 +336,16 @@ fn what_serves_goes_on_serving_when_its_daemon_starts_again() {
         id: "another".to_owned(),
         ..one
     };
-    let restarted = Local {
+    let restarted = LocalReportInputs {
         containers: BTreeMap::from([(another.replica.clone(), another)]),
-        ..Local::default()
+        ..LocalReportInputs::default()
     };
     assert_eq!(told(&desired, &restarted), Some(ReplicaState::Starting));
 }
 
 /// The state that a node tells of its one replica a second after its container started, when it is
 /// another than is known.
-fn told(desired: &BTreeMap<ReplicaId, Desired>, local: &Local) -> Option<ReplicaState> {
+fn told(desired: &BTreeMap<ReplicaId, Desired>, local: &LocalReportInputs) -> Option<ReplicaState> {
     let changes = report::changes(desired, local, Timestamp(1_000));
     let state = changes.first().map(|change| change.observation.state);
     state.filter(|state| *state != ReplicaState::Running)
@@ -368,7 +369,7 @@ fn the_engine_s_health_check_decides_where_there_is_one() {
 #[test]
 fn a_port_that_answers_twice_in_a_row_shortens_the_wait() {
     let one = container("d-web-1", "a", 1);
-    let mut probe = Probe::default();
+    let mut probe = ProbeHistory::default();
     for (answered, expect) in [
         (true, ReplicaState::Starting),
         (false, ReplicaState::Starting),
@@ -437,7 +438,7 @@ fn regression_a_failed_pull_is_told_and_holds_the_start_until_it_is_due() {
     cluster.schedule();
     let desired = containers::desired(&cluster.state, &only_node());
     let wanted = &desired[&ReplicaId::new("d-web-1")];
-    let mut local = Local::default();
+    let mut local = LocalReportInputs::default();
     local.pulls.failed("image:a", 1, "no route", Timestamp(0));
     assert!(!report::may_start(wanted, &local, Timestamp(999)));
     let seen = report::changes(&desired, &local, Timestamp(999));

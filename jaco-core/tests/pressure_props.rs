@@ -7,7 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::command::{Skip, Step};
 use jaco_core::cluster::traffic::Traffic;
-use jaco_core::cluster::usage::Measured;
+use jaco_core::cluster::usage::MeasuredUsage;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{Attribute, Constraint, Placement, Resources, ServiceSpec};
 use jaco_core::scheduler::plan;
@@ -75,7 +75,7 @@ impl Load {
             let node = NodeName::new(name);
             let here = cluster.state.replicas().filter(|r| r.node == node);
             let measured = here.filter_map(|replica| {
-                Some(Measured {
+                Some(MeasuredUsage {
                     deployment: replica.deployment.clone(),
                     replica: replica.id.clone(),
                     used: self.replica?,

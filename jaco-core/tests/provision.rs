@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jaco_core::id::NodeName;
 use jaco_core::provision::{
-    Answer, Facts, Package, Visit, apart, deaf, examine, goes_on_without, unready, upgrades,
+    Facts, HostInspection, Package, Visit, apart, deaf, examine, goes_on_without, unready, upgrades,
 };
 use jaco_core::release::Release;
 use jaco_core::time::Timestamp;
@@ -36,7 +36,7 @@ fn host(name: &str, lines: &str) -> Visit {
         target: format!("root@{name}"),
         begin: Timestamp(1_000_000),
         end: Timestamp(1_000_900),
-        answer: Answer::Host(Box::new(Facts::parse(&text))),
+        answer: HostInspection::Host(Box::new(Facts::parse(&text))),
     }
 }
 
@@ -127,7 +127,7 @@ fn each_host_gets_the_package_of_its_system() {
 fn what_a_package_manager_brings_is_not_missed() {
     let bare = GOOD.replace("engine=20.10.24+dfsg1\n", "") + "missing=nft\n";
     let visit = |text: &str| Visit {
-        answer: Answer::Host(Box::new(Facts::parse(text))),
+        answer: HostInspection::Host(Box::new(Facts::parse(text))),
         ..host("a", "")
     };
     assert!(found(&[visit(&bare)], TARBALL, false).is_empty());
@@ -157,9 +157,9 @@ fn a_public_address_is_taken_when_that_is_said() {
 #[test]
 fn hosts_are_told_together_what_keeps_them_apart() {
     let mut locked = host("b", "");
-    locked.answer = Answer::NotRoot;
+    locked.answer = HostInspection::NotRoot;
     let mut away = host("c", "");
-    away.answer = Answer::Unreachable("Connection refused".to_owned());
+    away.answer = HostInspection::Unreachable("Connection refused".to_owned());
     let visits = [host("a", "engine="), locked, away];
     let expect = [
         "root@a: Docker does not answer",

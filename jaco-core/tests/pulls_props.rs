@@ -1,7 +1,7 @@
 //! Properties of pulls: never against the policy, never before a failed one is due again.
 
 use jaco_core::manifest::spec::PullPolicy;
-use jaco_core::node::pulls::{Fetch, Need, PullFailures};
+use jaco_core::node::pulls::{Fetch, ImageNeed, PullFailures};
 use jaco_core::time::Timestamp;
 use proptest::prelude::*;
 
@@ -29,7 +29,7 @@ proptest! {
             some => 1_000 << (some - 1),
         };
         let waits = failed_for >= revision && now < due;
-        let need = Need { image: "web:1", policy, revision, pulled_for, is_here };
+        let need = ImageNeed { image: "web:1", policy, revision, pulled_for, is_here };
         let expected = match policy {
             PullPolicy::Always if is_here && pulled_for >= revision => Fetch::Nothing,
             PullPolicy::Missing | PullPolicy::Never if is_here => Fetch::Nothing,
@@ -38,7 +38,7 @@ proptest! {
             _ => Fetch::Pull,
         };
         prop_assert_eq!(book.fetch(need, Timestamp(now)), expected);
-        let other = Need { image: "web:2", ..need };
+        let other = ImageNeed { image: "web:2", ..need };
         prop_assert!(!matches!(book.fetch(other, Timestamp(now)), Fetch::Wait(_)));
     }
 }

@@ -8,7 +8,7 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId};
 use jaco_core::manifest::spec::{DeploymentSpec, Placement};
 use jaco_core::node::containers;
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::ports::RuntimeError;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
@@ -24,7 +24,7 @@ fn a_start_that_the_engine_refused_is_tried_again_as_a_new_generation_only() {
         .unwrap();
     cluster.schedule();
     let (id, node) = (ReplicaId::new("d-web-1"), NodeName::new("n1"));
-    let mut local = Local::default();
+    let mut local = LocalReportInputs::default();
     let desired = containers::desired(&cluster.state, &node);
     local.note_refusal(&desired[&id].replica, no_space());
     assert!(!report::may_start(&desired[&id], &local, cluster.now));
@@ -57,7 +57,7 @@ fn what_the_engine_refuses_is_told_with_its_code() {
             ErrorCode::VolumeNotOwned,
         ),
     ] {
-        let mut local = Local::default();
+        let mut local = LocalReportInputs::default();
         local.note_refusal(&desired[&ReplicaId::new("d-agent-n1")].replica, refusal);
         let seen = report::changes(&desired, &local, cluster.now);
         let cause = seen[0].observation.cause.as_ref().unwrap();
@@ -95,7 +95,7 @@ fn a_refusal_says_nothing_of_the_next_replica_of_that_name() {
     let (id, node) = (ReplicaId::new("d-agent-n1"), NodeName::new("n1"));
     cluster.deploy(agent("a")).unwrap();
     cluster.schedule();
-    let mut local = Local::default();
+    let mut local = LocalReportInputs::default();
     let desired = containers::desired(&cluster.state, &node);
     local.note_refusal(&desired[&id].replica, no_space());
     assert!(!report::may_start(&desired[&id], &local, cluster.now));

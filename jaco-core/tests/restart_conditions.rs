@@ -7,7 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::manifest::spec::RestartCondition::{self, Always, Never, OnFailure};
 use jaco_core::node::containers;
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 use jaco_core::view::replica::row;
@@ -47,10 +47,10 @@ fn ended(cluster: &mut Cluster, exit_code: i64, at: Timestamp) {
         oom_killed: false,
         error: String::new(),
     };
-    let local = Local {
+    let local = LocalReportInputs {
         containers: BTreeMap::from([(replica.id.clone(), container)]),
         watched_since: Some(WATCHED_SINCE),
-        ..Local::default()
+        ..LocalReportInputs::default()
     };
     let desired = containers::desired(&cluster.state, &replica.node);
     let observations = report::changes(&desired, &local, cluster.now);

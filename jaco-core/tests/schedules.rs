@@ -254,7 +254,8 @@ fn a_run_that_ended_is_not_started_again() {
     for node in cluster.state.nodes.keys() {
         let wanted = containers::desired(&cluster.state, node);
         let actions = containers::diff(&wanted, &[]);
-        let is_run = |action: &containers::Action| action.replica().as_str().contains("-run");
+        let is_run =
+            |action: &containers::ContainerAction| action.replica().as_str().contains("-run");
         assert!(!actions.iter().any(is_run), "{actions:?}");
     }
 }

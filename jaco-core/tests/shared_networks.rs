@@ -7,7 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NetworkName};
-use jaco_core::node::dns::{Answer, Kind, Question, zones};
+use jaco_core::node::dns::{DnsAnswer, QueryKind, Question, zones};
 use jaco_core::view::network::shared;
 use jaco_testkit::builders::Cluster;
 
@@ -39,9 +39,9 @@ fn address(cluster: &Cluster, deployment: &str, service: &str, network: &str) ->
 fn found(cluster: &Cluster, asker: Ipv4Addr, name: &str) -> Option<Vec<Ipv4Addr>> {
     let node = cluster.state.nodes.keys().next().unwrap();
     let zones = zones(&cluster.state, node);
-    let kind = Kind::A;
+    let kind = QueryKind::A;
     match zones.answer(asker, asker, &Question { name, kind }, 7) {
-        Answer::Addresses(addresses) => Some(addresses),
+        DnsAnswer::Addresses(addresses) => Some(addresses),
         _ => None,
     }
 }

@@ -10,9 +10,9 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName, ReplicaId};
 use jaco_core::manifest::spec::FailureAction;
 use jaco_core::node::containers;
-use jaco_core::node::health::{self, Probe, Probes, SILENT_PORT_PROBE_INTERVAL};
+use jaco_core::node::health::{self, ProbeHistory, Probes, SILENT_PORT_PROBE_INTERVAL};
 use jaco_core::node::intervals::RESYNC_INTERVAL;
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
@@ -171,7 +171,7 @@ fn a_port_that_refuses_is_told_once_its_container_is_up() {
     deploy(&mut cluster, "a", 1, FailureAction::Pause);
     cluster.settle();
     let replica = cluster.state.replicas().next().unwrap();
-    let mut refuses = Probe::default();
+    let mut refuses = ProbeHistory::default();
     (0..2).for_each(|_| refuses.note(false));
     let probes = Probes::from([(80, refuses)]);
     let (container, ports) = (container(replica), BTreeSet::from([80]));
@@ -190,7 +190,7 @@ fn what_does_not_listen_is_asked_again_until_it_does() {
     let asked = |cluster: &Cluster| {
         let desired = containers::desired(&cluster.state, &node);
         let replica = &desired.values().next().unwrap().replica;
-        let again = report::next_check(&desired, &Local::default(), cluster.now);
+        let again = report::next_check(&desired, &LocalReportInputs::default(), cluster.now);
         (health::needs_probe(replica, &container(replica)), again)
     };
     assert_eq!(asked(&cluster), (false, RESYNC_INTERVAL));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jaco_core::id::NodeName;
-use jaco_core::images::pruning::{Record, Settings, plan, wanted};
+use jaco_core::images::pruning::{PruneSettings, Record, plan, wanted};
 use jaco_core::images::{Digest, LocalImage};
 use jaco_core::ports::container_runtime::Disk;
 use jaco_core::time::Timestamp;
@@ -13,7 +13,7 @@ use proptest::prelude::*;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-const SETTINGS: Settings = Settings {
+const SETTINGS: PruneSettings = PruneSettings {
     keep: Duration::from_secs(14 * 86_400),
     disk: 80,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::traffic::{Responses, Traffic};
-use jaco_core::cluster::usage::Measured;
+use jaco_core::cluster::usage::MeasuredUsage;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{Resources, RouteSpec};
 use jaco_core::view::top::top;
@@ -21,7 +21,7 @@ fn the_largest_comes_first_and_what_was_not_measured_last() {
         cpu_millis,
         memory_bytes: 1 << 20,
     };
-    let measured = |number: u64| Measured {
+    let measured = |number: u64| MeasuredUsage {
         deployment: DeploymentName::new("shop"),
         replica: ReplicaId::new(format!("shop-web-{number}")),
         used: used(number * 100),

@@ -20,7 +20,7 @@ use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
 use jaco_core::use_cases::{Offload, PlanQuery, UseCases};
-use jaco_core::view::changes::Applied;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
@@ -197,7 +197,7 @@ impl Follower {
         }
     }
 
-    fn scale_web(&self, replicas: u32) -> Applied {
+    fn scale_web(&self, replicas: u32) -> AppliedRevision {
         ready(self.scale(&root(), &shop(), ServiceName::new("web"), replicas)).unwrap()
     }
 
@@ -283,7 +283,12 @@ impl DeploymentCalls for Follower {
         unreachable!()
     }
 
-    async fn deploy(&self, _: &Caller, _: Bundle, _: DeployOptions) -> Result<Applied, Error> {
+    async fn deploy(
+        &self,
+        _: &Caller,
+        _: Bundle,
+        _: DeployOptions,
+    ) -> Result<AppliedRevision, Error> {
         unreachable!()
     }
 

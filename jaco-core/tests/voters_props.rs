@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jaco_core::cluster::voters::{Member, PROMOTE_AFTER, after_removal, next_voters, target};
+use jaco_core::cluster::voters::{
+    MemberStanding, PROMOTE_AFTER, after_removal, next_voters, target,
+};
 use jaco_core::id::{MemberId, NodeName};
 use proptest::prelude::*;
 
 const LEADER: MemberId = 1;
 
-fn member(id: MemberId, voter: bool, reachable: bool, ready: bool) -> Member {
-    Member {
+fn member(id: MemberId, voter: bool, reachable: bool, ready: bool) -> MemberStanding {
+    MemberStanding {
         id,
         name: NodeName::new(format!("n{id:02}")),
         voter,
@@ -20,7 +22,7 @@ fn member(id: MemberId, voter: bool, reachable: bool, ready: bool) -> Member {
 }
 
 /// Up to twelve members, an odd number of voters, the leader first.
-fn groups() -> impl Strategy<Value = Vec<Member>> {
+fn groups() -> impl Strategy<Value = Vec<MemberStanding>> {
     let others = prop::collection::vec((any::<bool>(), any::<bool>()), 0..12);
     (others, prop::sample::select(vec![1usize, 3, 5, 7])).prop_map(|(others, voters)| {
         let voters = match voters.min(others.len() + 1) {
@@ -36,11 +38,11 @@ fn groups() -> impl Strategy<Value = Vec<Member>> {
     })
 }
 
-fn voters(members: &[Member]) -> BTreeSet<MemberId> {
+fn voters(members: &[MemberStanding]) -> BTreeSet<MemberId> {
     members.iter().filter(|m| m.voter).map(|m| m.id).collect()
 }
 
-fn adopt(members: &mut [Member], next: &BTreeSet<MemberId>) {
+fn adopt(members: &mut [MemberStanding], next: &BTreeSet<MemberId>) {
     for member in members {
         member.voter = next.contains(&member.id);
     }

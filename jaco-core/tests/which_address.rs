@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::error::ErrorCode;
-use jaco_core::node::advertise::{Interface, Kind, check_kept, choose};
+use jaco_core::node::advertise::{Interface, InterfaceKind, check_kept, choose};
 
 /// `name kind address…`; a kind with a `+` is of a port of a bridge, `-` is a physical card.
 fn interface(text: &str) -> Interface {
@@ -14,7 +14,7 @@ fn interface(text: &str) -> Interface {
     let word = Some(words[1].trim_end_matches('+')).filter(|word| *word != "-");
     Interface {
         name: words[0].to_owned(),
-        kind: Kind::of(word, is_port),
+        kind: InterfaceKind::of(word, is_port),
         addresses: words[2..].iter().flat_map(|it| it.parse()).collect(),
     }
 }

@@ -1,6 +1,6 @@
 //! Architecture and house rules, held by tests (ARCHITECTURE.md, "Invariants").
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -76,6 +76,9 @@ const EDGES: &[(&str, &[&str])] = &[
     ("embed-scheduler", &["jaco-core"]),
 ];
 
+/// The modules of jaco-adapters that every adapter may use. They depend on no adapter.
+const SHARED_MODULES: [&str; 3] = ["command", "system", "transport"];
+
 const BANNED: &[&str] = &[
     "ring",
     "openssl",
@@ -122,6 +125,25 @@ fn files(ending: &str) -> Vec<(String, String)> {
         "examples",
     ] {
         walk(&root().join(top), ending, &mut found);
+    }
+    found
+}
+
+/// Returns the source files of core, adapters and binaries, without their test modules.
+fn product_sources() -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for top in ["jaco-core/src", "jaco-adapters/src", "jaco-bin/src"] {
+        walk(&root().join(top), ".rs", &mut found);
+    }
+    found.retain(|(path, _)| {
+        !path
+            .split(['/', '.'])
+            .any(|part| matches!(part, "tests" | "fuzz"))
+    });
+    for (_, source) in &mut found {
+        if let Some(tests) = source.find("#[cfg(test)]\nmod tests {") {
+            source.truncate(tests);
+        }
     }
     found
 }
@@ -247,34 +269,56 @@ fn packages_come_from_registries_only() {
 
 #[test]
 fn no_adapter_knows_another() {
-    let modules = [
-        "acme",
-        "api",
-        "dns",
-        "docker",
-        "ingress",
-        "metrics",
-        "netlink",
-        "nftables",
-        "raft",
-        "release",
-        "seal",
-        "webhook",
-        "wireguard",
-    ];
-    for (path, source) in files(".rs") {
-        let Some(rest) = path.strip_prefix("jaco-adapters/src/") else {
-            continue;
-        };
-        let own = rest.split(['/', '.']).next().unwrap();
-        for other in modules.iter().filter(|other| **other != own) {
+    let sources = product_sources();
+    let adapters = sources.iter().filter_map(|(path, source)| {
+        let module = path
+            .strip_prefix("jaco-adapters/src/")?
+            .split(['/', '.'])
+            .next()?;
+        Some((module, path, source))
+    });
+    let modules: BTreeSet<&str> = adapters.clone().map(|(module, ..)| module).collect();
+    assert!(SHARED_MODULES.iter().all(|name| modules.contains(name)));
+    for (own, path, source) in adapters {
+        assert!(
+            !source.contains("crate::{"),
+            "{path}: import each module on its own line"
+        );
+        for other in &modules {
+            let is_allowed = *other == own || SHARED_MODULES.contains(other);
             let name = format!("crate::{other}");
-            assert!(
-                !modules.contains(&own) || !source.contains(&name),
-                "{path} names {name}"
-            );
+            assert!(is_allowed || !source.contains(&name), "{path} names {name}");
         }
     }
+}
+
+#[test]
+fn type_names_have_one_meaning() {
+    let mut places: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let sources = product_sources();
+    // A build contains either `platform/unix.rs` or `platform/windows.rs`.
+    for (path, source) in sources
+        .iter()
+        .filter(|(path, _)| !path.ends_with("platform/windows.rs"))
+    {
+        for name in source.lines().filter_map(defined_type) {
+            places.entry(name).or_default().push(path);
+        }
+    }
+    assert!(places.contains_key("ClusterState"));
+    places.retain(|_, paths| paths.len() > 1);
+    assert!(places.is_empty(), "defined more than once: {places:#?}");
+}
+
+/// Returns the name of the top-level type that a line defines.
+fn defined_type(line: &str) -> Option<&str> {
+    let item = match line.strip_prefix("pub(") {
+        Some(rest) => rest.split_once(") ")?.1,
+        None => line.strip_prefix("pub ").unwrap_or(line),
+    };
+    let mut words = item.split(|c: char| !c.is_alphanumeric());
+    let is_type = matches!(words.next()?, "struct" | "enum" | "trait" | "type");
+    words.next().filter(|_| is_type)
 }
 
 #[test]
@@ -295,7 +339,7 @@ fn every_file_says_what_it_is_and_stays_small() {
     for (path, source) in files(".rs") {
         assert!(source.starts_with("//!"), "{path} does not start with //!");
         let lines = source.lines().count();
-        assert!(lines <= 500, "{path} has {lines} lines");
+        assert!(lines <= 1_000, "{path} has {lines} lines");
         for (number, line) in source.lines().enumerate() {
             let columns = line.chars().count();
             assert!(

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use jaco_adapters::ingress::{HyperIngress, Limits, Settings};
+use jaco_adapters::ingress::{HyperIngress, IngressLimits, IngressSettings};
 use jaco_adapters::seal::AesSealer;
 use jaco_adapters::system::use_small_pages;
 use jaco_adapters::transport::pki;
@@ -164,20 +164,20 @@ fn issued(domain: &Domain) -> Result<Issued> {
 /// # Errors
 /// When it cannot be configured.
 pub fn start_here(ours: &Ours) -> Result<HyperIngress> {
-    start_with(ours, Limits::default())
+    start_with(ours, IngressLimits::default())
 }
 
 /// The same with other limits.
 ///
 /// # Errors
 /// When it cannot be configured.
-pub fn start_with(ours: &Ours, limits: Limits) -> Result<HyperIngress> {
+pub fn start_with(ours: &Ours, limits: IngressLimits) -> Result<HyperIngress> {
     let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let settings = Settings {
+    let settings = IngressSettings {
         workers: 1,
         metered: ours.metered,
         limits,
-        ..Settings::new(at(ours.http), at(ours.https), Arc::new(sealer()))
+        ..IngressSettings::new(at(ours.http), at(ours.https), Arc::new(sealer()))
     };
     Ok(HyperIngress::start(settings)?)
 }

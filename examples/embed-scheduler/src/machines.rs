@@ -9,8 +9,8 @@ use std::task::{Context, Poll, Waker};
 use jaco_core::cluster::node::Engine;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{ClusterId, NodeName, ReplicaId};
-use jaco_core::node::containers::{self, Action, Desired};
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::containers::{self, ContainerAction, Desired};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::node::workloads::Workloads;
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
@@ -73,8 +73,8 @@ impl Machines {
             let observed = at_once(engine.observe(&cluster.id)).map_err(io::Error::other)?;
             for action in containers::diff(&desired, &observed) {
                 let verb = match &action {
-                    Action::Start { .. } => "starts",
-                    Action::Remove { .. } => "stops",
+                    ContainerAction::Start { .. } => "starts",
+                    ContainerAction::Remove { .. } => "stops",
                 };
                 writeln!(out, "   {node:5} {verb} {}", action.replica())?;
                 act(&**engine, &cluster.id, &desired, &action).map_err(io::Error::other)?;
@@ -85,9 +85,9 @@ impl Machines {
                 reports.push(Command::Swept { node, index });
             }
             let by_replica = seen.into_iter().map(|seen| (seen.replica.clone(), seen));
-            let local = Local {
+            let local = LocalReportInputs {
                 containers: by_replica.collect(),
-                ..Local::default()
+                ..LocalReportInputs::default()
             };
             let observations = report::changes(&desired, &local, now);
             if !observations.is_empty() {
@@ -103,11 +103,11 @@ fn act(
     engine: &dyn ContainerRuntime,
     cluster: &ClusterId,
     desired: &BTreeMap<ReplicaId, Desired>,
-    action: &Action,
+    action: &ContainerAction,
 ) -> Result<(), RuntimeError> {
     match action {
-        Action::Remove { container_id, .. } => at_once(engine.remove(container_id)),
-        Action::Start { replica } => {
+        ContainerAction::Remove { container_id, .. } => at_once(engine.remove(container_id)),
+        ContainerAction::Start { replica } => {
             match containers::request(cluster, desired, replica, &Workloads::default()) {
                 Some(request) => at_once(engine.start(&request)).map(drop),
                 None => Ok(()),

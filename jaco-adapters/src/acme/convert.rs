@@ -9,7 +9,7 @@ use jaco_core::id::Domain;
 use jaco_core::time::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Error};
 
 use crate::transport::pki;
 
@@ -26,13 +26,22 @@ pub(super) fn request(domain: &Domain, key: &str) -> Result<Vec<u8>, rcgen::Erro
     Ok(params.serialize_request(&key)?.der().to_vec())
 }
 
+/// The reason why a certificate chain cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LeafError {
+    #[error(transparent)]
+    Pem(#[from] pki::PkiError),
+    #[error(transparent)]
+    Der(#[from] x509_parser::nom::Err<X509Error>),
+    #[error(transparent)]
+    Extension(#[from] X509Error),
+}
+
 /// What the first certificate of a chain says.
-pub(super) fn leaf(chain: &str) -> Result<Leaf, String> {
-    let chain = pki::certificates(chain).map_err(|error| error.to_string())?;
-    let (_, leaf) = X509Certificate::from_der(&chain[0]).map_err(|error| error.to_string())?;
-    let names = leaf
-        .subject_alternative_name()
-        .map_err(|error| error.to_string())?;
+pub(super) fn leaf(chain: &str) -> Result<Leaf, LeafError> {
+    let chain = pki::certificates(chain)?;
+    let (_, leaf) = X509Certificate::from_der(&chain[0])?;
+    let names = leaf.subject_alternative_name()?;
     let names = names.map(|names| names.value.general_names.as_slice());
     let name = |name: &GeneralName<'_>| match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
@@ -40,8 +49,8 @@ pub(super) fn leaf(chain: &str) -> Result<Leaf, String> {
     };
     Ok(Leaf {
         serial: hex(leaf.raw_serial()),
-        not_before: moment(leaf.validity().not_before.timestamp()),
-        not_after: moment(leaf.validity().not_after.timestamp()),
+        not_before: to_timestamp(leaf.validity().not_before.timestamp()),
+        not_after: to_timestamp(leaf.validity().not_after.timestamp()),
         names: names.unwrap_or_default().iter().filter_map(name).collect(),
     })
 }
@@ -50,14 +59,14 @@ pub(super) fn leaf(chain: &str) -> Result<Leaf, String> {
 pub(super) fn renewal_advice(info: &RenewalInfo, again: Duration) -> RenewalAdvice {
     let window = &info.suggested_window;
     RenewalAdvice::Window {
-        start: moment(window.start.unix_timestamp()),
-        end: moment(window.end.unix_timestamp()),
+        start: to_timestamp(window.start.unix_timestamp()),
+        end: to_timestamp(window.end.unix_timestamp()),
         again,
     }
 }
 
 /// A moment in seconds since the epoch; the epoch for any before.
-fn moment(seconds: i64) -> Timestamp {
+fn to_timestamp(seconds: i64) -> Timestamp {
     Timestamp(
         u64::try_from(seconds)
             .unwrap_or_default()

@@ -36,7 +36,7 @@ impl LastProblem {
             .and_then(|value| value.to_str().ok());
         let noted = refused.then(|| FailedResponse {
             status: head.status,
-            retry_at: text.and_then(|text| moment(text, SystemTime::now())),
+            retry_at: text.and_then(|text| parse_retry_after(text, SystemTime::now())),
         });
         *self.0.lock() = noted;
     }
@@ -47,7 +47,7 @@ impl LastProblem {
 }
 
 /// Reads seconds or a date (RFC 9110, 10.2.3).
-fn moment(text: &str, now: SystemTime) -> Option<SystemTime> {
+fn parse_retry_after(text: &str, now: SystemTime) -> Option<SystemTime> {
     match text.trim().parse() {
         Ok(seconds) => now.checked_add(Duration::from_secs(seconds)),
         Err(_) => httpdate::parse_http_date(text.trim()).ok(),
@@ -78,13 +78,8 @@ pub(super) fn refusal(stage: Stage, error: &Error, seen: &LastProblem) -> Refusa
 
 /// Something that went wrong here.
 pub(super) fn own(stage: Stage, reason: impl Display) -> Refusal {
-    Refusal {
-        stage,
-        reason: reason.to_string().chars().take(MAX_REASON_CHARS).collect(),
-        rate_limited: false,
-        retry_at: None,
-        unknown_account: false,
-    }
+    let reason: String = reason.to_string().chars().take(MAX_REASON_CHARS).collect();
+    Refusal::new(stage, reason)
 }
 
 /// True when the CA only wants the same request with another nonce.
@@ -133,14 +128,17 @@ mod tests {
     #[test]
     fn a_wait_is_given_in_seconds_or_as_a_date() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
-        assert_eq!(moment("90", now), Some(now + Duration::from_secs(90)));
-        let date = moment("Thu, 01 Jan 1970 01:00:00 GMT", now);
+        assert_eq!(
+            parse_retry_after("90", now),
+            Some(now + Duration::from_secs(90))
+        );
+        let date = parse_retry_after("Thu, 01 Jan 1970 01:00:00 GMT", now);
         assert_eq!(
             date,
             Some(SystemTime::UNIX_EPOCH + Duration::from_secs(3_600))
         );
         for nonsense in ["", "soon", "-5", "99999999999999999999999"] {
-            assert_eq!(moment(nonsense, now), None, "{nonsense}");
+            assert_eq!(parse_retry_after(nonsense, now), None, "{nonsense}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! The HTTP client under instant-acme.
+//! Connects instant-acme to the HTTP client of `transport`.
 
 use std::future::Future;
 use std::io;
@@ -12,54 +12,45 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Limited;
 use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client as Pooled;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
-use hyper_util::rt::TokioExecutor;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jaco_core::ports::HostLookup;
 use rustls::RootCertStore;
 use tower::Service;
 
 use super::error::LastProblem;
-use crate::transport::tls;
+use crate::transport::web::{self, Schemes, WebClient};
 
 /// Until an answer has begun.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longer than any chain or problem.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-type Connector = HttpsConnector<HttpConnector<Resolver>>;
-
 /// HTTP/1.1 over TLS only.
-pub(super) struct Client {
-    pooled: Pooled<Connector, BodyWrapper<Bytes>>,
+pub(super) struct AcmeHttpClient {
+    pooled: WebClient<BodyWrapper<Bytes>, CaResolver>,
     seen: LastProblem,
 }
 
-impl Client {
+impl AcmeHttpClient {
     pub(super) fn new(
         roots: &Arc<RootCertStore>,
         lookup: Arc<dyn HostLookup>,
         seen: LastProblem,
     ) -> Self {
-        let mut tcp = HttpConnector::new_with_resolver(Resolver(lookup));
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(REQUEST_TIMEOUT));
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls::web_client(Arc::clone(roots)))
-            .https_only()
-            .enable_http1()
-            .wrap_connector(tcp);
         Self {
-            pooled: Pooled::builder(TokioExecutor::new()).build(connector),
+            pooled: web::client_with(
+                Arc::clone(roots),
+                CaResolver(lookup),
+                Schemes::HttpsOnly,
+                REQUEST_TIMEOUT,
+            ),
             seen,
         }
     }
 }
 
-impl HttpClient for Client {
+impl HttpClient for AcmeHttpClient {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
@@ -78,10 +69,7 @@ impl HttpClient for Client {
 
 /// Says what the innermost cause is; the outer ones only say that it is a client.
 fn failed(error: &hyper_util::client::legacy::Error) -> Error {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
+    let cause = web::innermost(error);
     match error.is_connect() {
         true => other(format!("the CA cannot be reached: {cause}")),
         false => other(format!("the CA gave no answer: {cause}")),
@@ -94,9 +82,9 @@ fn other(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
 
 /// Looks names up with the node's resolvers, and where they find nothing as the host does.
 #[derive(Clone)]
-struct Resolver(Arc<dyn HostLookup>);
+struct CaResolver(Arc<dyn HostLookup>);
 
-impl Service<Name> for Resolver {
+impl Service<Name> for CaResolver {
     type Response = std::vec::IntoIter<SocketAddr>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;

@@ -92,9 +92,9 @@ impl AcmeAuthority {
     }
 
     /// A client that notes what refusals say beside their body.
-    fn client(&self) -> (Box<http::Client>, LastProblem) {
+    fn client(&self) -> (Box<http::AcmeHttpClient>, LastProblem) {
         let seen = LastProblem::default();
-        let client = http::Client::new(&self.roots, Arc::clone(&self.lookup), seen.clone());
+        let client = http::AcmeHttpClient::new(&self.roots, Arc::clone(&self.lookup), seen.clone());
         (Box::new(client), seen)
     }
 
@@ -177,7 +177,7 @@ impl CertificateAuthority for AcmeAuthority {
         let request = convert::request(domain, key);
         let request = request.map_err(|error| error::own(Stage::Issue, error))?;
         let step = || advance(&account, order, &request);
-        let advanced = retry_bad_nonce(step, |Stopped(_, error)| is_bad_nonce(error)).await;
+        let advanced = retry_bad_nonce(step, |OrderFailure(_, error)| is_bad_nonce(error)).await;
         match advanced {
             Ok(Some(chain)) => {
                 let leaf = convert::leaf(&chain);
@@ -185,7 +185,7 @@ impl CertificateAuthority for AcmeAuthority {
                 Ok(Progress::Issued { chain, leaf })
             }
             Ok(None) => Ok(Progress::Pending),
-            Err(Stopped(stage, error)) => Err(refusal(stage, &error, &seen)),
+            Err(OrderFailure(stage, error)) => Err(refusal(stage, &error, &seen)),
         }
     }
 
@@ -275,14 +275,18 @@ async fn place(
 }
 
 /// What ended an order, and at which stage.
-struct Stopped(Stage, Error);
+struct OrderFailure(Stage, Error);
 
-fn at(stage: Stage) -> impl Fn(Error) -> Stopped {
-    move |error| Stopped(stage, error)
+fn at(stage: Stage) -> impl Fn(Error) -> OrderFailure {
+    move |error| OrderFailure(stage, error)
 }
 
 /// Takes an order as far as it goes now; gives the chain once there is one.
-async fn advance(account: &Account, url: &str, request: &[u8]) -> Result<Option<String>, Stopped> {
+async fn advance(
+    account: &Account,
+    url: &str,
+    request: &[u8],
+) -> Result<Option<String>, OrderFailure> {
     let mut order = account
         .order(url.to_owned())
         .await
@@ -311,7 +315,7 @@ async fn advance(account: &Account, url: &str, request: &[u8]) -> Result<Option<
     match order.poll_certificate(&policy).await {
         Ok(chain) => Ok(Some(chain)),
         Err(Error::Timeout(_)) => Ok(None),
-        Err(error) => Err(Stopped(Stage::Issue, error)),
+        Err(error) => Err(OrderFailure(Stage::Issue, error)),
     }
 }
 
@@ -357,7 +361,7 @@ async fn validated(order: &mut Order) -> Result<bool, Error> {
 }
 
 /// The reason stands with the challenge, not with the order.
-async fn why_invalid(account: &Account, url: &str) -> Stopped {
+async fn why_invalid(account: &Account, url: &str) -> OrderFailure {
     let reason = async {
         let mut order = account.order(url.to_owned()).await?;
         if let Some(problem) = order.state().error.clone() {
@@ -378,5 +382,5 @@ async fn why_invalid(account: &Account, url: &str) -> Stopped {
         Ok(None) => Error::Str("the CA gives no reason"),
         Err(error) => error,
     };
-    Stopped(Stage::Validation, error)
+    OrderFailure(Stage::Validation, error)
 }

@@ -17,7 +17,7 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 
 use super::error::{LastProblem, refusal};
-use super::{Stopped, advance, place_renewal};
+use super::{OrderFailure, advance, place_renewal};
 
 /// Looks at a challenge once it is told to, and is not content.
 #[derive(Default)]
@@ -127,7 +127,8 @@ async fn renewal_names_the_certificate_that_it_replaces() {
 #[tokio::test]
 async fn regression_a_failed_challenge_ends_its_order_with_the_words_of_the_ca() {
     let account = account_at(Strict::default()).await;
-    let Err(Stopped(stage, error)) = advance(&account, "https://ca.test/order", &[]).await else {
+    let Err(OrderFailure(stage, error)) = advance(&account, "https://ca.test/order", &[]).await
+    else {
         panic!("the order goes on")
     };
     let refused = refusal(stage, &error, &LastProblem::default());

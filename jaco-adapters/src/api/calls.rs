@@ -60,20 +60,20 @@ calls! {
         rotate_keys = ClusterClient::rotate_keys(RotateKeysRequest)
             -> view::receipt::RotationsStarted;
         /// Checks and commits manifests.
-        apply = DeployClient::apply(ApplyRequest) -> view::changes::Applied;
+        apply = DeployClient::apply(ApplyRequest) -> view::changes::AppliedRevision;
         /// Predicts the effect of an apply, or of losing a node.
         plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
         /// Deletes a deployment.
         delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
         /// Restores an older revision.
-        rollback = DeployClient::rollback(RollbackRequest) -> view::changes::Applied;
+        rollback = DeployClient::rollback(RollbackRequest) -> view::changes::AppliedRevision;
         /// Orders a certificate now.
         renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest)
             -> view::receipt::CertificateOrdering;
         /// Changes a replica count.
-        scale = DeployClient::scale(ScaleRequest) -> view::changes::Applied;
+        scale = DeployClient::scale(ScaleRequest) -> view::changes::AppliedRevision;
         /// Replaces replicas with new ones.
-        restart = DeployClient::restart(RestartRequest) -> view::changes::Applied;
+        restart = DeployClient::restart(RestartRequest) -> view::changes::AppliedRevision;
         /// Starts a run of a scheduled service.
         run_now = DeployClient::run_now(RestartRequest) -> view::receipt::RunStarted;
         /// Returns deployments, replicas, routes and certificates.

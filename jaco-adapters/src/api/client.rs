@@ -270,7 +270,7 @@ impl Client {
             return CallError::Refused(error);
         }
         let reason = root_cause(status);
-        if reason.contains("certificate") {
+        if connect::is_untrusted(status) {
             let message = format!("{} is not trusted: {reason}", self.target);
             return CallError::Refused(Error::new(ErrorCode::TlsUntrusted, message));
         }

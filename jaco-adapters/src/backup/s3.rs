@@ -110,7 +110,9 @@ impl ObjectStore {
         let request = request.header(header::CONTENT_LENGTH, size).body(body);
         let request = request.map_err(|_| NO_URL)?;
         let timeout = TIMEOUT + Duration::from_secs(size / MIN_RATE);
-        let answer = web::timely(timeout, self.client.request(request)).await?;
+        let answer = web::timely(timeout, self.client.request(request))
+            .await
+            .map_err(|error| error.to_string())?;
         let status = answer.status();
         if status.is_success() {
             return Ok(answer);
@@ -264,7 +266,9 @@ fn content(file: tokio::fs::File) -> Body {
 }
 
 async fn text(answer: Response<Incoming>) -> Result<String, String> {
-    let body = web::whole(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES).await?;
+    let body = web::whole(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES)
+        .await
+        .map_err(|error| error.to_string())?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 

@@ -11,13 +11,13 @@ const MAX_ANSWER_BYTES: usize = 4096;
 
 /// What an answer depends on. Names are equal in any case.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Key {
+pub(super) struct CacheKey {
     query: Query,
     dnssec_ok: bool,
     checking_disabled: bool,
 }
 
-impl Key {
+impl CacheKey {
     pub(super) fn of(request: &Message) -> Self {
         let edns = request.edns.as_ref();
         Self {
@@ -41,14 +41,14 @@ struct CachedAnswer {
 /// At most [`MAX_CACHED_ANSWERS`] answers; the one that ends first makes room.
 #[derive(Default)]
 pub(super) struct Cache {
-    answers: HashMap<Key, CachedAnswer>,
-    ends: BTreeMap<End, Key>,
+    answers: HashMap<CacheKey, CachedAnswer>,
+    ends: BTreeMap<End, CacheKey>,
     inserted: u64,
 }
 
 impl Cache {
     /// The answer with its TTLs as they are now.
-    pub(super) fn get(&mut self, key: &Key, now: Instant) -> Option<Message> {
+    pub(super) fn get(&mut self, key: &CacheKey, now: Instant) -> Option<Message> {
         let kept = self.answers.get(key)?;
         if kept.end.0 <= now {
             self.remove(key);
@@ -69,7 +69,7 @@ impl Cache {
     }
 
     /// Keeps an answer for so long.
-    pub(super) fn insert(&mut self, key: Key, answer: &Message, now: Instant, time: Duration) {
+    pub(super) fn insert(&mut self, key: CacheKey, answer: &Message, now: Instant, time: Duration) {
         let Ok(bytes) = answer.to_vec() else {
             return;
         };
@@ -94,7 +94,7 @@ impl Cache {
         self.answers.insert(key, kept);
     }
 
-    fn remove(&mut self, key: &Key) {
+    fn remove(&mut self, key: &CacheKey) {
         if let Some(kept) = self.answers.remove(key) {
             self.ends.remove(&kept.end);
         }

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
-use jaco_core::node::forward::{Next, Outcome, after, is_dead, kept_for, order};
+use jaco_core::node::forward::{ForwardOutcome, Next, after, is_dead, kept_for, order};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::cache::{Cache, Key};
+use super::cache::{Cache, CacheKey};
 use super::exchange::{self, NameCase};
 use super::message;
 
@@ -24,21 +24,21 @@ const MAX_IN_FLIGHT: usize = 512;
 const MAX_PER_CLIENT: usize = 64;
 
 /// What the upstreams say to a question, once they have: nothing when none answers.
-type Answered = watch::Receiver<Option<Option<Message>>>;
+type SharedAnswer = watch::Receiver<Option<Option<Message>>>;
 
-pub(super) struct Forwarder {
+pub(super) struct DnsForwarder {
     upstreams: Vec<SocketAddr>,
     timeout: Duration,
     /// When each upstream failed, unless it answered since.
     failed: RefCell<Vec<Option<Instant>>>,
     name_case: RefCell<Vec<NameCase>>,
     cache: RefCell<Cache>,
-    in_flight: RefCell<HashMap<Key, Answered>>,
+    in_flight: RefCell<HashMap<CacheKey, SharedAnswer>>,
     /// How many questions of each asker wait.
     waiting: RefCell<BTreeMap<Ipv4Addr, usize>>,
 }
 
-impl Forwarder {
+impl DnsForwarder {
     pub(super) fn new(upstreams: Vec<SocketAddr>, timeout: Duration) -> Self {
         Self {
             failed: RefCell::new(vec![None; upstreams.len()]),
@@ -54,14 +54,14 @@ impl Forwarder {
     /// A reply from an earlier answer.
     pub(super) fn cached(&self, request: &Message) -> Option<Message> {
         let mut cache = self.cache.borrow_mut();
-        let answer = cache.get(&Key::of(request), Instant::now())?;
+        let answer = cache.get(&CacheKey::of(request), Instant::now())?;
         Some(passed_on(request, answer))
     }
 
     /// A reply from the upstreams: SERVFAIL when there is none that answers, or the asker waits for
     /// too many.
     pub(super) async fn resolve(&self, request: &Message, asker: Ipv4Addr) -> Message {
-        let Some(_place) = Place::take(&self.waiting, asker) else {
+        let Some(_place) = QuerySlot::take(&self.waiting, asker) else {
             return message::reply(request, ResponseCode::ServFail);
         };
         match self.answer(request).await {
@@ -71,7 +71,7 @@ impl Forwarder {
     }
 
     async fn answer(&self, request: &Message) -> Option<Message> {
-        let key = Key::of(request);
+        let key = CacheKey::of(request);
         loop {
             let known = self.in_flight.borrow().get(&key).cloned();
             let Some(mut answered) = known else {
@@ -85,13 +85,13 @@ impl Forwarder {
     }
 
     /// Sends one query on behalf of all clients that ask the same meanwhile.
-    async fn ask_for_all(&self, key: Key, request: &Message) -> Option<Message> {
+    async fn ask_for_all(&self, key: CacheKey, request: &Message) -> Option<Message> {
         if self.in_flight.borrow().len() >= MAX_IN_FLIGHT {
             return None;
         }
         let (tell, answered) = watch::channel(None);
         self.in_flight.borrow_mut().insert(key.clone(), answered);
-        let flight = InFlight {
+        let flight = PendingQuery {
             all: &self.in_flight,
             key,
         };
@@ -114,7 +114,7 @@ impl Forwarder {
             let upstream = self.upstreams[at];
             let mut name_case = self.name_case.borrow()[at];
             let asked = timeout(self.timeout, ask(request, upstream, &mut name_case)).await;
-            let (outcome, answer) = asked.unwrap_or((Outcome::Failed, None));
+            let (outcome, answer) = asked.unwrap_or((ForwardOutcome::Failed, None));
             self.name_case.borrow_mut()[at] = name_case;
             let dead = is_dead(outcome);
             self.failed.borrow_mut()[at] = dead.then(Instant::now);
@@ -128,24 +128,24 @@ impl Forwarder {
 }
 
 /// A question under way; gone with whoever asks it.
-struct InFlight<'a> {
-    all: &'a RefCell<HashMap<Key, Answered>>,
-    key: Key,
+struct PendingQuery<'a> {
+    all: &'a RefCell<HashMap<CacheKey, SharedAnswer>>,
+    key: CacheKey,
 }
 
-impl Drop for InFlight<'_> {
+impl Drop for PendingQuery<'_> {
     fn drop(&mut self) {
         self.all.borrow_mut().remove(&self.key);
     }
 }
 
 /// One of the places that an asker has.
-struct Place<'a> {
+struct QuerySlot<'a> {
     waiting: &'a RefCell<BTreeMap<Ipv4Addr, usize>>,
     asker: Ipv4Addr,
 }
 
-impl<'a> Place<'a> {
+impl<'a> QuerySlot<'a> {
     fn take(waiting: &'a RefCell<BTreeMap<Ipv4Addr, usize>>, asker: Ipv4Addr) -> Option<Self> {
         let mut taken = waiting.borrow_mut();
         // Some are left however many ask for all they may.
@@ -159,7 +159,7 @@ impl<'a> Place<'a> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QuerySlot<'_> {
     fn drop(&mut self) {
         let mut waiting = self.waiting.borrow_mut();
         if let Some(count) = waiting.get_mut(&self.asker) {
@@ -176,32 +176,33 @@ pub(super) async fn ask(
     request: &Message,
     upstream: SocketAddr,
     name_case: &mut NameCase,
-) -> (Outcome, Option<Message>) {
+) -> (ForwardOutcome, Option<Message>) {
     let mut question = question(request);
     let (mut outcome, mut answer) = judged(exchange::udp(&question, upstream, name_case).await);
-    if outcome == Outcome::Answered(ResponseCode::FormErr.into()) && question.edns.is_some() {
+    if outcome == ForwardOutcome::Answered(ResponseCode::FormErr.into()) && question.edns.is_some()
+    {
         // A server from before EDNS.
         question.edns = None;
         (outcome, answer) = judged(exchange::udp(&question, upstream, name_case).await);
     }
     if after(outcome) == Next::OverTcp {
         (outcome, answer) = judged(exchange::tcp(&question, upstream).await);
-        if outcome == Outcome::Truncated {
+        if outcome == ForwardOutcome::Truncated {
             // Nothing is longer than what a connection carries.
-            (outcome, answer) = (Outcome::Failed, None);
+            (outcome, answer) = (ForwardOutcome::Failed, None);
         }
     }
     (outcome, answer)
 }
 
-fn judged(answer: std::io::Result<Message>) -> (Outcome, Option<Message>) {
+fn judged(answer: std::io::Result<Message>) -> (ForwardOutcome, Option<Message>) {
     match answer {
-        Ok(answer) if answer.truncation => (Outcome::Truncated, None),
+        Ok(answer) if answer.truncation => (ForwardOutcome::Truncated, None),
         Ok(answer) => {
             let code = answer.response_code.into();
-            (Outcome::Answered(code), Some(answer))
+            (ForwardOutcome::Answered(code), Some(answer))
         }
-        Err(_) => (Outcome::Failed, None),
+        Err(_) => (ForwardOutcome::Failed, None),
     }
 }
 

@@ -6,14 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::forwarder::Forwarder;
+use super::forwarder::DnsForwarder;
 
 /// Lists of services that are kept at once. Each has a cache of its own.
 const MAX_LISTS: usize = 16;
 
 pub(super) struct Forwarders {
-    common: Rc<Forwarder>,
-    own: RefCell<BTreeMap<Vec<IpAddr>, Rc<Forwarder>>>,
+    common: Rc<DnsForwarder>,
+    own: RefCell<BTreeMap<Vec<IpAddr>, Rc<DnsForwarder>>>,
     /// Where upstreams of services listen.
     port: u16,
     timeout: Duration,
@@ -22,7 +22,7 @@ pub(super) struct Forwarders {
 impl Forwarders {
     pub(super) fn new(upstreams: Vec<SocketAddr>, port: u16, timeout: Duration) -> Self {
         Self {
-            common: Rc::new(Forwarder::new(upstreams, timeout)),
+            common: Rc::new(DnsForwarder::new(upstreams, timeout)),
             own: RefCell::default(),
             port,
             timeout,
@@ -30,7 +30,7 @@ impl Forwarders {
     }
 
     /// The forwarder for these upstreams; an empty list means the node's own.
-    pub(super) fn of(&self, upstreams: &[IpAddr]) -> Rc<Forwarder> {
+    pub(super) fn of(&self, upstreams: &[IpAddr]) -> Rc<DnsForwarder> {
         if upstreams.is_empty() {
             return Rc::clone(&self.common);
         }
@@ -42,7 +42,7 @@ impl Forwarders {
             own.clear();
         }
         let addresses = upstreams.iter().map(|&at| (at, self.port).into());
-        let new = Rc::new(Forwarder::new(addresses.collect(), self.timeout));
+        let new = Rc::new(DnsForwarder::new(addresses.collect(), self.timeout));
         own.insert(upstreams.to_vec(), Rc::clone(&new));
         new
     }

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use jaco_core::node::dns::{TTL, Zones};
 
 /// The zones that are served, with a mark for each of their addresses.
-pub(super) struct Served {
+pub(super) struct ServedZones {
     pub(super) zones: Arc<Zones>,
     given: HashMap<Ipv4Addr, Arc<AtomicU64>>,
     /// Marks are milliseconds after this instant; zero for an address that was never given.
     epoch: Instant,
 }
 
-impl Default for Served {
+impl Default for ServedZones {
     fn default() -> Self {
         Self {
             zones: Arc::default(),
@@ -26,7 +26,7 @@ impl Default for Served {
     }
 }
 
-impl Served {
+impl ServedZones {
     /// The next zones. Addresses that these lack keep their marks for as long as clients may keep
     /// the address.
     pub(super) fn with(&self, zones: Arc<Zones>) -> Self {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
-use jaco_core::node::forward::{Next, Outcome, after};
+use jaco_core::node::forward::{ForwardOutcome, Next, after};
 use jaco_core::ports::{HostError, HostLookup};
 use tokio::time::timeout;
 
@@ -38,7 +38,7 @@ impl UpstreamLookup {
             let mut name_case = NameCase::default();
             let asked = forwarder::ask(&question, upstream, &mut name_case);
             let asked = timeout(self.timeout_each, asked).await;
-            let (outcome, answer) = asked.unwrap_or((Outcome::Failed, None));
+            let (outcome, answer) = asked.unwrap_or((ForwardOutcome::Failed, None));
             if let (Next::Final, Some(answer)) = (after(outcome), answer) {
                 return Ok(addresses(&answer));
             }

@@ -7,7 +7,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::rdata::PTR;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
-use jaco_core::node::dns::{Answer, Kind, TTL};
+use jaco_core::node::dns::{DnsAnswer, QueryKind, TTL};
 
 /// What we send in one datagram at most, and say that we take: it passes without fragments.
 pub(super) const DATAGRAM: u16 = 1232;
@@ -23,7 +23,7 @@ pub(super) enum Transport {
 }
 
 /// A request that can be answered, or what to say to one that cannot.
-pub(super) enum Received {
+pub(super) enum ReceivedQuery {
     Request(Message),
     /// Malformed, or of a sort that is not served.
     Refused(Message, ResponseCode),
@@ -32,31 +32,31 @@ pub(super) enum Received {
 }
 
 /// Reads a request.
-pub(super) fn receive(bytes: &[u8]) -> Received {
+pub(super) fn receive(bytes: &[u8]) -> ReceivedQuery {
     let Ok(request) = Message::from_vec(bytes) else {
         return malformed(bytes);
     };
     let refused = match &request {
-        request if request.message_type == MessageType::Response => return Received::Noise,
+        request if request.message_type == MessageType::Response => return ReceivedQuery::Noise,
         request if request.op_code != OpCode::Query => ResponseCode::NotImp,
         request if request.queries.len() != 1 => ResponseCode::FormErr,
         request if request.version() > 0 => ResponseCode::BADVERS,
         request if !is_served(&request.queries[0]) => ResponseCode::Refused,
-        _ => return Received::Request(request),
+        _ => return ReceivedQuery::Request(request),
     };
-    Received::Refused(request, refused)
+    ReceivedQuery::Refused(request, refused)
 }
 
 /// The id is enough for a reply; the flag tells whether one is due.
-fn malformed(bytes: &[u8]) -> Received {
+fn malformed(bytes: &[u8]) -> ReceivedQuery {
     const RESPONSE: u8 = 0x80;
     match bytes {
         [a, b, flags, _, ..] if bytes.len() >= 12 && flags & RESPONSE == 0 => {
             let id = u16::from_be_bytes([*a, *b]);
             let empty = Message::new(id, MessageType::Query, OpCode::Query);
-            Received::Refused(empty, ResponseCode::FormErr)
+            ReceivedQuery::Refused(empty, ResponseCode::FormErr)
         }
-        _ => Received::Noise,
+        _ => ReceivedQuery::Noise,
     }
 }
 
@@ -85,38 +85,38 @@ pub(super) fn name_of(query: &Query) -> String {
 }
 
 /// The kind that is asked for.
-pub(super) fn kind_of(query: &Query) -> Kind {
+pub(super) fn kind_of(query: &Query) -> QueryKind {
     match query.query_type {
-        RecordType::A => Kind::A,
-        RecordType::PTR => Kind::Ptr,
-        _ => Kind::Other,
+        RecordType::A => QueryKind::A,
+        RecordType::PTR => QueryKind::Ptr,
+        _ => QueryKind::Other,
     }
 }
 
 /// The reply to a request that the zones answer.
-pub(super) fn own(request: &Message, answer: Answer<'_>) -> Message {
+pub(super) fn own(request: &Message, answer: DnsAnswer<'_>) -> Message {
     let code = match &answer {
-        Answer::NxDomain => ResponseCode::NXDomain,
-        Answer::Forward => ResponseCode::ServFail,
-        Answer::Addresses(_) | Answer::Pointer(_) | Answer::Empty => ResponseCode::NoError,
+        DnsAnswer::NxDomain => ResponseCode::NXDomain,
+        DnsAnswer::Forward => ResponseCode::ServFail,
+        DnsAnswer::Addresses(_) | DnsAnswer::Pointer(_) | DnsAnswer::Empty => ResponseCode::NoError,
     };
     let mut reply = reply(request, code);
     reply.metadata.authoritative = true;
     let name = || request.queries[0].name.clone();
     let record = |data| Record::from_rdata(name(), TTL, data);
     match answer {
-        Answer::Addresses(addresses) => {
+        DnsAnswer::Addresses(addresses) => {
             let data = addresses
                 .into_iter()
                 .map(|address: Ipv4Addr| RData::A(address.into()));
             reply.answers = data.map(record).collect();
         }
-        Answer::Pointer(target) => match Name::from_ascii(format!("{target}.")) {
+        DnsAnswer::Pointer(target) => match Name::from_ascii(format!("{target}.")) {
             Ok(target) => reply.answers = vec![record(RData::PTR(PTR(target)))],
             // A replica's id that is too long for a label has no name.
             Err(_) => reply.metadata.response_code = ResponseCode::NXDomain,
         },
-        Answer::Empty | Answer::NxDomain | Answer::Forward => {}
+        DnsAnswer::Empty | DnsAnswer::NxDomain | DnsAnswer::Forward => {}
     }
     reply
 }

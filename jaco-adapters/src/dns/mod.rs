@@ -31,14 +31,14 @@ use tokio::sync::{mpsc, watch};
 
 use crate::transport::listeners::{self, Listeners, Listening, Serving};
 use forwarders::Forwarders;
-use given::Served;
+use given::ServedZones;
 use listener::GatewaySockets;
 pub use lookup::UpstreamLookup;
 use responder::Responder;
 
 /// The configuration of a responder.
 #[derive(Clone)]
-pub struct Settings {
+pub struct DnsSettings {
     /// The port on every gateway; 53 but for tests.
     pub port: u16,
     /// In order of preference.
@@ -51,14 +51,14 @@ pub struct Settings {
 
 /// The responder of one node, on hickory. Dropping it closes every listener.
 pub struct HickoryDns {
-    control: Arc<Control>,
+    control: Arc<DnsControl>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// Opens and closes listeners as the zones say.
-struct Control {
+struct DnsControl {
     port: u16,
-    served: Arc<ArcSwap<Served>>,
+    served: Arc<ArcSwap<ServedZones>>,
     /// Absent while the responder is being dropped.
     worker: Mutex<Option<mpsc::UnboundedSender<GatewaySockets>>>,
     listeners: Mutex<Listeners<Ipv4Addr>>,
@@ -69,9 +69,9 @@ impl HickoryDns {
     ///
     /// # Errors
     /// When there is no thread to be had.
-    pub fn start(settings: Settings) -> std::io::Result<Self> {
+    pub fn start(settings: DnsSettings) -> std::io::Result<Self> {
         let (sender, gateways) = mpsc::unbounded_channel();
-        let control = Arc::new(Control {
+        let control = Arc::new(DnsControl {
             port: settings.port,
             served: Arc::default(),
             worker: Mutex::new(Some(sender)),
@@ -112,7 +112,7 @@ impl Drop for HickoryDns {
     }
 }
 
-impl Serving for Control {
+impl Serving for DnsControl {
     type Key = Ipv4Addr;
 
     fn shared(&self) -> &Mutex<Listeners<Ipv4Addr>> {
@@ -129,7 +129,7 @@ impl Serving for Control {
     }
 }
 
-impl Control {
+impl DnsControl {
     fn open(&self, gateway: Ipv4Addr) -> std::io::Result<Listening> {
         let (open, closing) = watch::channel(true);
         let address = self.on(gateway);
@@ -150,10 +150,10 @@ impl Control {
 
 /// Starts the thread. It ends when the sender of `gateways` is dropped.
 fn start(
-    settings: Settings,
-    served: Arc<ArcSwap<Served>>,
+    settings: DnsSettings,
+    served: Arc<ArcSwap<ServedZones>>,
     gateways: mpsc::UnboundedReceiver<GatewaySockets>,
-    control: Weak<Control>,
+    control: Weak<DnsControl>,
 ) -> std::io::Result<JoinHandle<()>> {
     thread::Builder::new()
         .name("dns".to_owned())
@@ -178,7 +178,7 @@ fn start(
 async fn run(
     responder: Rc<Responder>,
     mut gateways: mpsc::UnboundedReceiver<GatewaySockets>,
-    control: Weak<Control>,
+    control: Weak<DnsControl>,
 ) {
     tokio::task::spawn_local(listeners::retry(control));
     while let Some(sockets) = gateways.recv().await {

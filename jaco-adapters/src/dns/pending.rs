@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use hickory_proto::op::Message;
 
-use super::forwarder::Forwarder;
+use super::forwarder::DnsForwarder;
 use super::message::Transport;
 
 /// The result of handling a message.
@@ -23,5 +23,5 @@ pub(super) struct Pending {
     pub(super) request: Message,
     pub(super) transport: Transport,
     pub(super) asker: Ipv4Addr,
-    pub(super) forwarder: Rc<Forwarder>,
+    pub(super) forwarder: Rc<DnsForwarder>,
 }

@@ -8,19 +8,19 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Cache};
 use hickory_proto::op::{Message, ResponseCode};
-use jaco_core::node::dns::{Answer, Question};
+use jaco_core::node::dns::{DnsAnswer, Question};
 use jaco_core::ports::{Measured, Meter};
 
 use super::batch::Batch;
-use super::forwarder::Forwarder;
+use super::forwarder::DnsForwarder;
 use super::forwarders::Forwarders;
-use super::given::Served;
-use super::message::{self, Received, Transport};
+use super::given::ServedZones;
+use super::message::{self, ReceivedQuery, Transport};
 use super::pending::{Handled, Pending};
 
 /// What the sockets share.
 pub(super) struct Responder {
-    served: RefCell<Cache<Arc<ArcSwap<Served>>, Arc<Served>>>,
+    served: RefCell<Cache<Arc<ArcSwap<ServedZones>>, Arc<ServedZones>>>,
     forwarders: Forwarders,
     batch: RefCell<Batch>,
     /// Counts answers; the core makes an order of it.
@@ -30,7 +30,7 @@ pub(super) struct Responder {
 
 impl Responder {
     pub(super) fn new(
-        served: Arc<ArcSwap<Served>>,
+        served: Arc<ArcSwap<ServedZones>>,
         forwarders: Forwarders,
         meter: Arc<dyn Meter>,
     ) -> Self {
@@ -57,12 +57,12 @@ impl Responder {
         into: &mut Vec<u8>,
     ) -> Handled {
         let (request, reply) = match message::receive(bytes) {
-            Received::Noise => return Handled::Ignored,
-            Received::Refused(request, code) => {
+            ReceivedQuery::Noise => return Handled::Ignored,
+            ReceivedQuery::Refused(request, code) => {
                 let reply = message::reply(&request, code);
                 (request, reply)
             }
-            Received::Request(request) => match self.answer(gateway, asker, &request) {
+            ReceivedQuery::Request(request) => match self.answer(gateway, asker, &request) {
                 Ok(reply) => (request, reply),
                 Err(forwarder) => {
                     return Handled::Pending(Pending {
@@ -86,7 +86,7 @@ impl Responder {
         gateway: Ipv4Addr,
         asker: Ipv4Addr,
         request: &Message,
-    ) -> Result<Message, Rc<Forwarder>> {
+    ) -> Result<Message, Rc<DnsForwarder>> {
         self.meter.record(Measured::NameAsked);
         let query = &request.queries[0];
         let name = message::name_of(query);
@@ -99,11 +99,11 @@ impl Responder {
         let mut served = self.served.borrow_mut();
         let served = served.load();
         let answer = served.zones.answer(gateway, asker, &question, random);
-        if let Answer::Addresses(addresses) = &answer {
+        if let DnsAnswer::Addresses(addresses) = &answer {
             served.give(addresses);
         }
         match answer {
-            Answer::Forward => {
+            DnsAnswer::Forward => {
                 let forwarder = self.forwarders.of(served.zones.upstreams(asker));
                 forwarder.cached(request).ok_or(forwarder)
             }

@@ -11,23 +11,23 @@ use jaco_core::ports::container_runtime::Archive;
 use parking_lot::Mutex;
 
 use super::engine::no_answer;
-use super::error::Failure;
+use super::error::DockerFailure;
 
 /// How long the engine may unpack an archive in silence.
 const UNPACK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// When the last piece of an archive was taken.
 #[derive(Clone, Debug)]
-pub(super) struct Progress(Arc<Mutex<Instant>>);
+pub(super) struct TransferProgress(Arc<Mutex<Instant>>);
 
 /// An archive as the body of a request.
 pub(super) fn outgoing(
     archive: Box<dyn Archive>,
 ) -> (
     impl Stream<Item = Result<Bytes, io::Error>> + Send + 'static,
-    Progress,
+    TransferProgress,
 ) {
-    let progress = Progress(Arc::new(Mutex::new(Instant::now())));
+    let progress = TransferProgress(Arc::new(Mutex::new(Instant::now())));
     let state = (archive, progress.clone());
     let pieces = futures::stream::unfold(state, |(mut archive, progress)| async {
         let piece = archive.next().await?;
@@ -38,9 +38,9 @@ pub(super) fn outgoing(
     (pieces, progress)
 }
 
-impl Progress {
+impl TransferProgress {
     /// Waits for a call for as long as it takes pieces.
-    pub(super) async fn wait<T>(&self, call: impl Future<Output = T>) -> Result<T, Failure> {
+    pub(super) async fn wait<T>(&self, call: impl Future<Output = T>) -> Result<T, DockerFailure> {
         let mut call = pin!(call);
         loop {
             match tokio::time::timeout(UNPACK_TIMEOUT, &mut call).await {

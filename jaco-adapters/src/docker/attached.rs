@@ -14,15 +14,15 @@ use jaco_core::id::ReplicaId;
 use jaco_core::ports::container_exec::TerminalSize;
 use parking_lot::Mutex;
 
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 
 /// The engine cuts off whoever types these. Nobody does.
 pub(super) const DETACH_KEYS: &str = "ctrl-@,ctrl-^,ctrl-@,ctrl-^,ctrl-@";
 
 /// What a caller is connected to, by the engine's name.
 #[derive(Clone)]
-pub(super) enum Target {
+pub(super) enum AttachTarget {
     Exec(String),
     Container(String),
 }
@@ -39,7 +39,11 @@ impl std::fmt::Debug for Attached {
 
 impl Attached {
     /// Connects to a container that was made and not started.
-    pub(super) async fn connect(&self, engine: &Engine, name: &ReplicaId) -> Result<(), Failure> {
+    pub(super) async fn connect(
+        &self,
+        engine: &DockerEngine,
+        name: &ReplicaId,
+    ) -> Result<(), DockerFailure> {
         let docker = engine.client().await?.docker;
         let options = AttachContainerOptionsBuilder::new()
             .stream(true)
@@ -60,9 +64,9 @@ impl Attached {
     }
 }
 
-impl Target {
+impl AttachTarget {
     /// A terminal of another size is only ugly.
-    pub(super) async fn resize(&self, engine: &Engine, size: TerminalSize) {
+    pub(super) async fn resize(&self, engine: &DockerEngine, size: TerminalSize) {
         let Ok(client) = engine.client().await else {
             return;
         };
@@ -87,7 +91,7 @@ impl Target {
         let _ = engine.within(SHORT, resized).await;
     }
 
-    pub(super) async fn exit_code(&self, engine: &Engine) -> Result<i64, Failure> {
+    pub(super) async fn exit_code(&self, engine: &DockerEngine) -> Result<i64, DockerFailure> {
         match self {
             Self::Exec(id) => {
                 let docker = engine.client().await?.docker;
@@ -100,7 +104,7 @@ impl Target {
 }
 
 /// The exit code of a container whose output has ended.
-async fn exit_code(engine: &Engine, name: &str) -> Result<i64, Failure> {
+async fn exit_code(engine: &DockerEngine, name: &str) -> Result<i64, DockerFailure> {
     let docker = engine.client().await?.docker;
     let mut ended = Box::pin(docker.wait_container(name, None::<WaitContainerOptions>));
     let ended = async {

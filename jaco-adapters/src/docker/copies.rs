@@ -10,12 +10,12 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
 use tar::{Builder, EntryType, Header};
 
-use super::engine::{Engine, LONG};
+use super::engine::{DockerEngine, LONG};
 use super::files::{below, bytes};
 
 /// Copies everything that the container may write into it; it must not run yet.
 pub(super) async fn copy_into(
-    engine: &Engine,
+    engine: &DockerEngine,
     id: &str,
     request: &ContainerRequest,
 ) -> Result<(), RuntimeError> {

@@ -9,14 +9,14 @@ use http::Uri;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 
-use super::error::Failure;
+use super::error::DockerFailure;
 
 /// For calls that only look something up or change a record.
 pub(super) const SHORT: Duration = Duration::from_secs(10);
 /// For calls in which the engine copies files or waits for the kernel.
 pub(super) const LONG: Duration = Duration::from_secs(120);
 
-/// The client's own limit; [`Engine::within`] sets the real ones.
+/// The client's own limit; [`DockerEngine::within`] sets the real ones.
 const UNLIMITED_SECONDS: u64 = 366 * 24 * 3600;
 
 /// A version of the engine's API.
@@ -43,19 +43,19 @@ impl std::fmt::Display for ApiVersion {
 
 /// A client that speaks the agreed version.
 #[derive(Clone, Debug)]
-pub(super) struct Client {
+pub(super) struct EngineClient {
     pub(super) docker: Docker,
     pub(super) version: ApiVersion,
 }
 
 /// One engine, connected or not.
 #[derive(Debug)]
-pub(super) struct Engine {
+pub(super) struct DockerEngine {
     host: String,
-    client: Mutex<Option<Client>>,
+    client: Mutex<Option<EngineClient>>,
 }
 
-impl Engine {
+impl DockerEngine {
     pub(super) fn new(host: &str) -> Self {
         Self {
             host: host.to_owned(),
@@ -64,7 +64,7 @@ impl Engine {
     }
 
     /// A client for the next call. Agrees on a version first when none is agreed.
-    pub(super) async fn client(&self) -> Result<Client, Failure> {
+    pub(super) async fn client(&self) -> Result<EngineClient, DockerFailure> {
         let known = self.client.lock().clone();
         match known {
             Some(client) => Ok(client),
@@ -78,58 +78,58 @@ impl Engine {
         &self,
         deadline: Duration,
         call: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, DockerFailure> {
         let outcome = tokio::time::timeout(deadline, call)
             .await
             .map_err(|_| no_answer(deadline))
-            .and_then(|answer| answer.map_err(Failure::from));
+            .and_then(|answer| answer.map_err(DockerFailure::from));
         if let Err(failure) = &outcome
-            && (matches!(failure, Failure::Unreachable(_)) || failure.is_version_mismatch())
+            && (matches!(failure, DockerFailure::Unreachable(_)) || failure.is_version_mismatch())
         {
             *self.client.lock() = None;
         }
         outcome
     }
 
-    async fn negotiate(&self) -> Result<Client, Failure> {
+    async fn negotiate(&self) -> Result<EngineClient, DockerFailure> {
         let docker = self.connect()?;
         let answer = self.within(SHORT, docker.version()).await?;
         let spoken = answer.api_version.unwrap_or_default();
         let spoken = ApiVersion::parse(&spoken)
-            .ok_or_else(|| Failure::Unreadable(format!("API version {spoken:?}")))?;
+            .ok_or_else(|| DockerFailure::Unreadable(format!("API version {spoken:?}")))?;
         if spoken < OLDEST {
             let reason = format!("the engine speaks API {spoken}; {OLDEST} is needed");
-            return Err(Failure::Refused {
+            return Err(DockerFailure::Refused {
                 status: 400,
                 reason,
             });
         }
         let version = spoken.min(NEWEST);
         let docker = docker.with_request_modifier(move |request| pinned(request, version));
-        let client = Client { docker, version };
+        let client = EngineClient { docker, version };
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }
 
     /// The path of its unix socket.
-    pub(super) fn socket(&self) -> Result<&str, Failure> {
+    pub(super) fn socket(&self) -> Result<&str, DockerFailure> {
         let path = self.host.strip_prefix("unix://").unwrap_or(&self.host);
         if !path.starts_with('/') {
             let reason = format!("docker_host {:?} is not a unix socket", self.host);
-            return Err(Failure::Unreachable(reason));
+            return Err(DockerFailure::Unreachable(reason));
         }
         Ok(path)
     }
 
-    fn connect(&self) -> Result<Docker, Failure> {
+    fn connect(&self) -> Result<Docker, DockerFailure> {
         let path = self.socket()?;
         let docker = Docker::connect_with_unix(path, UNLIMITED_SECONDS, API_DEFAULT_VERSION)?;
         Ok(docker)
     }
 }
 
-pub(super) fn no_answer(deadline: Duration) -> Failure {
-    Failure::Unreachable(format!("no answer within {} s", deadline.as_secs()))
+pub(super) fn no_answer(deadline: Duration) -> DockerFailure {
+    DockerFailure::Unreachable(format!("no answer within {} s", deadline.as_secs()))
 }
 
 /// The request under the version's path. The client itself sends none, so that the engine would

@@ -17,12 +17,12 @@ use jaco_core::ports::container_exec::{
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::task::AbortHandle;
 
-use super::attached::{DETACH_KEYS, Target};
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
+use super::attached::{AttachTarget, DETACH_KEYS};
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 use super::{DockerRuntime, forward, logs};
 
-type Output = Pin<Box<dyn Stream<Item = Result<LogOutput, Error>> + Send>>;
+type ExecFrames = Pin<Box<dyn Stream<Item = Result<LogOutput, Error>> + Send>>;
 
 #[async_trait]
 impl ContainerExec for DockerRuntime {
@@ -42,7 +42,7 @@ impl ContainerExec for DockerRuntime {
                     let reason = "nobody can attach to its process any more";
                     RuntimeError::Refused(reason.to_owned())
                 })?;
-                (Target::Container(replica.to_string()), connected)
+                (AttachTarget::Container(replica.to_string()), connected)
             }
         };
         if let Some(size) = request.terminal {
@@ -60,10 +60,10 @@ impl ContainerExec for DockerRuntime {
 
 /// Starts a command in a container that runs.
 async fn start(
-    engine: &Engine,
+    engine: &DockerEngine,
     replica: &ReplicaId,
     request: &ExecRequest,
-) -> Result<(Target, AttachContainerResults), RuntimeError> {
+) -> Result<(AttachTarget, AttachContainerResults), RuntimeError> {
     let docker = engine.client().await?.docker;
     let config = ExecConfig {
         attach_stdin: Some(true),
@@ -85,7 +85,7 @@ async fn start(
     match engine.within(SHORT, started).await? {
         StartExecResults::Attached { output, input } => {
             let connected = AttachContainerResults { output, input };
-            Ok((Target::Exec(id), connected))
+            Ok((AttachTarget::Exec(id), connected))
         }
         StartExecResults::Detached => {
             let reason = "the engine did not attach to the command";
@@ -95,8 +95,8 @@ async fn start(
 }
 
 async fn feed(
-    engine: Arc<Engine>,
-    target: Target,
+    engine: Arc<DockerEngine>,
+    target: AttachTarget,
     mut input: Box<dyn ExecInputs>,
     mut stdin: Pin<Box<dyn AsyncWrite + Send>>,
 ) {
@@ -117,10 +117,10 @@ async fn feed(
 
 /// A command that was started.
 struct Running {
-    engine: Arc<Engine>,
-    target: Target,
+    engine: Arc<DockerEngine>,
+    target: AttachTarget,
     /// Absent once the exit code was given.
-    output: Option<Output>,
+    output: Option<ExecFrames>,
     /// Ends with the output: nobody types into what he cannot see.
     feed: AbortHandle,
 }
@@ -140,7 +140,7 @@ impl ExecOutputs for Running {
             Some(Ok(output)) => Ok(ExecOutput::Stdout(output.into_bytes().to_vec())),
             Some(Err(error)) => {
                 self.output = None;
-                Err(Failure::from(error).into())
+                Err(DockerFailure::from(error).into())
             }
             None => {
                 self.output = None;

@@ -32,7 +32,7 @@ pub(super) async fn connect(
         Err(_) => return Err(refuse("nothing answers".to_owned())),
     };
     let (output, stdin) = stream.into_split();
-    Ok(Box::new(Connection {
+    Ok(Box::new(ForwardedConnection {
         output: Some(output),
         feed: tokio::spawn(feed(input, stdin)).abort_handle(),
     }))
@@ -59,20 +59,20 @@ async fn feed(mut input: Box<dyn ExecInputs>, mut stdin: OwnedWriteHalf) {
     let _ = stdin.shutdown().await;
 }
 
-struct Connection {
+struct ForwardedConnection {
     /// Absent once the end was told.
     output: Option<OwnedReadHalf>,
     feed: AbortHandle,
 }
 
-impl Drop for Connection {
+impl Drop for ForwardedConnection {
     fn drop(&mut self) {
         self.feed.abort();
     }
 }
 
 #[async_trait]
-impl ExecOutputs for Connection {
+impl ExecOutputs for ForwardedConnection {
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>> {
         let mut piece = vec![0; PIECE_BYTES];
         let read = self.output.as_mut()?.read(&mut piece).await;

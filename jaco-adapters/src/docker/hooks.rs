@@ -11,15 +11,15 @@ use jaco_core::manifest::spec::Hook;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::environment;
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 
 /// How much of a hook's output an error quotes.
 const MAX_QUOTED_CHARS: usize = 400;
 
 /// Runs one hook to its end; a status other than zero is an error with what the hook wrote.
 pub(super) async fn run(
-    engine: &Engine,
+    engine: &DockerEngine,
     container: &str,
     hook: &Hook,
     deadline: Duration,
@@ -40,7 +40,7 @@ pub(super) async fn run(
         let seconds = deadline.as_secs();
         RuntimeError::Refused(format!("{} did not end within {seconds} s", name(hook)))
     })?
-    .map_err(Failure::from)?;
+    .map_err(DockerFailure::from)?;
     let ended = engine.within(SHORT, docker.inspect_exec(&exec.id)).await?;
     match ended.exit_code {
         None | Some(0) => Ok(()),

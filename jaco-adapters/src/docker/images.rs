@@ -12,23 +12,26 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{Archive, Disk};
 
 use super::archives::outgoing;
-use super::engine::{Engine, LONG, SHORT};
-use super::error::{Failure, gone_is_fine};
+use super::engine::{DockerEngine, LONG, SHORT};
+use super::error::{DockerFailure, gone_is_fine};
 
 /// True when the engine has the image.
-pub(super) async fn has(engine: &Engine, image: &str) -> Result<bool, RuntimeError> {
+pub(super) async fn has(engine: &DockerEngine, image: &str) -> Result<bool, RuntimeError> {
     check_reference(image)?;
     let docker = engine.client().await?.docker;
     match engine.within(SHORT, docker.inspect_image(image)).await {
         // That it cannot be read does not matter: it is there.
-        Ok(_) | Err(Failure::Unreadable(_)) => Ok(true),
+        Ok(_) | Err(DockerFailure::Unreadable(_)) => Ok(true),
         Err(failure) if failure.is_not_found() => Ok(false),
         Err(failure) => Err(failure.into()),
     }
 }
 
 /// The paths of the volumes that an image declares.
-pub(super) async fn volumes(engine: &Engine, image: &str) -> Result<Vec<String>, RuntimeError> {
+pub(super) async fn volumes(
+    engine: &DockerEngine,
+    image: &str,
+) -> Result<Vec<String>, RuntimeError> {
     check_reference(image)?;
     let docker = engine.client().await?.docker;
     let image = engine.within(SHORT, docker.inspect_image(image)).await?;
@@ -37,7 +40,7 @@ pub(super) async fn volumes(engine: &Engine, image: &str) -> Result<Vec<String>,
 }
 
 /// Every image that the engine has.
-pub(super) async fn list(engine: &Engine) -> Result<Vec<LocalImage>, Failure> {
+pub(super) async fn list(engine: &DockerEngine) -> Result<Vec<LocalImage>, DockerFailure> {
     let docker = engine.client().await?.docker;
     let listed = docker.list_images(None::<ListImagesOptions>);
     let listed = engine.within(SHORT, listed).await?;
@@ -64,17 +67,20 @@ pub(super) async fn list(engine: &Engine) -> Result<Vec<LocalImage>, Failure> {
 }
 
 /// Gives the engine an archive of images.
-pub(super) async fn load(engine: &Engine, archive: Box<dyn Archive>) -> Result<(), RuntimeError> {
+pub(super) async fn load(
+    engine: &DockerEngine,
+    archive: Box<dyn Archive>,
+) -> Result<(), RuntimeError> {
     let docker = engine.client().await?.docker;
     let options = ImportImageOptionsBuilder::new().quiet(true).build();
     let (pieces, progress) = outgoing(archive);
     let events = docker.import_image_stream(options, pieces, None);
     let loaded = progress.wait(events.try_for_each(async |_| Ok(()))).await?;
-    Ok(loaded.map_err(Failure::from)?)
+    Ok(loaded.map_err(DockerFailure::from)?)
 }
 
 /// Takes a name from an image, and never by force.
-pub(super) async fn remove(engine: &Engine, name: &str) -> Result<(), RuntimeError> {
+pub(super) async fn remove(engine: &DockerEngine, name: &str) -> Result<(), RuntimeError> {
     check_reference(name)?;
     let docker = engine.client().await?.docker;
     let removed = docker.remove_image(name, None::<RemoveImageOptions>, None);
@@ -89,7 +95,7 @@ const CONTAINERD_STORE: &str = "io.containerd.snapshotter";
 
 /// The disk that images are on. The engine's root has volumes and logs too: where these are two
 /// disks, it is the fuller one.
-pub(super) async fn disk(engine: &Engine) -> Result<Disk, RuntimeError> {
+pub(super) async fn disk(engine: &DockerEngine) -> Result<Disk, RuntimeError> {
     let docker = engine.client().await?.docker;
     let info = engine.within(SHORT, docker.info()).await?;
     let root = info.docker_root_dir.unwrap_or_default();

@@ -10,19 +10,20 @@ use bollard::query_parameters::{
 };
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::Hook;
-use jaco_core::node::bridges::CLUSTER_LABEL;
-use jaco_core::node::containers::VOLUMES_LABEL;
+use jaco_core::node::labels::{
+    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL, VOLUMES_LABEL,
+};
 use jaco_core::node::stop_timing::StopTiming;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 
-use super::attached::{Attached, Target};
+use super::attached::{AttachTarget, Attached};
 use super::convert::{create_body, endpoint};
-use super::engine::{Engine, LONG, SHORT};
-use super::error::{Failure, gone_is_fine};
+use super::engine::{DockerEngine, LONG, SHORT};
+use super::error::{DockerFailure, gone_is_fine};
 use super::files::FileStore;
 use super::mounts::mounts;
-use super::observe::{GENERATION_LABEL, Labels, REPLICA_LABEL, SPEC_HASH_LABEL};
+use super::observe::Labels;
 use super::{copies, hooks, volumes};
 
 /// How long a hook after the start may take.
@@ -31,7 +32,7 @@ const POST_START_TIMEOUT: Duration = Duration::from_secs(300);
 /// One engine and the place for its containers' files.
 #[derive(Debug)]
 pub(super) struct Lifecycle {
-    pub(super) engine: Arc<Engine>,
+    pub(super) engine: Arc<DockerEngine>,
     pub(super) files: FileStore,
     pub(super) attached: Attached,
 }
@@ -62,7 +63,7 @@ impl Lifecycle {
         let started = docker.start_container(&id, None::<StartContainerOptions>);
         self.engine.within(LONG, started).await?;
         if let Some(size) = request.terminal {
-            Target::Container(id.clone())
+            AttachTarget::Container(id.clone())
                 .resize(&self.engine, size)
                 .await;
         }
@@ -203,7 +204,7 @@ impl Lifecycle {
         let stopped = docker.stop_container(id, None::<StopContainerOptions>);
         let stopped = self.engine.within(ending.limit + LONG, stopped);
         match tokio::time::timeout(ending.limit, stopped).await {
-            Ok(Err(failure @ Failure::Unreachable(_))) => Err(failure.into()),
+            Ok(Err(failure @ DockerFailure::Unreachable(_))) => Err(failure.into()),
             Ok(Err(failure)) if !failure.is_not_found() => {
                 tracing::warn!(container = id, ?failure, "stop");
                 Ok(())
@@ -226,12 +227,12 @@ impl Lifecycle {
             .build();
         let removed = docker.remove_container(id, Some(options));
         match gone_is_fine(self.engine.within(LONG, removed).await) {
-            Err(failure) if is_under_way(&failure) => Ok(()),
+            Err(failure) if failure.is_removal_in_progress() => Ok(()),
             outcome => Ok(outcome?),
         }
     }
 
-    async fn inspect(&self, id: &str) -> Result<Option<ContainerInspectResponse>, Failure> {
+    async fn inspect(&self, id: &str) -> Result<Option<ContainerInspectResponse>, DockerFailure> {
         let docker = self.engine.client().await?.docker;
         let inspection = docker.inspect_container(id, None::<InspectContainerOptions>);
         match self.engine.within(SHORT, inspection).await {
@@ -244,16 +245,6 @@ impl Lifecycle {
 
 fn matches(request: &ContainerRequest, labels: &Labels, key: &str) -> bool {
     labels.contains_key(key) && labels.get(key) == request.labels.get(key)
-}
-
-/// Another call removes the container at this moment.
-fn is_under_way(failure: &Failure) -> bool {
-    match failure {
-        Failure::Refused { reason, .. } => {
-            failure.is_conflict() && reason.contains("already in progress")
-        }
-        _ => false,
-    }
 }
 
 #[cfg(test)]

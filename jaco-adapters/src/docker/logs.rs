@@ -14,13 +14,13 @@ use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::{InspectContainerOptions, LogsOptions, LogsOptionsBuilder};
 use futures::{Stream, StreamExt};
 use jaco_core::id::ReplicaId;
+use jaco_core::node::labels::REPLICA_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::time::Timestamp;
 
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
-use super::observe::REPLICA_LABEL;
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 
 /// The longest message of the engine.
 const MAX_MESSAGE_BYTES: usize = 16 * 1024;
@@ -29,17 +29,17 @@ const TIMESTAMP_LENGTH: usize = 31;
 /// Where an endless line is cut, so that it does not fill the memory.
 const MAX_LINE_BYTES: usize = 1024 * 1024;
 
-type Output = Pin<Box<dyn Stream<Item = Result<LogOutput, Error>> + Send>>;
+type LogFrames = Pin<Box<dyn Stream<Item = Result<LogOutput, Error>> + Send>>;
 
 /// A log being read from the engine.
 pub(super) struct DockerLog {
-    output: Option<Output>,
-    lines: Lines,
+    output: Option<LogFrames>,
+    lines: LineSplitter,
 }
 
 /// The container of a replica; refuses any other.
 pub(super) async fn inspect_replica(
-    engine: &Engine,
+    engine: &DockerEngine,
     replica: &ReplicaId,
 ) -> Result<ContainerInspectResponse, RuntimeError> {
     let docker = engine.client().await?.docker;
@@ -57,17 +57,17 @@ pub(super) async fn inspect_replica(
 
 /// Opens the log of a replica's container.
 pub(super) async fn open(
-    engine: &Engine,
+    engine: &DockerEngine,
     replica: &ReplicaId,
     options: &LogOptions,
 ) -> Result<DockerLog, RuntimeError> {
     inspect_replica(engine, replica).await?;
     let docker = engine.client().await?.docker;
     let name = replica.as_str();
-    let output: Output = Box::pin(docker.logs(name, Some(engine_options(options))));
+    let output: LogFrames = Box::pin(docker.logs(name, Some(engine_options(options))));
     Ok(DockerLog {
         output: Some(output),
-        lines: Lines::since(options.since),
+        lines: LineSplitter::since(options.since),
     })
 }
 
@@ -102,7 +102,7 @@ impl LogLines for DockerLog {
                 }
                 Some(Err(error)) => {
                     self.output = None;
-                    return Some(Err(Failure::from(error).into()));
+                    return Some(Err(DockerFailure::from(error).into()));
                 }
                 None => {
                     self.output = None;
@@ -115,7 +115,7 @@ impl LogLines for DockerLog {
 
 /// Messages made into lines.
 #[derive(Debug, Default)]
-struct Lines {
+struct LineSplitter {
     since: Option<Timestamp>,
     stdout: Partial,
     stderr: Partial,
@@ -129,7 +129,7 @@ struct Partial {
     bytes: Vec<u8>,
 }
 
-impl Lines {
+impl LineSplitter {
     fn since(since: Option<Timestamp>) -> Self {
         Self {
             since,
@@ -215,7 +215,7 @@ mod tests {
     const AT: &str = "2026-01-02T03:04:05.000000000Z";
     const LATER: &str = "2026-01-02T03:04:06.500000000Z";
 
-    fn texts(lines: &Lines) -> Vec<(bool, &str)> {
+    fn texts(lines: &LineSplitter) -> Vec<(bool, &str)> {
         let ready = lines.ready.iter();
         ready
             .map(|line| (line.stderr, line.text.as_str()))
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn parts_of_a_line_are_joined_per_stream_under_the_first_time() {
-        let mut lines = Lines::default();
+        let mut lines = LineSplitter::default();
         lines.message(format!("{AT} one ").as_bytes(), false);
         lines.message(format!("{AT} error\n").as_bytes(), true);
         lines.message(format!("{LATER} line\n").as_bytes(), false);
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn a_long_line_of_a_tty_loses_its_inner_times_and_its_carriage_return() {
         let long = "x".repeat(MAX_MESSAGE_BYTES);
-        let mut lines = Lines::default();
+        let mut lines = LineSplitter::default();
         lines.console(format!("{AT} {long}{LATER} rest\r\n").as_bytes());
         lines.console(format!("{AT} \r\n").as_bytes());
         let expected = format!("{long}rest");
@@ -251,7 +251,7 @@ mod tests {
 
     #[test]
     fn lines_before_the_asked_moment_are_dropped() {
-        let mut lines = Lines::since(Timestamp::parse(LATER));
+        let mut lines = LineSplitter::since(Timestamp::parse(LATER));
         lines.message(format!("{AT} old\n").as_bytes(), false);
         lines.message(format!("{LATER} new\n").as_bytes(), false);
         assert_eq!(texts(&lines), [(false, "new")]);
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn bytes_that_are_not_text_are_replaced_and_endless_lines_cut() {
-        let mut lines = Lines::default();
+        let mut lines = LineSplitter::default();
         lines.message(&[AT.as_bytes(), b" a\xffb\n"].concat(), false);
         assert_eq!(texts(&lines), [(false, "a\u{fffd}b")]);
         lines.message("y".repeat(MAX_LINE_BYTES).as_bytes(), false);

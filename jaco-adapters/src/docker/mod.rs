@@ -45,7 +45,7 @@ use jaco_core::ports::container_runtime::{
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 
 use attached::Attached;
-use engine::Engine;
+use engine::DockerEngine;
 use files::FileStore;
 use lifecycle::Lifecycle;
 
@@ -62,14 +62,14 @@ impl DockerRuntime {
     pub fn connect(docker_host: &str, files_dir: PathBuf) -> Self {
         Self {
             lifecycle: Lifecycle {
-                engine: Arc::new(Engine::new(docker_host)),
+                engine: Arc::new(DockerEngine::new(docker_host)),
                 files: FileStore::new(files_dir),
                 attached: Attached::default(),
             },
         }
     }
 
-    fn engine(&self) -> &Arc<Engine> {
+    fn engine(&self) -> &Arc<DockerEngine> {
         &self.lifecycle.engine
     }
 }

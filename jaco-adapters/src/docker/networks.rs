@@ -5,13 +5,14 @@ use std::collections::HashMap;
 use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest};
 use bollard::query_parameters::ListNetworksOptionsBuilder;
 use jaco_core::id::ClusterId;
-use jaco_core::node::bridges::{Bridge, CLUSTER_LABEL, ObservedBridge};
+use jaco_core::node::bridges::{Bridge, ObservedBridge};
+use jaco_core::node::labels::CLUSTER_LABEL;
 use jaco_core::node::mesh;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::map;
-use super::engine::{Engine, SHORT};
-use super::error::{Failure, gone_is_fine};
+use super::engine::{DockerEngine, SHORT};
+use super::error::{DockerFailure, gone_is_fine};
 
 /// The bridge driver's option that names the Linux bridge.
 const INTERFACE: &str = "com.docker.network.bridge.name";
@@ -25,9 +26,9 @@ const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 
 /// Every network with the cluster's label.
 pub(super) async fn observe(
-    engine: &Engine,
+    engine: &DockerEngine,
     cluster: &ClusterId,
-) -> Result<Vec<ObservedBridge>, Failure> {
+) -> Result<Vec<ObservedBridge>, DockerFailure> {
     let label = format!("{CLUSTER_LABEL}={cluster}");
     let mut seen: Vec<_> = list(engine, "label", label)
         .await?
@@ -39,7 +40,7 @@ pub(super) async fn observe(
 }
 
 /// Makes a network unless it is there as asked.
-pub(super) async fn ensure(engine: &Engine, bridge: &Bridge) -> Result<(), RuntimeError> {
+pub(super) async fn ensure(engine: &DockerEngine, bridge: &Bridge) -> Result<(), RuntimeError> {
     if let Some(network) = find(engine, &bridge.engine_name).await? {
         return check(bridge, network);
     }
@@ -61,7 +62,7 @@ pub(super) async fn ensure(engine: &Engine, bridge: &Bridge) -> Result<(), Runti
 }
 
 /// Removes a network that is empty or gone.
-pub(super) async fn remove(engine: &Engine, engine_name: &str) -> Result<(), RuntimeError> {
+pub(super) async fn remove(engine: &DockerEngine, engine_name: &str) -> Result<(), RuntimeError> {
     let Some(network) = find(engine, engine_name).await? else {
         return Ok(());
     };
@@ -76,14 +77,14 @@ pub(super) async fn remove(engine: &Engine, engine_name: &str) -> Result<(), Run
 }
 
 /// True if the engine uses its nftables firewall backend instead of iptables.
-pub(super) async fn is_on_nftables(engine: &Engine) -> Result<bool, Failure> {
+pub(super) async fn is_on_nftables(engine: &DockerEngine) -> Result<bool, DockerFailure> {
     let docker = engine.client().await?.docker;
     let info = engine.within(SHORT, docker.info()).await?;
     let driver = info.firewall_backend.and_then(|it| it.driver);
     Ok(driver.is_some_and(|driver| driver.starts_with("nftables")))
 }
 
-async fn find(engine: &Engine, engine_name: &str) -> Result<Option<Network>, Failure> {
+async fn find(engine: &DockerEngine, engine_name: &str) -> Result<Option<Network>, DockerFailure> {
     let found = list(engine, "name", engine_name.to_owned()).await?;
     // The engine's filter takes parts of names too.
     Ok(found
@@ -91,7 +92,11 @@ async fn find(engine: &Engine, engine_name: &str) -> Result<Option<Network>, Fai
         .find(|network| network.name.as_deref() == Some(engine_name)))
 }
 
-async fn list(engine: &Engine, key: &str, value: String) -> Result<Vec<Network>, Failure> {
+async fn list(
+    engine: &DockerEngine,
+    key: &str,
+    value: String,
+) -> Result<Vec<Network>, DockerFailure> {
     let docker = engine.client().await?.docker;
     let options = ListNetworksOptionsBuilder::new()
         .filters(&HashMap::from([(key, vec![value])]))

@@ -12,19 +12,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::spec::Resources;
-use jaco_core::node::bridges::CLUSTER_LABEL;
+use jaco_core::node::labels::{CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL};
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
-
-/// The label that names a container's replica.
-pub(super) const REPLICA_LABEL: &str = "jaco.replica_id";
-/// The label with the hash of what the container was made from.
-pub(super) const SPEC_HASH_LABEL: &str = "jaco.spec_hash";
-/// The label with the replica's generation.
-pub(super) const GENERATION_LABEL: &str = "jaco.generation";
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 
 /// The default of a health check's `retries`.
 const DEFAULT_RETRIES: i64 = 3;
@@ -36,7 +29,7 @@ const MAX_INSPECTIONS: usize = 8;
 pub(super) type Labels = HashMap<String, String>;
 
 /// What the engine is and has.
-pub(super) async fn describe(engine: &Engine) -> Result<EngineFacts, Failure> {
+pub(super) async fn describe(engine: &DockerEngine) -> Result<EngineFacts, DockerFailure> {
     let client = engine.client().await?;
     let (version, info) = tokio::join!(
         engine.within(SHORT, client.docker.version()),
@@ -57,9 +50,9 @@ pub(super) async fn describe(engine: &Engine) -> Result<EngineFacts, Failure> {
 }
 
 /// An engine that says something unknown of itself is still an engine; its size is then zero.
-fn readable(info: Result<SystemInfo, Failure>) -> Result<SystemInfo, Failure> {
+fn readable(info: Result<SystemInfo, DockerFailure>) -> Result<SystemInfo, DockerFailure> {
     match info {
-        Err(Failure::Unreadable(reason)) => {
+        Err(DockerFailure::Unreadable(reason)) => {
             tracing::warn!(reason, "the engine's description is not understood");
             Ok(SystemInfo::default())
         }
@@ -69,9 +62,9 @@ fn readable(info: Result<SystemInfo, Failure>) -> Result<SystemInfo, Failure> {
 
 /// Lists the containers with the cluster's label, in any state.
 pub(super) async fn list(
-    engine: &Engine,
+    engine: &DockerEngine,
     cluster: &ClusterId,
-) -> Result<Vec<ContainerSummary>, Failure> {
+) -> Result<Vec<ContainerSummary>, DockerFailure> {
     let docker = engine.client().await?.docker;
     let label = format!("{CLUSTER_LABEL}={cluster}");
     let options = ListContainersOptionsBuilder::new()
@@ -85,9 +78,9 @@ pub(super) async fn list(
 
 /// Every container with the cluster's label, sorted by replica.
 pub(super) async fn observe(
-    engine: &Engine,
+    engine: &DockerEngine,
     cluster: &ClusterId,
-) -> Result<Vec<ObservedContainer>, Failure> {
+) -> Result<Vec<ObservedContainer>, DockerFailure> {
     let docker = engine.client().await?.docker;
     let list = list(engine, cluster).await?;
     let inspections = list
@@ -104,19 +97,19 @@ pub(super) async fn observe(
 
 /// One container in full; `None` when it vanished since it was listed.
 async fn look_at(
-    engine: &Engine,
+    engine: &DockerEngine,
     docker: &Docker,
     summary: ContainerSummary,
-) -> Result<Option<ObservedContainer>, Failure> {
+) -> Result<Option<ObservedContainer>, DockerFailure> {
     let id = summary.id.clone().unwrap_or_default();
     let inspection = docker.inspect_container(&id, None::<InspectContainerOptions>);
     match engine.within(SHORT, inspection).await {
         Ok(container) => Ok(Some(observed(container))),
         Err(failure) if failure.is_not_found() => Ok(None),
         // One container of an engine newer than this code must not hide all the others.
-        Err(Failure::Unreadable(reason)) => Ok(Some(from_summary(summary, reason))),
+        Err(DockerFailure::Unreadable(reason)) => Ok(Some(from_summary(summary, reason))),
         // An engine that hangs on a paused container still lists it.
-        Err(Failure::Unreachable(reason)) if is_paused(&summary) => {
+        Err(DockerFailure::Unreachable(reason)) if is_paused(&summary) => {
             Ok(Some(from_summary(summary, reason)))
         }
         Err(failure) => Err(failure),

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{PullProgress, RegistryLogin};
 
-use super::engine::{Engine, SHORT, no_answer};
+use super::engine::{DockerEngine, SHORT, no_answer};
 use super::images::check_reference;
 use super::registry::{credentials, failed};
 
@@ -19,7 +19,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Fetches an image and tells its progress.
 pub(super) async fn pull(
-    engine: &Engine,
+    engine: &DockerEngine,
     image: &str,
     platform: Option<&str>,
     login: Option<&RegistryLogin>,

@@ -13,8 +13,8 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::RegistryLogin;
 use tokio::net::UnixStream;
 
-use super::engine::Engine;
-use super::error::Failure;
+use super::engine::DockerEngine;
+use super::error::DockerFailure;
 use super::images::check_reference;
 
 /// How long a registry may take to answer: an apply waits for it.
@@ -25,9 +25,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What is read of an engine's answer to a login.
 const MAX_ANSWER: usize = 64 << 10;
-
-/// How the kernel says that a disk is full.
-const DISK_FULL: &str = "no space left on device";
 
 /// A login as the client sends it along.
 pub(super) fn credentials(login: &RegistryLogin) -> DockerCredentials {
@@ -41,7 +38,7 @@ pub(super) fn credentials(login: &RegistryLogin) -> DockerCredentials {
 
 /// The digest of the index that a registry has under this name.
 pub(super) async fn digest(
-    engine: &Engine,
+    engine: &DockerEngine,
     image: &str,
     login: Option<&RegistryLogin>,
 ) -> Result<String, RuntimeError> {
@@ -58,13 +55,13 @@ pub(super) async fn digest(
 
 /// What a failure of the registry, or of the engine, means.
 pub(super) fn failed(error: Error) -> RuntimeError {
-    match Failure::from(error) {
-        Failure::Unreachable(reason) => RuntimeError::Unreachable(reason),
+    match DockerFailure::from(error) {
+        DockerFailure::Unreachable(reason) => RuntimeError::Unreachable(reason),
         // The node's fault, not the image's: another node may have room.
-        Failure::Refused { reason, .. } if reason.contains(DISK_FULL) => {
-            RuntimeError::Refused(reason)
+        failure if failure.is_disk_full() => failure.into(),
+        DockerFailure::Refused { reason, .. } | DockerFailure::Unreadable(reason) => {
+            RuntimeError::Pull(reason)
         }
-        Failure::Refused { reason, .. } | Failure::Unreadable(reason) => RuntimeError::Pull(reason),
     }
 }
 
@@ -75,7 +72,7 @@ fn silent(timeout: Duration) -> RuntimeError {
 
 /// Has the registry check a user's password. The client library lacks this call.
 pub(super) async fn check_login(
-    engine: &Engine,
+    engine: &DockerEngine,
     login: &RegistryLogin,
 ) -> Result<(), RuntimeError> {
     let version = engine.client().await?.version;

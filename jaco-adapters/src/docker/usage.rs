@@ -5,11 +5,11 @@ use bollard::query_parameters::StatsOptionsBuilder;
 use futures::StreamExt;
 use jaco_core::node::usage::Counters;
 
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 
 /// The counters of a running container now.
-pub(super) async fn usage(engine: &Engine, id: &str) -> Result<Counters, Failure> {
+pub(super) async fn usage(engine: &DockerEngine, id: &str) -> Result<Counters, DockerFailure> {
     let docker = engine.client().await?.docker;
     // The first reading is enough: the difference of two is taken elsewhere.
     let once = StatsOptionsBuilder::default()
@@ -20,7 +20,7 @@ pub(super) async fn usage(engine: &Engine, id: &str) -> Result<Counters, Failure
     let reading = async { readings.next().await.transpose() };
     let reading = engine.within(SHORT, reading).await?;
     let counters = reading.as_ref().and_then(counters);
-    counters.ok_or_else(|| Failure::Unreadable(format!("container {id} does not run")))
+    counters.ok_or_else(|| DockerFailure::Unreadable(format!("container {id} does not run")))
 }
 
 /// A container that does not run has no figures. Page cache that the kernel drops when asked is

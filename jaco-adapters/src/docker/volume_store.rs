@@ -20,16 +20,15 @@ use futures::{StreamExt, TryStreamExt};
 use jaco_core::id::{ClusterId, DeploymentName, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::bridges::CLUSTER_LABEL;
-use jaco_core::node::containers::{DEPLOYMENT_LABEL, VOLUME_LABEL};
+use jaco_core::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use tokio::sync::mpsc;
 
 use super::archives::outgoing;
-use super::engine::{Engine, LONG, SHORT};
-use super::error::{Failure, gone_is_fine};
+use super::engine::{DockerEngine, LONG, SHORT};
+use super::error::{DockerFailure, gone_is_fine};
 use super::tar_end::TarEnd;
 use super::{DockerRuntime, images, volumes};
 
@@ -48,12 +47,12 @@ const QUIET_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A volume in a container.
 struct Mounted {
-    engine: Arc<Engine>,
+    engine: Arc<DockerEngine>,
     container: String,
 }
 
 impl Mounted {
-    async fn new(engine: &Arc<Engine>, volume: &str) -> Result<Self, RuntimeError> {
+    async fn new(engine: &Arc<DockerEngine>, volume: &str) -> Result<Self, RuntimeError> {
         check_plain(engine, volume).await?;
         ensure_image(engine).await?;
         let mount = Mount {
@@ -87,7 +86,10 @@ impl Mounted {
     }
 
     /// Gives what is in the volume to `pieces`, until nobody wants more.
-    async fn pump(&self, pieces: &mpsc::Sender<Result<Vec<u8>, String>>) -> Result<(), Failure> {
+    async fn pump(
+        &self,
+        pieces: &mpsc::Sender<Result<Vec<u8>, String>>,
+    ) -> Result<(), DockerFailure> {
         let docker = self.engine.client().await?.docker;
         let options = DownloadFromContainerOptionsBuilder::new()
             .path(PLACE)
@@ -106,7 +108,7 @@ impl Mounted {
         }
     }
 
-    async fn fill(&self, archive: Box<dyn Archive>) -> Result<(), Failure> {
+    async fn fill(&self, archive: Box<dyn Archive>) -> Result<(), DockerFailure> {
         let docker = self.engine.client().await?.docker;
         // The volume's own directory is in the archive, with its owner.
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
@@ -129,7 +131,7 @@ impl Mounted {
 }
 
 /// Options of a volume can make it any directory of the host, or of another one.
-async fn check_plain(engine: &Engine, name: &str) -> Result<(), RuntimeError> {
+async fn check_plain(engine: &DockerEngine, name: &str) -> Result<(), RuntimeError> {
     volumes::check_name(name)?;
     let docker = engine.client().await?.docker;
     let volume = engine.within(SHORT, docker.inspect_volume(name)).await?;
@@ -141,22 +143,22 @@ async fn check_plain(engine: &Engine, name: &str) -> Result<(), RuntimeError> {
     )))
 }
 
-fn unread() -> Failure {
+fn unread() -> DockerFailure {
     let reason = "the engine could not read all of it; a file may have changed meanwhile";
-    Failure::Refused {
+    DockerFailure::Refused {
         status: 0,
         reason: reason.to_owned(),
     }
 }
 
-async fn remove(engine: &Engine, container: &str) -> Result<(), Failure> {
+async fn remove(engine: &DockerEngine, container: &str) -> Result<(), DockerFailure> {
     let docker = engine.client().await?.docker;
     let options = RemoveContainerOptionsBuilder::new().force(true).build();
     let removed = docker.remove_container(container, Some(options));
     gone_is_fine(engine.within(LONG, removed).await)
 }
 
-async fn ensure_image(engine: &Engine) -> Result<(), RuntimeError> {
+async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
     let (name, tag) = IMAGE;
     if images::has(engine, &format!("{name}:{tag}")).await? {
         return Ok(());
@@ -177,10 +179,10 @@ async fn ensure_image(engine: &Engine) -> Result<(), RuntimeError> {
 }
 
 /// What is read from a volume.
-struct Pieces(mpsc::Receiver<Result<Vec<u8>, String>>);
+struct VolumeArchive(mpsc::Receiver<Result<Vec<u8>, String>>);
 
 #[async_trait]
-impl Archive for Pieces {
+impl Archive for VolumeArchive {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         self.0.recv().await
     }
@@ -219,7 +221,7 @@ impl VolumeStore for DockerRuntime {
             mounted.close().await;
             drop(sender);
         });
-        Ok(Box::new(Pieces(receiver)))
+        Ok(Box::new(VolumeArchive(receiver)))
     }
 
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
@@ -292,7 +294,10 @@ impl VolumeStore for DockerRuntime {
 }
 
 impl DockerRuntime {
-    async fn listed(&self, filters: HashMap<&str, Vec<String>>) -> Result<Vec<Volume>, Failure> {
+    async fn listed(
+        &self,
+        filters: HashMap<&str, Vec<String>>,
+    ) -> Result<Vec<Volume>, DockerFailure> {
         let docker = self.engine().client().await?.docker;
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let listed = docker.list_volumes(Some(options));
@@ -300,7 +305,7 @@ impl DockerRuntime {
         Ok(listed.volumes.unwrap_or_default())
     }
 
-    async fn is_paused(&self, container: &str) -> Result<bool, Failure> {
+    async fn is_paused(&self, container: &str) -> Result<bool, DockerFailure> {
         match self.inspected(container).await {
             Ok(found) => Ok(found.state.and_then(|state| state.paused) == Some(true)),
             Err(failure) if failure.is_not_found() => Ok(false),
@@ -310,7 +315,7 @@ impl DockerRuntime {
 
     /// Waits until no command, such as a health check, runs in a container. Engine 20.10 was seen
     /// to hang on a container that was paused while it was checked every second.
-    async fn is_quiet(&self, container: &str) -> Result<(), Failure> {
+    async fn is_quiet(&self, container: &str) -> Result<(), DockerFailure> {
         while let Some(commands) = self.inspected(container).await?.exec_ids
             && !commands.is_empty()
         {
@@ -319,7 +324,7 @@ impl DockerRuntime {
         Ok(())
     }
 
-    async fn inspected(&self, container: &str) -> Result<ContainerInspectResponse, Failure> {
+    async fn inspected(&self, container: &str) -> Result<ContainerInspectResponse, DockerFailure> {
         let docker = self.engine().client().await?.docker;
         let inspection = docker.inspect_container(container, None::<InspectContainerOptions>);
         self.engine().within(SHORT, inspection).await

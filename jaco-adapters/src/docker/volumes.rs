@@ -6,19 +6,19 @@ use bollard::models::{Volume, VolumeCreateRequest};
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers::{DEPLOYMENT_LABEL, VOLUMES_LABEL};
+use jaco_core::node::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::EngineVolume;
 use jaco_core::volumes::ownership::is_own;
 
 use super::convert::map;
-use super::engine::{Engine, LONG, SHORT};
-use super::error::Failure;
-use super::observe::{self, REPLICA_LABEL};
+use super::engine::{DockerEngine, LONG, SHORT};
+use super::error::DockerFailure;
+use super::observe;
 
 /// Makes sure that a volume is there and may be used.
 pub(super) async fn ensure(
-    engine: &Engine,
+    engine: &DockerEngine,
     spec: &VolumeSpec,
     granted: Granted,
 ) -> Result<(), RuntimeError> {
@@ -38,9 +38,9 @@ pub(super) async fn ensure(
 
 /// The volumes that the engine named, of containers without [`VOLUMES_LABEL`].
 pub(super) async fn named_by_engine(
-    engine: &Engine,
+    engine: &DockerEngine,
     cluster: &ClusterId,
-) -> Result<Vec<EngineVolume>, Failure> {
+) -> Result<Vec<EngineVolume>, DockerFailure> {
     let mut found = Vec::new();
     for container in observe::list(engine, cluster).await? {
         let labels = container.labels.unwrap_or_default();
@@ -71,7 +71,7 @@ fn is_engine_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-async fn create(engine: &Engine, spec: &VolumeSpec) -> Result<(), RuntimeError> {
+async fn create(engine: &DockerEngine, spec: &VolumeSpec) -> Result<(), RuntimeError> {
     let docker = engine.client().await?.docker;
     let request = VolumeCreateRequest {
         name: Some(spec.engine_name.clone()),

@@ -8,14 +8,14 @@ use bollard::Docker;
 use bollard::query_parameters::{EventsOptions, EventsOptionsBuilder};
 use futures::StreamExt;
 use jaco_core::id::ClusterId;
-use jaco_core::node::bridges::CLUSTER_LABEL;
+use jaco_core::node::labels::CLUSTER_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::RuntimeEvents;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::engine::{Engine, SHORT};
-use super::error::Failure;
+use super::engine::{DockerEngine, SHORT};
+use super::error::DockerFailure;
 
 /// What changes an observation. Leaves out what health checks do every few seconds.
 const ACTIONS: [&str; 10] = [
@@ -40,9 +40,9 @@ pub(super) struct DockerEvents {
 /// Subscribes. No event after the call is lost: the stream is asked for everything since now,
 /// and is read by a task of its own, however late it is set up.
 pub(super) async fn subscribe(
-    engine: &Engine,
+    engine: &DockerEngine,
     cluster: &ClusterId,
-) -> Result<DockerEvents, Failure> {
+) -> Result<DockerEvents, DockerFailure> {
     let options = options(cluster);
     let docker = engine.client().await?.docker;
     engine.within(SHORT, docker.ping()).await?;
@@ -77,8 +77,8 @@ async fn read(
         match events.next().await {
             // A full channel already holds a wake-up for this event too.
             Some(Ok(_)) => drop(wakes.try_send(Ok(()))),
-            Some(Err(error)) => break Failure::from(error),
-            None => break Failure::Unreachable("the event stream ended".to_owned()),
+            Some(Err(error)) => break DockerFailure::from(error),
+            None => break DockerFailure::Unreachable("the event stream ended".to_owned()),
         }
     };
     drop(wakes.send(Err(end.into())).await);

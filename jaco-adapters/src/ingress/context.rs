@@ -9,22 +9,22 @@ use arc_swap::{ArcSwap, Cache};
 use hyper::header::HeaderValue;
 use tokio::sync::watch;
 
-use super::limits::Limits;
+use super::limits::IngressLimits;
 use super::pacing::Pacing;
 use super::shutdown::{InFlight, Stage};
 use super::table::Table;
 use super::telemetry::Telemetry;
 use super::upstream::h2c::H2cConnections;
-use super::upstream::pool::Pool;
+use super::upstream::pool::ConnectionPool;
 
 /// Bytes read from a client at once.
 const READ_BUFFER: usize = 64 * 1024;
 
 /// Shared by the connections of one worker. Other threads see only the table and the counts.
-pub(crate) struct Context {
+pub(crate) struct WorkerContext {
     table: RefCell<Cache<Arc<ArcSwap<Table>>, Arc<Table>>>,
-    pub(crate) limits: Limits,
-    pub(crate) pool: Rc<Pool>,
+    pub(crate) limits: IngressLimits,
+    pub(crate) pool: Rc<ConnectionPool>,
     pub(crate) h2c: H2cConnections,
     pub(crate) pacing: Pacing,
     http_port: u16,
@@ -38,10 +38,10 @@ pub(crate) struct Context {
     random: Cell<u64>,
 }
 
-impl Context {
+impl WorkerContext {
     pub(super) fn new(
         table: Arc<ArcSwap<Table>>,
-        limits: Limits,
+        limits: IngressLimits,
         (http_port, https_port): (u16, u16),
         (in_flight, stage): (Arc<InFlight>, watch::Receiver<Stage>),
         telemetry: Telemetry,

@@ -11,7 +11,7 @@ pub(super) const MAX_HEADERS: usize = 2_000;
 
 /// The limits of one ingress. The default is that of spec 08.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct IngressLimits {
     /// Bytes of a request line and its headers; at least 8 KiB.
     pub header_size: usize,
     /// From the first byte of a head to its end.
@@ -35,7 +35,7 @@ pub struct Limits {
     pub ejection: Duration,
 }
 
-impl Default for Limits {
+impl Default for IngressLimits {
     fn default() -> Self {
         Self {
             header_size: 64 * 1024,

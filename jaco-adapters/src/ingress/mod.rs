@@ -48,33 +48,33 @@ use prometheus_client::collector::Collector;
 use tokio::sync::{mpsc, watch};
 
 use crate::transport::listeners::{self, Listeners, Listening, Serving};
-pub use limits::Limits;
+pub use limits::IngressLimits;
 pub use listen::FdStore;
 use listen::purpose::Purpose;
-use listen::{Opened, socket, tls};
+use listen::{OpenedListener, socket, tls};
 use shutdown::{GracefulShutdown, Stage};
 use table::Table;
 use telemetry::access_log;
-use telemetry::counts::Counts;
-use worker::{Observed, Shared};
+use telemetry::counts::IngressCounts;
+use worker::{WorkerShared, WorkerStats};
 
 /// The ingress of one node, on hyper. Dropping it closes every listener and connection.
 pub struct HyperIngress {
-    control: Arc<Control>,
+    control: Arc<IngressControl>,
     threads: Vec<JoinHandle<()>>,
 }
 
 /// Opens and closes listeners as the table says.
-struct Control {
+struct IngressControl {
     http: SocketAddr,
     https: SocketAddr,
     sealer: Arc<dyn Sealer>,
-    counts: Arc<Counts>,
+    counts: Arc<IngressCounts>,
     is_counting: bool,
     /// Published ports that the limit of open files has room for.
     max_ports: usize,
     table: Arc<ArcSwap<Table>>,
-    workers: Mutex<Vec<mpsc::UnboundedSender<Opened>>>,
+    workers: Mutex<Vec<mpsc::UnboundedSender<OpenedListener>>>,
     shutdown: GracefulShutdown,
     fd_store: Arc<FdStore>,
     listeners: Mutex<Listeners<Purpose>>,
@@ -82,7 +82,7 @@ struct Control {
 
 /// The configuration of an ingress.
 #[derive(Clone)]
-pub struct Settings {
+pub struct IngressSettings {
     /// Where HTTP will be served.
     pub http: SocketAddr,
     /// Where TLS will be served. Plain HTTP is redirected to its port.
@@ -90,7 +90,7 @@ pub struct Settings {
     /// Number of threads.
     pub workers: usize,
     /// Timeouts and sizes.
-    pub limits: Limits,
+    pub limits: IngressLimits,
     /// Connections and flows at once. The longest idle one is closed for a new one.
     pub room: ConnectionLimits,
     /// Counts responses per route, for [`HyperIngress::collector`] and `responses`.
@@ -103,7 +103,7 @@ pub struct Settings {
     pub fd_store: Arc<FdStore>,
 }
 
-impl Settings {
+impl IngressSettings {
     /// One worker per core, the limits of spec 08, room for a million file descriptors, and no
     /// stored sockets.
     pub fn new(http: SocketAddr, https: SocketAddr, sealer: Arc<dyn Sealer>) -> Self {
@@ -111,7 +111,7 @@ impl Settings {
             http,
             https,
             workers: std::thread::available_parallelism().map_or(1, usize::from),
-            limits: Limits::default(),
+            limits: IngressLimits::default(),
             room: ConnectionLimits::of(1 << 20),
             metered: false,
             trusted: TrustedPeers::default(),
@@ -127,12 +127,12 @@ impl HyperIngress {
     ///
     /// # Errors
     /// When TLS cannot be configured.
-    pub fn start(settings: Settings) -> std::io::Result<Self> {
+    pub fn start(settings: IngressSettings) -> std::io::Result<Self> {
         let table = Arc::new(ArcSwap::from_pointee(Table::default()));
         let tls = tls::config(Arc::clone(&table)).map_err(std::io::Error::other)?;
         let (stage, stages) = watch::channel(Stage::default());
         let workers = settings.workers.max(1);
-        let shared = Shared {
+        let shared = WorkerShared {
             table: Arc::clone(&table),
             limits: settings.limits,
             tls,
@@ -151,7 +151,7 @@ impl HyperIngress {
         let mut threads = Vec::new();
         for number in 0..workers {
             let (sender, receiver) = mpsc::unbounded_channel();
-            let observed = Observed::default();
+            let observed = WorkerStats::default();
             match worker::start(number, shared.clone(), observed.clone(), receiver) {
                 Ok(thread) => {
                     senders.push(sender);
@@ -163,7 +163,7 @@ impl HyperIngress {
             }
         }
         access_log::start(logs, Arc::clone(&shared.counts))?;
-        let control = Arc::new(Control {
+        let control = Arc::new(IngressControl {
             http: settings.http,
             https: settings.https,
             sealer: settings.sealer,
@@ -233,7 +233,7 @@ impl Drop for HyperIngress {
     }
 }
 
-impl Serving for Control {
+impl Serving for IngressControl {
     type Key = Purpose;
 
     fn shared(&self) -> &Mutex<Listeners<Purpose>> {
@@ -275,7 +275,7 @@ impl Serving for Control {
     }
 }
 
-impl Control {
+impl IngressControl {
     fn publish(&self, routes: Arc<RouteTable>) {
         let mut listeners = self.listeners();
         let counts = self.is_counting.then_some(&*self.counts);
@@ -310,7 +310,7 @@ impl Control {
         for (worker, socket) in workers.iter().cycle().zip(sockets) {
             let open = closing.clone();
             // If a worker is gone its socket closes, and the others get its share.
-            let _ = worker.send(Opened {
+            let _ = worker.send(OpenedListener {
                 purpose,
                 socket,
                 open,

@@ -18,15 +18,15 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_local;
 
-use super::context::Context;
+use super::context::WorkerContext;
 use super::l4::{tcp, udp};
-use super::limits::Limits;
+use super::limits::IngressLimits;
 use super::listen::purpose::Purpose;
-use super::listen::{self, FdStore, Opened};
-use super::request::client::Peer;
+use super::listen::{self, FdStore, OpenedListener};
+use super::request::client::ClientPeer;
 use super::shutdown::{InFlight, Stage};
 use super::table::Table;
-use super::telemetry::counts::Counts;
+use super::telemetry::counts::IngressCounts;
 use super::telemetry::{Telemetry, access_log};
 use super::{proxy_protocol, visitor};
 use crate::transport::connection_slots::{ConnectionSlots, LimitedStream};
@@ -39,7 +39,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 const TASKS_PER_POLL: u32 = 512;
 
 struct Worker {
-    context: Rc<Context>,
+    context: Rc<WorkerContext>,
     tls: Arc<ServerConfig>,
     trusted: Arc<TrustedPeers>,
     slots: Arc<ConnectionSlots>,
@@ -50,16 +50,16 @@ struct Worker {
 
 /// What all workers have in common.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct WorkerShared {
     pub(super) table: Arc<ArcSwap<Table>>,
-    pub(super) limits: Limits,
+    pub(super) limits: IngressLimits,
     pub(super) tls: Arc<ServerConfig>,
     pub(super) http_port: u16,
     pub(super) https_port: u16,
     pub(super) trusted: Arc<TrustedPeers>,
     /// The share of one worker.
     pub(super) room: ConnectionLimits,
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<IngressCounts>,
     pub(super) is_counting: bool,
     pub(super) stage: watch::Receiver<Stage>,
     pub(super) fd_store: Arc<FdStore>,
@@ -67,7 +67,7 @@ pub(super) struct Shared {
 
 /// What one worker writes and other threads read.
 #[derive(Clone, Default)]
-pub(super) struct Observed {
+pub(super) struct WorkerStats {
     pub(super) log: Arc<access_log::Buffer>,
     pub(super) in_flight: Arc<InFlight>,
 }
@@ -75,9 +75,9 @@ pub(super) struct Observed {
 /// Starts a worker. It ends when the sender of `listeners` is dropped.
 pub(super) fn start(
     number: usize,
-    shared: Shared,
-    observed: Observed,
-    listeners: mpsc::UnboundedReceiver<Opened>,
+    shared: WorkerShared,
+    observed: WorkerStats,
+    listeners: mpsc::UnboundedReceiver<OpenedListener>,
 ) -> io::Result<JoinHandle<()>> {
     let name = format!("ingress-{number}");
     thread::Builder::new().name(name).spawn(move || {
@@ -92,7 +92,7 @@ pub(super) fn start(
     })
 }
 
-async fn run(worker: Rc<Worker>, mut listeners: mpsc::UnboundedReceiver<Opened>) {
+async fn run(worker: Rc<Worker>, mut listeners: mpsc::UnboundedReceiver<OpenedListener>) {
     let context = Rc::clone(&worker.context);
     spawn_local(async move { context.pacing.run().await });
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
@@ -107,7 +107,7 @@ async fn run(worker: Rc<Worker>, mut listeners: mpsc::UnboundedReceiver<Opened>)
     }
 }
 
-async fn serve_listener(worker: Rc<Worker>, mut opened: Opened) {
+async fn serve_listener(worker: Rc<Worker>, mut opened: OpenedListener) {
     let purpose = opened.purpose;
     if let Purpose::Udp { port, .. } = purpose {
         let (context, socket) = (Rc::clone(&worker.context), opened.socket.into());
@@ -119,14 +119,14 @@ async fn serve_listener(worker: Rc<Worker>, mut opened: Opened) {
 }
 
 impl Worker {
-    fn new(shared: Shared, observed: Observed) -> Self {
+    fn new(shared: WorkerShared, observed: WorkerStats) -> Self {
         let telemetry = Telemetry {
             counts: shared.counts,
             is_counting: shared.is_counting,
             log: observed.log,
         };
         Self {
-            context: Rc::new(Context::new(
+            context: Rc::new(WorkerContext::new(
                 shared.table,
                 shared.limits,
                 (shared.http_port, shared.https_port),
@@ -160,7 +160,7 @@ impl Worker {
             return;
         }
         let preamble = self.preamble(peer);
-        let peer = Peer {
+        let peer = ClientPeer {
             address: peer,
             is_trusted: preamble.is_some(),
         };
@@ -190,14 +190,14 @@ impl Worker {
         self: Rc<Self>,
         purpose: Purpose,
         mut stream: LimitedStream<TcpStream>,
-        balancer: Peer,
+        balancer: ClientPeer,
         is_required: bool,
     ) {
         let context = Rc::clone(&self.context);
         let header = proxy_protocol::take(stream.get_mut(), is_required);
         let header = tokio::time::timeout(context.limits.header_read, header).await;
         let peer = match header.map_err(io::Error::from).flatten() {
-            Ok(Some(client)) => Peer {
+            Ok(Some(client)) => ClientPeer {
                 address: client,
                 is_trusted: self.preamble(client).is_some(),
             },

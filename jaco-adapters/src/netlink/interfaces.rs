@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use futures::TryStreamExt;
-use jaco_core::node::advertise::{Interface, Kind};
+use jaco_core::node::advertise::{Interface, InterfaceKind};
 use jaco_core::ports::HostError;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo, LinkMessage};
@@ -38,7 +38,7 @@ pub async fn interfaces() -> Result<Vec<Interface>, HostError> {
     };
     let interface = |link: &LinkMessage| Interface {
         name: name(link),
-        kind: Kind::of(
+        kind: InterfaceKind::of(
             kind(link).map(ToString::to_string).as_deref(),
             controller(link).is_some_and(is_bridge),
         ),

@@ -53,6 +53,7 @@ impl Firewall for Nftables {
     async fn observe(&self) -> Result<Ruleset, HostError> {
         let (family, table) = TABLE;
         let listing = match run(&["-j", "list", "table", family, table], b"").await {
+            // nft exits with 1 for every failure. Only its output shows that the table is missing.
             Err(HostError::Failed(reason)) if reason.contains("No such file") => {
                 return Ok(Ruleset::default());
             }

@@ -18,10 +18,10 @@ use tokio::sync::watch;
 use tonic::Code;
 use tracing::Instrument;
 
-use super::disk::Disk;
+use super::disk::RaftStorage;
 use super::network::Peers;
 use super::state_machine::StateMachine;
-use super::types::{Peer, Record, Types};
+use super::types::{RaftPeer, RaftRecord, Types};
 use crate::transport::connect;
 use crate::transport::proto::internal::{Frame, Proposed};
 use crate::transport::spans::{SPANS, with_alias};
@@ -37,7 +37,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Everything that the port, the server and the background tasks share.
-pub(super) struct Shared {
+pub(super) struct RaftShared {
     pub(super) me: MemberId,
     pub(super) raft: openraft::Raft<Types, StateMachine>,
     pub(super) clock: Arc<dyn Clock>,
@@ -54,7 +54,7 @@ pub(super) struct Shared {
 
 /// Why a member that was asked to lead a write did not.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Refusal {
+pub(super) enum LeaderRefusal {
     NotLeader,
     QuorumLost,
     Unknown,
@@ -62,19 +62,19 @@ pub(super) enum Refusal {
     Failed(String),
 }
 
-impl From<Refusal> for ConsensusError {
-    fn from(refusal: Refusal) -> Self {
+impl From<LeaderRefusal> for ConsensusError {
+    fn from(refusal: LeaderRefusal) -> Self {
         match refusal {
-            Refusal::NotLeader => ConsensusError::NoLeader,
-            Refusal::QuorumLost => ConsensusError::QuorumLost,
-            Refusal::Unknown => ConsensusError::Unknown,
-            Refusal::TooLarge(bytes) => ConsensusError::TooLarge { bytes },
-            Refusal::Failed(reason) => ConsensusError::Failed(reason),
+            LeaderRefusal::NotLeader => ConsensusError::NoLeader,
+            LeaderRefusal::QuorumLost => ConsensusError::QuorumLost,
+            LeaderRefusal::Unknown => ConsensusError::Unknown,
+            LeaderRefusal::TooLarge(bytes) => ConsensusError::TooLarge { bytes },
+            LeaderRefusal::Failed(reason) => ConsensusError::Failed(reason),
         }
     }
 }
 
-impl Shared {
+impl RaftShared {
     fn metrics(&self) -> RaftMetrics<Types> {
         self.raft.metrics().borrow_watched().clone()
     }
@@ -93,7 +93,7 @@ impl Shared {
         &self,
         author: &Author,
         command: Command,
-    ) -> Result<Applied, Refusal> {
+    ) -> Result<Applied, LeaderRefusal> {
         let _publishing = if precheck::may_publish_ports(&command) {
             Some(self.publishing.lock().await)
         } else {
@@ -112,23 +112,23 @@ impl Shared {
         };
         check_size(&proposal)?;
         if self.has_lost_majority() {
-            return Err(Refusal::QuorumLost);
+            return Err(LeaderRefusal::QuorumLost);
         }
-        let write = self.raft.client_write(Record(proposal));
+        let write = self.raft.client_write(RaftRecord(proposal));
         let written = tokio::select! {
             written = tokio::time::timeout(WRITE_TIMEOUT, write) => written,
-            () = self.majority_lost() => return Err(Refusal::Unknown),
+            () = self.majority_lost() => return Err(LeaderRefusal::Unknown),
         };
         match written {
-            Err(_) => Err(Refusal::Unknown),
+            Err(_) => Err(LeaderRefusal::Unknown),
             Ok(Ok(response)) => response
                 .data
                 .0
-                .ok_or_else(|| Refusal::Failed("a command gave no outcome".to_owned())),
+                .ok_or_else(|| LeaderRefusal::Failed("a command gave no outcome".to_owned())),
             Ok(Err(RaftError::APIError(
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
-            ))) => Err(Refusal::NotLeader),
-            Ok(Err(error)) => Err(Refusal::Failed(error.to_string())),
+            ))) => Err(LeaderRefusal::NotLeader),
+            Ok(Err(error)) => Err(LeaderRefusal::Failed(error.to_string())),
         }
     }
 
@@ -147,13 +147,13 @@ impl Shared {
     }
 
     /// The index that a consistent read must have applied; leader only.
-    pub(super) async fn read_index(&self) -> Result<u64, Refusal> {
+    pub(super) async fn read_index(&self) -> Result<u64, LeaderRefusal> {
         let read = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match tokio::time::timeout(LEASE, read).await {
-            Err(_) => Err(Refusal::QuorumLost),
+            Err(_) => Err(LeaderRefusal::QuorumLost),
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
-            Ok(Err(RaftError::Fatal(fatal))) => Err(Refusal::Failed(fatal.to_string())),
-            Ok(Err(RaftError::APIError(_))) => Err(Refusal::NotLeader),
+            Ok(Err(RaftError::Fatal(fatal))) => Err(LeaderRefusal::Failed(fatal.to_string())),
+            Ok(Err(RaftError::APIError(_))) => Err(LeaderRefusal::NotLeader),
         }
     }
 
@@ -178,7 +178,7 @@ impl Shared {
         self.leader_silent_for() <= LEADER_TIMEOUT
     }
 
-    fn leader(&self) -> Result<(MemberId, Peer), ConsensusError> {
+    fn leader(&self) -> Result<(MemberId, RaftPeer), ConsensusError> {
         let metrics = self.metrics();
         let leader = self.current_leader(&metrics).and_then(|id| {
             let node = metrics.membership_config.membership().get_node(&id)?;
@@ -229,7 +229,7 @@ impl Shared {
 
     async fn forward_write(
         &self,
-        (leader, peer): &(MemberId, Peer),
+        (leader, peer): &(MemberId, RaftPeer),
         author: &Author,
         command: &Command,
     ) -> Result<Applied, ConsensusError> {
@@ -250,7 +250,7 @@ impl Shared {
             Err(_) => return Err(ConsensusError::NoLeader),
         };
         let Proposed { json, index } = answer.into_inner();
-        let answer: Result<Applied, Refusal> =
+        let answer: Result<Applied, LeaderRefusal> =
             super::network::decode(&Frame { json }).map_err(failed)?;
         let applied = answer?;
         // Who is told that a write is done must find it here too. A member that lags far behind
@@ -261,7 +261,7 @@ impl Shared {
 
     async fn forward_read_index(
         &self,
-        (leader, peer): &(MemberId, Peer),
+        (leader, peer): &(MemberId, RaftPeer),
     ) -> Result<u64, ConsensusError> {
         let mut client = self.peers.client(&peer.address).map_err(failed)?;
         let frame = super::network::encode(&()).map_err(failed)?;
@@ -269,7 +269,7 @@ impl Shared {
             .led(*leader, client.read_index(frame))
             .await?
             .map_err(|_| ConsensusError::NoLeader)?;
-        let answer: Result<u64, Refusal> =
+        let answer: Result<u64, LeaderRefusal> =
             super::network::decode(&answer.into_inner()).map_err(failed)?;
         Ok(answer?)
     }
@@ -282,7 +282,7 @@ impl Shared {
 }
 
 /// Refuses what would hold up the log, before anybody has it.
-fn check_size(proposal: &Proposal) -> Result<(), Refusal> {
+fn check_size(proposal: &Proposal) -> Result<(), LeaderRefusal> {
     struct Count(usize);
     impl std::io::Write for Count {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -295,9 +295,9 @@ fn check_size(proposal: &Proposal) -> Result<(), Refusal> {
     }
     let mut count = Count(0);
     let counted = serde_json::to_writer(&mut count, proposal);
-    counted.map_err(|error| Refusal::Failed(error.to_string()))?;
+    counted.map_err(|error| LeaderRefusal::Failed(error.to_string()))?;
     match count.0 {
-        bytes if bytes > MAX_ENTRY => Err(Refusal::TooLarge(bytes)),
+        bytes if bytes > MAX_ENTRY => Err(LeaderRefusal::TooLarge(bytes)),
         _ => Ok(()),
     }
 }
@@ -308,8 +308,8 @@ fn failed<E: std::fmt::Display>(error: E) -> ConsensusError {
 
 /// One member's access to the replicated log.
 pub struct RaftConsensus {
-    pub(super) shared: Arc<Shared>,
-    pub(super) disk: Disk,
+    pub(super) shared: Arc<RaftShared>,
+    pub(super) disk: RaftStorage,
 }
 
 impl RaftConsensus {
@@ -318,7 +318,7 @@ impl RaftConsensus {
     /// # Errors
     /// When the log holds something already.
     pub async fn initialize(&self, name: &NodeName, address: &str) -> Result<(), ConsensusError> {
-        let peer = Peer {
+        let peer = RaftPeer {
             name: name.to_string(),
             address: address.to_owned(),
         };
@@ -399,7 +399,7 @@ impl Consensus for RaftConsensus {
         node: NodeName,
         address: String,
     ) -> Result<(), ConsensusError> {
-        let peer = Peer {
+        let peer = RaftPeer {
             name: node.to_string(),
             address,
         };

@@ -10,7 +10,7 @@ pub(super) const LOG_FILE: &str = "log.redb";
 
 /// The log and the snapshots.
 #[derive(Clone)]
-pub(super) struct Disk {
+pub(super) struct RaftStorage {
     pub(super) log: LogStore,
     pub(super) file: PathBuf,
     pub(super) snapshots: SnapshotDisk,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::consensus::Shared;
+use super::consensus::RaftShared;
 use super::inquiries::{self, Inquiry};
 use crate::transport::gate::Gate;
 use crate::transport::incoming::Connection;
@@ -25,7 +25,7 @@ pub(super) struct CallingMember(pub(super) NodeName);
 /// Checks every request on the members' listener before it reaches a service.
 #[derive(Clone)]
 pub struct MemberGate {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<RaftShared>,
     /// Keys of no known member that were accepted while there was no leader: this copy of the state
     /// was too old to know them.
     pub(super) newer: Arc<Mutex<BTreeSet<String>>>,

@@ -19,7 +19,7 @@ use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinitio
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::types::{Entry, LogId, Types, Vote};
+use super::types::{LogId, RaftEntry, Types, Vote};
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -100,13 +100,13 @@ impl LogStore {
             .map_err(io::Error::other)
     }
 
-    fn seal(&self, entry: &Entry) -> io::Result<(u64, Vec<u8>)> {
+    fn seal(&self, entry: &RaftEntry) -> io::Result<(u64, Vec<u8>)> {
         let index = entry.log_id.index();
         let plain = serde_json::to_vec(entry).map_err(io::Error::other)?;
         Ok((index, self.sealer.seal(&record_name(index), &plain)))
     }
 
-    fn open(&self, index: u64, sealed: &[u8]) -> io::Result<Entry> {
+    fn open(&self, index: u64, sealed: &[u8]) -> io::Result<RaftEntry> {
         let plain = self
             .sealer
             .open(&record_name(index), sealed)
@@ -137,7 +137,7 @@ impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> Result<Vec<RaftEntry>, io::Error> {
         let bounds: (Bound<u64>, Bound<u64>) =
             (range.start_bound().cloned(), range.end_bound().cloned());
         let db = self.db.read();
@@ -157,7 +157,7 @@ impl RaftLogReader<Types> for LogStore {
         &mut self,
         start: u64,
         end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> Result<Vec<RaftEntry>, io::Error> {
         let db = self.db.read();
         let read = db.begin_read().map_err(io::Error::other)?;
         let table = read.open_table(LOG).map_err(io::Error::other)?;
@@ -213,7 +213,7 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = <Types as RaftTypeConfig>::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
+        let entries: Vec<RaftEntry> = entries.into_iter().collect();
         self.change(Durability::Immediate, move |store, write| {
             let mut table = write.open_table(LOG)?;
             for entry in &entries {

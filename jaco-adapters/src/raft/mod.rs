@@ -33,11 +33,11 @@ pub use network::Peers;
 pub use recover::{StoppedMember, Voter, seed};
 pub use server::Handler;
 pub use state_machine::StateMachine;
-pub use types::{Peer, Record, Types};
+pub use types::{RaftPeer, RaftRecord, Types};
 
 use crate::transport::proto::internal::raft_server::RaftServer;
-use consensus::Shared;
-use disk::{Disk, LOG_FILE};
+use consensus::RaftShared;
+use disk::{LOG_FILE, RaftStorage};
 use inquiries::Inquiry;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -69,7 +69,7 @@ pub async fn open(
     let machine = StateMachine::open(dir, sealer).map_err(|error| log(error.to_string()))?;
     let machine = machine.metered(Arc::clone(&meter));
     let state = machine.subscribe();
-    let disk = Disk {
+    let disk = RaftStorage {
         log: store.clone(),
         file: dir.join(LOG_FILE),
         snapshots: machine.disk(),
@@ -79,7 +79,7 @@ pub async fn open(
     let raft = openraft::Raft::new(member, config, peers.clone(), store, machine)
         .await
         .map_err(|error| OpenError::Start(error.to_string()))?;
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(RaftShared {
         me: member,
         raft,
         clock,

@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::transport::Channel;
 
-use super::types::{Peer, Snapshot, Types, Vote};
+use super::types::{RaftPeer, Snapshot, Types, Vote};
 use crate::transport::proto::internal::raft_client::RaftClient;
 use crate::transport::proto::internal::{Chunk, Frame};
 use crate::transport::{MAX_MESSAGE, connect};
@@ -81,7 +81,7 @@ fn unreachable_peer<E: std::error::Error + 'static>(error: &E) -> RPCError<Types
 impl RaftNetworkFactory<Types> for Peers {
     type Network = Link;
 
-    async fn new_client(&mut self, target: u64, node: &Peer) -> Link {
+    async fn new_client(&mut self, target: u64, node: &RaftPeer) -> Link {
         Link {
             peers: self.clone(),
             target,

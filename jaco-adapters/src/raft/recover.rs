@@ -5,6 +5,7 @@
 //! before leaves the member as it was.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use redb::Database;
 use super::disk::{LOG_FILE, OpenError};
 use super::log_store::LogStore;
 use super::state_machine::StateMachine;
-use super::types::{LogId, Peer, StoredMembership, Vote};
+use super::types::{LogId, RaftPeer, StoredMembership, Vote};
 
 /// A member whose daemon does not run.
 pub struct StoppedMember {
@@ -93,7 +94,7 @@ impl StoppedMember {
         }
         let index = state.index;
         let alone = continue_alone(self.log, self.machine, state, term, (member, name, address));
-        alone.await.map_err(failed)?;
+        alone.await.map_err(|error| failed(error.to_string()))?;
         Ok(index)
     }
 }
@@ -119,7 +120,7 @@ pub async fn seed(
     let log = log.map_err(|error| failed(error.to_string()))?;
     let machine = StateMachine::open(dir, sealer).map_err(|error| failed(error.to_string()))?;
     let alone = continue_alone(log, machine, state, term, voter);
-    alone.await.map_err(failed)
+    alone.await.map_err(|error| failed(error.to_string()))
 }
 
 /// A member's number, its name, and the `host:port` at which others reach it.
@@ -132,19 +133,16 @@ async fn continue_alone(
     state: ClusterState,
     term: u64,
     (member, name, address): Voter<'_>,
-) -> Result<(), String> {
+) -> io::Result<()> {
     let vote = Vote::new(term, member);
     let last = LogId::new(vote.leader_id, state.index);
-    let peer = Peer {
+    let peer = RaftPeer {
         name: name.to_string(),
         address: address.to_owned(),
     };
     let voters = vec![BTreeSet::from([member])];
     let membership = Membership::new(voters, BTreeMap::from([(member, peer)]));
-    let membership = membership.map_err(|error| error.to_string())?;
-    let saved = log.save_vote(&vote).await;
-    saved.map_err(|error| error.to_string())?;
-    let membership = StoredMembership::new(Some(last), membership);
-    let replaced = machine.replace(state, last, membership).await;
-    replaced.map_err(|error| error.to_string())
+    let membership = StoredMembership::new(Some(last), membership.map_err(io::Error::other)?);
+    log.save_vote(&vote).await?;
+    machine.replace(state, last, membership).await
 }

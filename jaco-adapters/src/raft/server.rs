@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::consensus::{Refusal, Shared};
+use super::consensus::{LeaderRefusal, RaftShared};
 use super::gate::CallingMember;
 use super::state_machine::read_state;
 use super::types::{Snapshot, SnapshotMeta, Vote};
@@ -23,7 +23,7 @@ use crate::transport::proto::internal::{Chunk, Frame, Proposed};
 const MAX_SNAPSHOT: usize = 1 << 30;
 
 /// The service for the raft listener.
-pub(super) fn service(shared: Arc<Shared>) -> RaftServer<Handler> {
+pub(super) fn service(shared: Arc<RaftShared>) -> RaftServer<Handler> {
     RaftServer::new(Handler { shared })
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE)
@@ -31,7 +31,7 @@ pub(super) fn service(shared: Arc<Shared>) -> RaftServer<Handler> {
 
 /// Hands frames to the consensus library. Frames that do not decode change nothing.
 pub struct Handler {
-    shared: Arc<Shared>,
+    shared: Arc<RaftShared>,
 }
 
 fn decode<T: DeserializeOwned>(frame: &Frame) -> Result<T, Status> {
@@ -121,7 +121,7 @@ impl Service for Handler {
             member.ok_or_else(|| Status::unauthenticated("only a member can propose"))?;
         let checked = entry::may_pass_on(&member, &author, &command)
             .and_then(|()| version_skew::check_decoded(&sent.json, &author, &command));
-        let answer: Result<Applied, Refusal> = match checked {
+        let answer: Result<Applied, LeaderRefusal> = match checked {
             Err(refused) => Ok(Err(refused)),
             Ok(()) => self.shared.lead_write(&author, command).await,
         };

@@ -18,7 +18,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
+use super::types::{
+    LogId, RaftEntry, RaftResponse, Snapshot, SnapshotMeta, StoredMembership, Types,
+};
 
 const FILE: &str = "snapshot";
 const PARTIAL: &str = "snapshot.partial";
@@ -103,7 +105,7 @@ impl StateMachine {
     }
 
     /// Applies one entry; nobody is shown the state yet.
-    pub(super) fn take(&mut self, entry: Entry) -> Answer {
+    pub(super) fn take(&mut self, entry: RaftEntry) -> RaftResponse {
         self.last_applied = Some(entry.log_id);
         let index = entry.log_id.index();
         let state = Arc::make_mut(&mut self.state);
@@ -126,7 +128,7 @@ impl StateMachine {
             }
         };
         state.index = index;
-        Answer(answer)
+        RaftResponse(answer)
     }
 
     /// Makes another state the newest snapshot.
@@ -175,7 +177,7 @@ pub(super) fn read_state(data: &[u8]) -> io::Result<ClusterState> {
 
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Vec<u8>;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotWriter;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         Ok((self.last_applied, self.membership.clone()))
@@ -202,8 +204,8 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
+        SnapshotWriter {
             state: Arc::clone(&self.state),
             meta: SnapshotMeta {
                 last_log_id: self.last_applied,
@@ -232,13 +234,13 @@ impl RaftStateMachine<Types> for StateMachine {
 }
 
 /// Writes one snapshot of the state as it was when asked for; the state moves on meanwhile.
-pub struct Builder {
+pub struct SnapshotWriter {
     state: Arc<ClusterState>,
     meta: SnapshotMeta,
     disk: SnapshotDisk,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotWriter {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {

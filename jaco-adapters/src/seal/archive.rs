@@ -59,23 +59,29 @@ pub fn open(
     archive: Box<dyn Archive>,
 ) -> (Box<dyn Archive>, Damage) {
     let damage = Damage::default();
-    let opened = Opened {
+    let opened = UnsealedArchive {
         archive,
-        content: Content::Unknown(sealer, may_open),
+        content: UnsealState::Unknown(sealer, may_open),
         read: Vec::new(),
         damage: damage.clone(),
     };
     (Box::new(opened), damage)
 }
 
-const WRONG_KEY: &str =
-    "the archive is sealed with another state key, or its first bytes were changed";
-const FOREIGN: &str = "the archive is sealed and of a deployment that you have no right to deploy";
-const DAMAGED: &str = "the sealed archive was changed, or a part of it is missing";
+/// The reason why a sealed archive does not open.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum UnsealError {
+    #[error("the archive is sealed with another state key, or its first bytes were changed")]
+    WrongKey,
+    #[error("the archive is sealed and of a deployment that you have no right to deploy")]
+    Foreign,
+    #[error("the sealed archive was changed, or a part of it is missing")]
+    Damaged,
+}
 
 /// What was found to be wrong with an archive.
 #[derive(Clone, Default)]
-pub struct Damage(Arc<OnceLock<&'static str>>);
+pub struct Damage(Arc<OnceLock<UnsealError>>);
 
 impl Damage {
     /// # Errors
@@ -83,7 +89,7 @@ impl Damage {
     pub fn check(&self) -> Result<(), Error> {
         let found = self.0.get();
         found.map_or(Ok(()), |found| {
-            Err(Error::new(ErrorCode::BackupInvalid, *found))
+            Err(Error::new(ErrorCode::BackupInvalid, found.to_string()))
         })
     }
 }
@@ -225,15 +231,15 @@ fn add(
     }
 }
 
-struct Opened {
+struct UnsealedArchive {
     archive: Box<dyn Archive>,
-    content: Content,
+    content: UnsealState,
     /// What was read and not opened.
     read: Vec<u8>,
     damage: Damage,
 }
 
-enum Content {
+enum UnsealState {
     /// The beginning was not read yet.
     Unknown(Arc<dyn Sealer>, MayOpen),
     Sealed(Chunks),
@@ -241,10 +247,10 @@ enum Content {
     End,
 }
 
-impl Opened {
+impl UnsealedArchive {
     /// Looks at the beginning, as soon as there is enough of it.
-    fn begin(&mut self, is_end: bool) -> Result<(), &'static str> {
-        let Content::Unknown(sealer, may_open) = &self.content else {
+    fn begin(&mut self, is_end: bool) -> Result<(), UnsealError> {
+        let UnsealState::Unknown(sealer, may_open) = &self.content else {
             return Ok(());
         };
         let begins_alike = self
@@ -253,56 +259,63 @@ impl Opened {
             .zip(MAGIC)
             .all(|(byte, magic)| byte == magic);
         if !begins_alike || (is_end && self.read.len() < MAGIC.len()) {
-            self.content = Content::Plain;
+            self.content = UnsealState::Plain;
         } else if let Some((header, rest)) = self.read.split_at_checked(HEADER_BYTES) {
             let (owner, sealed) = header[MAGIC.len()..].split_at(OWNER_BYTES);
             let owner = String::from_utf8_lossy(owner);
             let owner = owner.trim_end_matches('\0');
             let file_key = sealer.open(&key_name(owner), sealed);
-            let file_key = Zeroizing::new(file_key.map_err(|_| WRONG_KEY)?);
+            let file_key = Zeroizing::new(file_key.map_err(|_| UnsealError::WrongKey)?);
             if !may_open(owner) {
-                return Err(FOREIGN);
+                return Err(UnsealError::Foreign);
             }
-            let file_key = file_key.as_slice().try_into().map_err(|_| WRONG_KEY)?;
-            self.content = Content::Sealed(Chunks::new(file_key));
+            let file_key = file_key
+                .as_slice()
+                .try_into()
+                .map_err(|_| UnsealError::WrongKey)?;
+            self.content = UnsealState::Sealed(Chunks::new(file_key));
             self.read = rest.to_vec();
         } else if is_end {
-            return Err(DAMAGED);
+            return Err(UnsealError::Damaged);
         }
         Ok(())
     }
 
     /// What can be given on of what was read: all but the last chunk, and at the end that too.
-    fn open(&mut self, is_end: bool) -> Result<Vec<u8>, &'static str> {
+    fn open(&mut self, is_end: bool) -> Result<Vec<u8>, UnsealError> {
         self.begin(is_end)?;
         let chunks = match &mut self.content {
-            Content::Plain => return Ok(mem::take(&mut self.read)),
-            Content::Sealed(chunks) => chunks,
-            Content::Unknown(..) | Content::End => return Ok(Vec::new()),
+            UnsealState::Plain => return Ok(mem::take(&mut self.read)),
+            UnsealState::Sealed(chunks) => chunks,
+            UnsealState::Unknown(..) | UnsealState::End => return Ok(Vec::new()),
         };
         let full = self.read.len().saturating_sub(1) / SEALED_CHUNK_BYTES * SEALED_CHUNK_BYTES;
         let last = self.read.split_off(full);
         let mut plain = Vec::with_capacity(full);
         for chunk in self.read.chunks(SEALED_CHUNK_BYTES) {
-            plain.extend(chunks.open(chunk.to_vec(), false).ok_or(DAMAGED)?);
+            plain.extend(
+                chunks
+                    .open(chunk.to_vec(), false)
+                    .ok_or(UnsealError::Damaged)?,
+            );
         }
         self.read = last;
         if is_end {
             let last = mem::take(&mut self.read);
-            plain.extend(chunks.open(last, true).ok_or(DAMAGED)?);
+            plain.extend(chunks.open(last, true).ok_or(UnsealError::Damaged)?);
         }
         Ok(plain)
     }
 }
 
 #[async_trait]
-impl Archive for Opened {
+impl Archive for UnsealedArchive {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        while !matches!(self.content, Content::End) {
+        while !matches!(self.content, UnsealState::End) {
             let piece = match self.archive.next().await.transpose() {
                 Ok(piece) => piece,
                 Err(reason) => {
-                    self.content = Content::End;
+                    self.content = UnsealState::End;
                     return Some(Err(reason));
                 }
             };
@@ -310,14 +323,14 @@ impl Archive for Opened {
             self.read.extend(piece.unwrap_or_default());
             let opened = self.open(is_end);
             if is_end || opened.is_err() {
-                self.content = Content::End;
+                self.content = UnsealState::End;
             }
             match opened {
                 Ok(plain) if plain.is_empty() => {}
                 Ok(plain) => return Some(Ok(plain)),
                 Err(reason) => {
                     let _ = self.damage.0.set(reason);
-                    return Some(Err(reason.to_owned()));
+                    return Some(Err(reason.to_string()));
                 }
             }
         }

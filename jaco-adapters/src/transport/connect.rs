@@ -43,6 +43,26 @@ pub fn was_reached(status: &tonic::Status) -> bool {
     true
 }
 
+/// Returns true if a call failed because this client rejected the server's certificate.
+pub(crate) fn is_untrusted(status: &tonic::Status) -> bool {
+    let first = std::error::Error::source(status);
+    std::iter::successors(first, |error| (*error).source())
+        // `source` skips the error that an `io::Error` wraps.
+        .filter_map(|error| {
+            error
+                .downcast_ref::<NotConnected>()?
+                .0
+                .get_ref()?
+                .downcast_ref()
+        })
+        .any(|error| {
+            matches!(
+                error,
+                rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented
+            )
+        })
+}
+
 /// A channel to `host:port` that connects when first used and again when it breaks. If that server
 /// is silent, it takes one of the others, which are its equals.
 ///
@@ -171,4 +191,21 @@ fn kept_alive(endpoint: Endpoint, silence: Duration) -> Endpoint {
     endpoint
         .http2_keep_alive_interval(Duration::from_secs(10))
         .keep_alive_timeout(silence)
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::CertificateError;
+
+    use super::*;
+
+    #[test]
+    fn only_a_rejected_certificate_counts_as_untrusted() {
+        let status = |error| tonic::Status::from_error(Box::new(NotConnected(error)));
+        let rejected = rustls::Error::from(CertificateError::UnknownIssuer);
+        assert!(is_untrusted(&status(io::Error::other(rejected))));
+        assert!(!is_untrusted(&status(io::Error::other(
+            "no route to certificate.example"
+        ))));
+    }
 }

@@ -33,7 +33,7 @@ const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 pub type IsMember = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
 
 /// What a gRPC server of ours accepts.
-pub type Stream = LimitedStream<TlsStream<TcpStream>>;
+pub type AcceptedStream = LimitedStream<TlsStream<TcpStream>>;
 
 /// The handshakes of one listener, and how each is given up.
 #[derive(Default)]
@@ -49,7 +49,7 @@ pub fn tls(
     server: Arc<ArcSwap<ServerConfig>>,
     is_member: IsMember,
     connections: usize,
-) -> ReceiverStream<std::io::Result<Stream>> {
+) -> ReceiverStream<std::io::Result<AcceptedStream>> {
     let (ready, incoming) = mpsc::channel(READY_CONNECTIONS);
     let in_progress: Arc<Mutex<InProgress>> = Arc::default();
     let slots = ConnectionSlots::new(connections);
@@ -115,19 +115,19 @@ pub struct Connection {
     /// Where it came from.
     pub address: Option<SocketAddr>,
     /// What its certificate is known by; absent where none was asked for.
-    pub certificate: Option<Certificate>,
+    pub certificate: Option<PeerCertificate>,
 }
 
 /// What a certificate is known by, lower-case hex.
 #[derive(Clone, Debug)]
-pub struct Certificate {
+pub struct PeerCertificate {
     /// SHA-256 of its public key.
     pub key_hash: Arc<str>,
     /// Its serial.
     pub serial: Arc<str>,
 }
 
-impl Connected for Stream {
+impl Connected for AcceptedStream {
     type ConnectInfo = Connection;
 
     fn connect_info(&self) -> Connection {
@@ -136,7 +136,7 @@ impl Connected for Stream {
         Connection {
             address: tcp.peer_addr().ok(),
             certificate: shown.and_then(|shown| {
-                Some(Certificate {
+                Some(PeerCertificate {
                     key_hash: pki::public_key_hash(shown)?.into(),
                     serial: pki::serial(shown)?.into(),
                 })

@@ -61,11 +61,11 @@ pub(crate) struct Listeners<K> {
     open: BTreeMap<K, Listening>,
     /// Told to close; the loops hold their sockets for a moment longer.
     closing: BTreeMap<K, Listening>,
-    failed: BTreeMap<K, Failed>,
+    failed: BTreeMap<K, FailedListener>,
 }
 
 /// One that could not be opened.
-struct Failed {
+struct FailedListener {
     why: String,
     /// Times in a row.
     times: u32,
@@ -126,7 +126,7 @@ impl<K: Copy + Ord> Listeners<K> {
                         true => retry_after(times),
                         false => Duration::ZERO,
                     };
-                    let failed = Failed {
+                    let failed = FailedListener {
                         why: error.to_string(),
                         times,
                         due: Instant::now() + pause,

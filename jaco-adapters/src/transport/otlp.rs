@@ -28,6 +28,15 @@ const LAST_SPANS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Of an answer, which says little.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 
+/// The reason why spans cannot be exported.
+#[derive(Debug, thiserror::Error)]
+pub enum ExporterError {
+    #[error(transparent)]
+    Runtime(#[from] std::io::Error),
+    #[error(transparent)]
+    Build(#[from] opentelemetry_otlp::ExporterBuildError),
+}
+
 /// Where measurements go, and whose they are.
 #[derive(Clone, Debug)]
 pub struct Collector {
@@ -60,11 +69,11 @@ impl Collector {
     /// Begins to send spans, in the background.
     ///
     /// # Errors
-    /// Why the URL is none, in words.
-    pub fn spans(&self) -> Result<Spans, String> {
+    /// When the URL is invalid, or the runtime does not start.
+    pub fn spans(&self) -> Result<Spans, ExporterError> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let sender = Sender {
-            runtime: runtime.map_err(|error| error.to_string())?,
+        let sender = SpanSender {
+            runtime: runtime?,
             client: web::client(TIMEOUT),
         };
         let exporter = SpanExporter::builder()
@@ -72,8 +81,7 @@ impl Collector {
             .with_http_client(sender)
             .with_endpoint(self.url("traces"))
             .with_timeout(TIMEOUT)
-            .build()
-            .map_err(|error| error.to_string())?;
+            .build()?;
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter)
             .with_resource(self.resource.clone());
@@ -109,13 +117,13 @@ impl Spans {
 
 /// Sends from the thread that collects spans, which belongs to no runtime.
 #[derive(Debug)]
-struct Sender {
+struct SpanSender {
     runtime: Runtime,
     client: WebClient,
 }
 
 #[async_trait]
-impl HttpClient for Sender {
+impl HttpClient for SpanSender {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         self.runtime.block_on(post(&self.client, request))
     }

@@ -40,14 +40,14 @@ fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> PkiErro
 
 /// A certificate with its private key, both PEM.
 #[derive(Clone)]
-pub struct Identity {
+pub struct TlsIdentity {
     /// The leaf certificate, then the CA's.
     pub chain: String,
     /// PKCS#8.
     pub key: String,
 }
 
-impl std::fmt::Debug for Identity {
+impl std::fmt::Debug for TlsIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Identity")
             .field("key", &"[redacted]")
@@ -150,7 +150,7 @@ pub fn sign_node(
 /// When a key or certificate does not parse.
 pub fn renew_node(
     authority: Authority<'_>,
-    identity: &Identity,
+    identity: &TlsIdentity,
     hostname: &str,
 ) -> Result<String, PkiError> {
     let key = KeyPair::from_pem(&identity.key).map_err(failed("read node key"))?;

@@ -15,7 +15,7 @@ use rustls::{
     ServerConfig, SignatureScheme, version,
 };
 
-use super::pki::{self, Identity, PkiError};
+use super::pki::{self, PkiError, TlsIdentity};
 
 const H2: &[u8] = b"h2";
 
@@ -41,7 +41,7 @@ impl MemberTls {
     ///
     /// # Errors
     /// When certificates or key do not parse or do not fit together.
-    pub fn new(cas: &str, identity: &Identity, refused: Refused) -> Result<Self, TlsError> {
+    pub fn new(cas: &str, identity: &TlsIdentity, refused: Refused) -> Result<Self, TlsError> {
         Ok(Self {
             api: Arc::new(api_server(identity)?.into()),
             members: Arc::new(member_server(cas, identity, Arc::clone(&refused))?.into()),
@@ -54,7 +54,7 @@ impl MemberTls {
     ///
     /// # Errors
     /// As [`MemberTls::new`].
-    pub fn replace(&self, cas: &str, identity: &Identity) -> Result<(), TlsError> {
+    pub fn replace(&self, cas: &str, identity: &TlsIdentity) -> Result<(), TlsError> {
         let api = api_server(identity)?;
         let members = member_server(cas, identity, Arc::clone(&self.refused))?;
         let client = member_client(cas, identity, Arc::clone(&self.refused))?;
@@ -95,13 +95,13 @@ fn roots(ca: &str) -> Result<Arc<RootCertStore>, TlsError> {
 ///
 /// # Errors
 /// When certificate or key do not parse or do not fit together.
-pub fn api_server(identity: &Identity) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn api_server(identity: &TlsIdentity) -> Result<Arc<ServerConfig>, TlsError> {
     server(WebPkiClientVerifier::no_client_auth(), identity)
 }
 
 fn server(
     visitors: Arc<dyn ClientCertVerifier>,
-    identity: &Identity,
+    identity: &TlsIdentity,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])
@@ -124,7 +124,7 @@ fn server(
 /// When certificates or key do not parse or do not fit together.
 pub fn member_server(
     ca: &str,
-    identity: &Identity,
+    identity: &TlsIdentity,
     refused: Refused,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let inner = WebPkiClientVerifier::builder_with_provider(roots(ca)?, provider())
@@ -139,7 +139,7 @@ pub fn member_server(
 /// When certificates or key do not parse or do not fit together.
 pub fn member_client(
     ca: &str,
-    identity: &Identity,
+    identity: &TlsIdentity,
     refused: Refused,
 ) -> Result<Arc<ClientConfig>, TlsError> {
     let inner = WebPkiServerVerifier::builder_with_provider(roots(ca)?, provider())

@@ -1,5 +1,6 @@
 //! An HTTP/1.1 client for servers outside the cluster.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +9,26 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Incoming};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::GaiResolver;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::rt::TokioExecutor;
+use rustls::RootCertStore;
+use tower::BoxError;
 
 use super::tls;
 
 /// With or without TLS, as the URL says.
-pub(crate) type WebClient<B = Full<Bytes>> = Client<HttpsConnector<HttpConnector>, B>;
+pub(crate) type WebClient<B = Full<Bytes>, R = GaiResolver> =
+    Client<HttpsConnector<HttpConnector<R>>, B>;
+
+/// The reason why a request got no complete response.
+#[derive(Debug, thiserror::Error)]
+pub enum WebError {
+    #[error("no answer")]
+    Timeout,
+    #[error("{}", innermost(.0.as_ref()))]
+    Failed(BoxError),
+}
 
 /// Trusts the CAs that the host trusts.
 pub(crate) fn client<B>(connect_timeout: Duration) -> WebClient<B>
@@ -22,43 +36,74 @@ where
     B: Body + Send,
     B::Data: Send,
 {
-    let roots = tls::roots_of_host();
-    let mut tcp = HttpConnector::new();
+    let roots = Arc::new(tls::roots_of_host());
+    client_with(
+        roots,
+        GaiResolver::new(),
+        Schemes::HttpsOrHttp,
+        connect_timeout,
+    )
+}
+
+/// The URL schemes that a client accepts.
+#[derive(Clone, Copy)]
+pub(crate) enum Schemes {
+    HttpsOnly,
+    HttpsOrHttp,
+}
+
+/// Creates a client with its own trusted CAs and DNS resolver.
+pub(crate) fn client_with<B, R>(
+    roots: Arc<RootCertStore>,
+    resolver: R,
+    schemes: Schemes,
+    connect_timeout: Duration,
+) -> WebClient<B, R>
+where
+    B: Body + Send,
+    B::Data: Send,
+    HttpsConnector<HttpConnector<R>>: Connect + Clone,
+{
+    let mut tcp = HttpConnector::new_with_resolver(resolver);
     tcp.enforce_http(false);
     tcp.set_connect_timeout(Some(connect_timeout));
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls::web_client(Arc::new(roots)))
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(tcp);
+    let tls = HttpsConnectorBuilder::new().with_tls_config(tls::web_client(roots));
+    let builder = match schemes {
+        Schemes::HttpsOnly => tls.https_only(),
+        Schemes::HttpsOrHttp => tls.https_or_http(),
+    };
+    let connector = builder.enable_http1().wrap_connector(tcp);
     Client::builder(TokioExecutor::new()).build(connector)
 }
 
-/// All of an answer's body, if it comes in time and has no more than `most` bytes.
-pub(crate) async fn whole(body: Incoming, timeout: Duration, most: usize) -> Result<Bytes, String> {
-    let body = Limited::new(body, most).collect();
-    let body = tokio::time::timeout(timeout, body).await;
-    let body = body.map_err(|_| "no answer".to_owned())?;
-    let body = body.map_err(|error| error.to_string())?;
-    Ok(body.to_bytes())
+/// Reads a response body of at most `most` bytes within `timeout`.
+pub(crate) async fn whole(
+    body: Incoming,
+    timeout: Duration,
+    most: usize,
+) -> Result<Bytes, WebError> {
+    let body = tokio::time::timeout(timeout, Limited::new(body, most).collect()).await;
+    Ok(body
+        .map_err(|_| WebError::Timeout)?
+        .map_err(WebError::Failed)?
+        .to_bytes())
 }
 
-/// The answer, if it comes in time, or the innermost cause: that says most.
-pub(crate) async fn timely<T, E>(
+/// Waits for a response for at most `timeout`.
+pub(crate) async fn timely<T, E: Into<BoxError>>(
     timeout: Duration,
     answer: impl Future<Output = Result<T, E>>,
-) -> Result<T, String>
-where
-    E: std::error::Error,
-{
-    let answer = tokio::time::timeout(timeout, answer).await;
-    answer
-        .map_err(|_| "no answer".to_owned())?
-        .map_err(|error| {
-            let mut cause: &dyn std::error::Error = &error;
-            while let Some(inner) = cause.source() {
-                cause = inner;
-            }
-            cause.to_string()
-        })
+) -> Result<T, WebError> {
+    tokio::time::timeout(timeout, answer)
+        .await
+        .map_err(|_| WebError::Timeout)?
+        .map_err(|error| WebError::Failed(error.into()))
+}
+
+/// Returns the innermost cause. The outer errors of hyper name only the failed step.
+pub(crate) fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+    while let Some(inner) = error.source() {
+        error = inner;
+    }
+    error
 }

@@ -18,16 +18,16 @@ use super::tunnels::Tunnels;
 const TICK: Duration = Duration::from_millis(250);
 
 /// Something to be done with the peers between two runs of packets.
-pub(super) type Order = Box<dyn FnOnce(&mut Tunnels) + Send>;
+pub(super) type PeerUpdate = Box<dyn FnOnce(&mut Tunnels) + Send>;
 
 /// Device, socket and what lies between them.
-pub(super) struct Forwarder {
+pub(super) struct PacketForwarder {
     tun: Tun,
     socket: Datagrams,
     tunnels: Tunnels,
 }
 
-impl Forwarder {
+impl PacketForwarder {
     /// Makes the device and listens; must be called within a runtime.
     pub(super) fn open(interface: &str, port: u16, tunnels: Tunnels) -> io::Result<Self> {
         Ok(Self {
@@ -41,7 +41,7 @@ impl Forwarder {
     ///
     /// # Errors
     /// When the device or the socket is gone.
-    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<Order>) -> io::Result<()> {
+    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<PeerUpdate>) -> io::Result<()> {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut outward, mut inward) = (Vec::new(), Vec::new());

@@ -36,7 +36,7 @@ pub struct WireGuardMesh {
 
 #[derive(Default)]
 struct State {
-    backend: Option<Backend>,
+    backend: Option<WireguardBackend>,
     /// Where each peer was said to be. WireGuard follows a peer that moves; that is no
     /// difference from what was asked for.
     endpoints: BTreeMap<MeshKey, SocketAddr>,
@@ -48,7 +48,7 @@ impl State {
     }
 }
 
-enum Backend {
+enum WireguardBackend {
     Kernel(Kernel),
     Userspace(Userspace),
 }
@@ -63,19 +63,19 @@ impl WireGuardMesh {
         }
     }
 
-    async fn start(&self, links: &Links) -> Result<Backend, HostError> {
+    async fn start(&self, links: &Links) -> Result<WireguardBackend, HostError> {
         let reason = match link::add_wireguard(links, INTERFACE).await {
             Ok(()) => {
                 let kernel = Kernel::open().await?;
                 kernel.configure(self.private.to_bytes(), self.port).await?;
-                return Ok(Backend::Kernel(kernel));
+                return Ok(WireguardBackend::Kernel(kernel));
             }
             Err(HostError::Unavailable(reason)) => reason,
             Err(failed) => return Err(failed),
         };
         let userspace = Userspace::start(INTERFACE, self.private.clone(), self.port).await?;
         tracing::info!(subsystem = "mesh", reason, "WireGuard runs in this process");
-        Ok(Backend::Userspace(userspace))
+        Ok(WireguardBackend::Userspace(userspace))
     }
 }
 
@@ -98,7 +98,7 @@ impl Mesh for WireGuardMesh {
             public_key: MeshKey(PublicKey::from(&self.private).to_bytes()),
             port: self.port,
             backend: match state.backend {
-                Some(Backend::Kernel(_)) => MeshBackend::Kernel,
+                Some(WireguardBackend::Kernel(_)) => MeshBackend::Kernel,
                 _ => MeshBackend::Userspace,
             },
         })
@@ -107,8 +107,8 @@ impl Mesh for WireGuardMesh {
     async fn observe(&self) -> Result<Vec<Peer>, HostError> {
         let state = self.state.lock().await;
         let mut peers = match &state.backend {
-            Some(Backend::Kernel(kernel)) => kernel.peers().await?,
-            Some(Backend::Userspace(userspace)) => userspace.peers().await?,
+            Some(WireguardBackend::Kernel(kernel)) => kernel.peers().await?,
+            Some(WireguardBackend::Userspace(userspace)) => userspace.peers().await?,
             None => Vec::new(),
         };
         for peer in &mut peers {
@@ -123,8 +123,8 @@ impl Mesh for WireGuardMesh {
         let mut state = self.state.lock().await;
         let moved = state.endpoints.get(&peer.key) != Some(&peer.endpoint);
         match &state.backend {
-            Some(Backend::Kernel(kernel)) => kernel.set(peer, moved).await?,
-            Some(Backend::Userspace(userspace)) => userspace.set(peer, moved).await?,
+            Some(WireguardBackend::Kernel(kernel)) => kernel.set(peer, moved).await?,
+            Some(WireguardBackend::Userspace(userspace)) => userspace.set(peer, moved).await?,
             None => return Err(HostError::Failed("the mesh is not up".to_owned())),
         }
         state.endpoints.insert(peer.key, peer.endpoint);
@@ -137,8 +137,8 @@ impl Mesh for WireGuardMesh {
     async fn remove(&self, key: MeshKey) -> Result<(), HostError> {
         let mut state = self.state.lock().await;
         match &state.backend {
-            Some(Backend::Kernel(kernel)) => kernel.remove(key).await?,
-            Some(Backend::Userspace(userspace)) => userspace.remove(key).await?,
+            Some(WireguardBackend::Kernel(kernel)) => kernel.remove(key).await?,
+            Some(WireguardBackend::Userspace(userspace)) => userspace.remove(key).await?,
             None => {}
         }
         state.endpoints.remove(&key);

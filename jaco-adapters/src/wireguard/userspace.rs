@@ -9,12 +9,12 @@ use jaco_core::ports::HostError;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
 
-use super::forwarder::{Forwarder, Order};
+use super::forwarder::{PacketForwarder, PeerUpdate};
 use super::tunnels::Tunnels;
 
 /// The thread that carries the packets; it ends when this is dropped.
 pub(super) struct Userspace {
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<PeerUpdate>,
 }
 
 impl Userspace {
@@ -28,7 +28,7 @@ impl Userspace {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;
         let carry = async move {
-            match Forwarder::open(interface, port, Tunnels::new(private)) {
+            match PacketForwarder::open(interface, port, Tunnels::new(private)) {
                 Ok(forwarder) => {
                     let _ = opened.send(Ok(()));
                     if let Err(error) = forwarder.run(queue).await {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 use jaco_core::id::Domain;
 
 use super::support::{Authority, Rig, Upstream, Visitor, addresses, get, route, secure, until};
@@ -51,7 +51,7 @@ impl Crowd {
 #[test]
 fn no_request_is_lost_to_changes_of_routes() {
     let upstreams = [Upstream::text("one"), Upstream::text("two")];
-    let rig = Rig::on(([127, 0, 0, 1], 0).into(), 2, Limits::default());
+    let rig = Rig::on(([127, 0, 0, 1], 0).into(), 2, IngressLimits::default());
     rig.route("a.test", "", &[&upstreams[0], &upstreams[1]]);
     let sets = [
         addresses(&[&upstreams[0]]),
@@ -86,7 +86,7 @@ fn no_request_is_lost_to_changes_of_routes() {
 fn no_handshake_fails_while_certificates_change() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let rig = Rig::on(([127, 0, 0, 1], 0).into(), 2, Limits::default());
+    let rig = Rig::on(([127, 0, 0, 1], 0).into(), 2, IngressLimits::default());
     rig.add("a.test", secure(&upstream));
     let issue = |serial| {
         let served = Arc::new(authority.issue("a.test", serial));

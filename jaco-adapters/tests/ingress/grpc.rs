@@ -13,7 +13,7 @@ use http::{HeaderMap, Request, Response, StatusCode, Uri, Version};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 use jaco_core::id::Domain;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -28,7 +28,7 @@ type Sender = SendRequest<tonic::body::Body>;
 
 /// Upstreams behind `a.test` within TLS.
 fn rig(authority: &Authority, upstreams: &[SocketAddr]) -> Rig {
-    let rig = Rig::with_limits(Limits::default());
+    let rig = Rig::with_limits(IngressLimits::default());
     let mut route = route("", false, upstreams);
     route.tls = true;
     rig.add("a.test", route);

@@ -10,7 +10,7 @@ use futures::stream;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 use jaco_core::id::Domain;
 
 use super::support::{
@@ -18,7 +18,7 @@ use super::support::{
 };
 
 /// One upstream behind `a.test` within TLS.
-fn rig(authority: &Authority, upstream: &Upstream, limits: Limits) -> Rig {
+fn rig(authority: &Authority, upstream: &Upstream, limits: IngressLimits) -> Rig {
     let rig = Rig::with_limits(limits);
     rig.add("a.test", secure(upstream));
     let served = authority.issue("a.test", 1);
@@ -52,7 +52,7 @@ async fn text(response: Response<Incoming>) -> String {
 fn a_request_is_told_to_the_upstream_as_http_1() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     speak(&rig, &authority, |mut sender| async move {
         let mut request = request("GET", "/x?y", empty());
         for cookie in ["a=1", "b=2"] {
@@ -82,7 +82,7 @@ fn regression_more_than_a_hundred_fields_pass_both_ways_over_http_2() {
     let fields: String = (0..200).map(|n| format!("X-{n}: {n}\r\n")).collect();
     let answer = format!("HTTP/1.1 200 OK\r\n{fields}Content-Length: 0\r\n\r\n");
     let upstream = Upstream::answering(move |_| Some(answer.clone()));
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     speak(&rig, &authority, |mut sender| async move {
         let mut request = request("GET", "/", empty());
         for n in 0..200_u16 {
@@ -100,7 +100,7 @@ fn regression_more_than_a_hundred_fields_pass_both_ways_over_http_2() {
 fn a_body_of_unknown_length_and_its_trailers_arrive() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     speak(&rig, &authority, |mut sender| async move {
         let mut trailers = HeaderMap::new();
         trailers.insert("x-sum", "7".parse().unwrap());
@@ -130,7 +130,7 @@ fn the_upstreams_trailers_arrive() {
         let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: x-sum\r\n\r\n";
         Some(format!("{head}3\r\none\r\n0\r\nx-sum: 9\r\n\r\n"))
     });
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     let sum = speak(&rig, &authority, |mut sender| async move {
         let response = sender.send_request(request("GET", "/", empty())).await;
         let body = response.unwrap().into_body().collect().await.unwrap();
@@ -156,7 +156,7 @@ fn events_arrive_as_they_are_sent() {
         }
         wire.send("0\r\n\r\n");
     });
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     speak(&rig, &authority, |mut sender| async move {
         let response = sender.send_request(request("GET", "/", empty())).await;
         let mut body = response.unwrap().into_body();
@@ -179,7 +179,7 @@ fn requests_of_one_connection_run_beside_each_other() {
         all.wait();
         Some(ok(request.first().split(' ').nth(1).unwrap()))
     });
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     let answers = speak(&rig, &authority, |sender| async move {
         let ask = |number: usize| {
             let mut sender = sender.clone();
@@ -199,7 +199,7 @@ fn large_bodies_pass_both_ways() {
     const SIZE: usize = 5_000_000;
     let authority = Authority::new();
     let upstream = large(SIZE);
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     let length = speak(&rig, &authority, |mut sender| async move {
         let body = Full::from("x".repeat(SIZE)).boxed_unsync();
         let response = sender.send_request(request("POST", "/", body)).await;
@@ -212,7 +212,7 @@ fn large_bodies_pass_both_ways() {
 fn what_cannot_be_forwarded_is_answered_here() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let rig = rig(&authority, &upstream, Limits::default());
+    let rig = rig(&authority, &upstream, IngressLimits::default());
     rig.route("plain.test", "", &[&upstream]);
     speak(&rig, &authority, |mut sender| async move {
         for uri in ["https://nobody.test/", "https://plain.test/"] {
@@ -228,9 +228,9 @@ fn what_cannot_be_forwarded_is_answered_here() {
 fn a_connection_without_requests_is_closed() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let limits = Limits {
+    let limits = IngressLimits {
         idle: Duration::from_millis(200),
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     let rig = rig(&authority, &upstream, limits);
     speak(&rig, &authority, |mut sender| async move {
@@ -245,10 +245,10 @@ fn a_connection_without_requests_is_closed() {
 /// How long a client may take nothing in these tests.
 const SHORT: Duration = Duration::from_millis(500);
 
-fn impatient() -> Limits {
-    Limits {
+fn impatient() -> IngressLimits {
+    IngressLimits {
         idle: SHORT,
-        ..Limits::default()
+        ..IngressLimits::default()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 use jaco_core::node::ingress::Route;
 
 use super::support::{DEADLINE, Rig, Upstream, get, post, route};
@@ -11,16 +11,16 @@ const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(3600);
 
 /// Nothing is limited but what a test sets.
-fn patient() -> Limits {
-    Limits {
+fn patient() -> IngressLimits {
+    IngressLimits {
         header_read: LONG,
         idle: LONG,
         response_header: LONG,
-        ..Limits::default()
+        ..IngressLimits::default()
     }
 }
 
-fn rig(limits: Limits, upstream: &Upstream) -> Rig {
+fn rig(limits: IngressLimits, upstream: &Upstream) -> Rig {
     let rig = Rig::with_limits(limits);
     rig.route("a.test", "", &[upstream]);
     rig
@@ -48,7 +48,7 @@ fn a_head_that_is_too_large_is_refused() {
 
 #[test]
 fn a_head_that_does_not_end_is_closed() {
-    let limits = Limits {
+    let limits = IngressLimits {
         header_read: SHORT,
         ..patient()
     };
@@ -65,7 +65,7 @@ fn a_head_that_does_not_end_is_closed() {
 
 #[test]
 fn a_connection_without_a_request_is_closed() {
-    let limits = Limits {
+    let limits = IngressLimits {
         idle: SHORT,
         ..patient()
     };
@@ -86,7 +86,7 @@ fn a_connection_without_a_request_is_closed() {
 
 #[test]
 fn a_client_that_stops_in_its_body_is_closed() {
-    let limits = Limits {
+    let limits = IngressLimits {
         idle: SHORT,
         ..patient()
     };
@@ -100,7 +100,7 @@ fn a_client_that_stops_in_its_body_is_closed() {
 
 #[test]
 fn a_response_may_pause_for_longer_than_a_client_may_idle() {
-    let limits = Limits {
+    let limits = IngressLimits {
         idle: SHORT,
         ..patient()
     };
@@ -116,7 +116,7 @@ fn a_response_may_pause_for_longer_than_a_client_may_idle() {
 
 #[test]
 fn an_upstream_that_does_not_answer_is_a_gateway_timeout() {
-    let limits = Limits {
+    let limits = IngressLimits {
         response_header: SHORT,
         ..patient()
     };
@@ -136,7 +136,7 @@ fn an_upstream_that_does_not_answer_is_a_gateway_timeout() {
 
 #[test]
 fn an_upstream_s_time_runs_from_the_end_of_the_request() {
-    let limits = Limits {
+    let limits = IngressLimits {
         response_header: SHORT,
         ..patient()
     };
@@ -155,7 +155,7 @@ fn an_upstream_s_time_runs_from_the_end_of_the_request() {
 
 #[test]
 fn a_route_can_set_the_time_until_its_response_begins() {
-    let limits = Limits {
+    let limits = IngressLimits {
         response_header: 2 * SHORT,
         ..patient()
     };
@@ -192,7 +192,7 @@ fn response_body_is_cut_off_only_when_idle() {
         std::thread::sleep(LONG);
     });
     let rig = rig(
-        Limits {
+        IngressLimits {
             tcp_idle,
             ..patient()
         },

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
 
-use jaco_adapters::ingress::{Limits, Settings};
+use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::node::listeners::ConnectionLimits;
 use jaco_core::ports::ingress_proxy::IngressProxy;
 
@@ -36,7 +36,11 @@ fn http_is_listened_for_while_a_domain_is_routed() {
 fn visitors_come_over_ipv4_and_ipv6() {
     let upstream = Upstream::text("one");
     let port = free_port();
-    let rig = Rig::on((Ipv6Addr::UNSPECIFIED, port).into(), 2, Limits::default());
+    let rig = Rig::on(
+        (Ipv6Addr::UNSPECIFIED, port).into(),
+        2,
+        IngressLimits::default(),
+    );
     rig.route("a.test", "", &[&upstream]);
     let published = free_port();
     rig.change(|table| {
@@ -61,7 +65,7 @@ fn visitors_come_over_ipv4_and_ipv6() {
 #[test]
 fn every_worker_serves_the_same_address() {
     let upstream = Upstream::text("one");
-    let rig = Rig::on((Ipv4Addr::LOCALHOST, 0).into(), 4, Limits::default());
+    let rig = Rig::on((Ipv4Addr::LOCALHOST, 0).into(), 4, IngressLimits::default());
     rig.route("a.test", "", &[&upstream]);
     for _ in 0..40 {
         assert_eq!(rig.get("/").text(), "one");
@@ -78,7 +82,7 @@ fn every_worker_serves_the_same_address() {
 fn an_address_that_is_taken_is_reported_and_tried_again() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = taken.local_addr().unwrap();
-    let rig = Rig::on(address, 2, Limits::default());
+    let rig = Rig::on(address, 2, IngressLimits::default());
     assert!(rig.ingress.failed_listeners().is_empty());
     let upstream = Upstream::text("one");
     rig.route("a.test", "", &[&upstream]);
@@ -96,13 +100,13 @@ fn an_address_that_is_taken_is_reported_and_tried_again() {
 #[test]
 fn when_it_is_full_the_longest_idle_visitor_makes_room() {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let rig = Rig::start(Settings {
+    let rig = Rig::start(IngressSettings {
         workers: 1,
         room: ConnectionLimits {
             visitors: 20,
             ..ConnectionLimits::of(0)
         },
-        ..Settings::new(any, any, Arc::new(sealer()))
+        ..IngressSettings::new(any, any, Arc::new(sealer()))
     });
     let upstream = Upstream::text("one");
     let published = free_port();
@@ -138,7 +142,7 @@ fn two_ingresses_do_not_share_an_address_unnoticed() {
     let upstream = Upstream::text("one");
     let first = Rig::single(&upstream);
     let address = first.ingress.http_address().unwrap();
-    let second = Rig::on(address, 1, Limits::default());
+    let second = Rig::on(address, 1, IngressLimits::default());
     second.route("a.test", "", &[&upstream]);
     assert_eq!(second.ingress.failed_listeners().len(), 1);
 }
@@ -227,10 +231,10 @@ fn ports_beyond_the_open_file_limit_stay_closed() {
         visitors: 4,
         ..ConnectionLimits::of(0)
     };
-    let rig = Rig::start(Settings {
+    let rig = Rig::start(IngressSettings {
         workers: 1,
         room,
-        ..Settings::new(any, any, Arc::new(sealer()))
+        ..IngressSettings::new(any, any, Arc::new(sealer()))
     });
     for _ in 0..=room.max_ports() {
         rig.change(|table| drop(table.ports.insert(tcp(free_port()), port(&[]))));

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_adapters::ingress::{Limits, Settings};
+use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::id::Domain;
 use jaco_core::node::trust::{ProxyHeaderPolicy, TrustedPeers, TrustedProxy};
 
@@ -17,18 +17,18 @@ use super::support::{
 const V2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x07\x0a\0\0\x01\x30\x39\0\x50";
 const V1: &[u8] = b"PROXY TCP4 192.0.2.7 10.0.0.1 12345 80\r\n";
 
-fn rig(trusted: &[&str], limits: Limits) -> Rig {
+fn rig(trusted: &[&str], limits: IngressLimits) -> Rig {
     let trusted: Vec<_> = trusted.iter().map(|text| (*text).into()).collect();
     rig_of(&trusted, limits)
 }
 
-fn rig_of(trusted: &[TrustedProxy], limits: Limits) -> Rig {
+fn rig_of(trusted: &[TrustedProxy], limits: IngressLimits) -> Rig {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    Rig::start(Settings {
+    Rig::start(IngressSettings {
         workers: 1,
         limits,
         trusted: TrustedPeers::read(trusted).unwrap(),
-        ..Settings::new(any, any, Arc::new(sealer()))
+        ..IngressSettings::new(any, any, Arc::new(sealer()))
     })
 }
 
@@ -48,7 +48,7 @@ fn told(rig: &Rig, before: &[u8], more: &str) -> String {
 
 #[test]
 fn a_trusted_balancer_tells_whom_a_connection_is_for() {
-    let rig = rig(&["127.0.0.0/8"], Limits::default());
+    let rig = rig(&["127.0.0.0/8"], IngressLimits::default());
     let local_v2 = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
     let v6 = b"PROXY TCP6 2001:db8::7 2001:db8::1 1 2\r\n";
     for (header, address) in [
@@ -67,7 +67,7 @@ fn a_trusted_balancer_tells_whom_a_connection_is_for() {
 
 #[test]
 fn a_header_may_come_in_pieces() {
-    let rig = rig(&["127.0.0.1"], Limits::default());
+    let rig = rig(&["127.0.0.1"], IngressLimits::default());
     let upstream = Upstream::text("one");
     rig.route("a.test", "", &[&upstream]);
     for header in [V1, V2] {
@@ -87,12 +87,12 @@ fn a_header_may_come_in_pieces() {
 #[test]
 fn what_a_balancer_says_of_those_before_counts_when_it_is_trusted() {
     let before = "X-Forwarded-For: 1.2.3.4\r\nX-Forwarded-For: 5.6.7.8, 9.9.9.9\r\n";
-    let open = rig(&["127.0.0.1"], Limits::default());
+    let open = rig(&["127.0.0.1"], IngressLimits::default());
     let chain = "1.2.3.4, 5.6.7.8, 9.9.9.9, 127.0.0.1";
     assert_eq!(told(&open, b"", before), chain);
     // The visitor behind it is not.
     assert_eq!(told(&open, V1, before), "192.0.2.7");
-    let closed = rig(&["10.0.0.0/8"], Limits::default());
+    let closed = rig(&["10.0.0.0/8"], IngressLimits::default());
     assert_eq!(told(&closed, b"", before), "127.0.0.1");
 }
 
@@ -101,7 +101,7 @@ fn regression_a_balancer_that_ends_tls_is_not_sent_in_circles() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let ask = |trusted: &[&str], proto: &str| {
-        let rig = rig(trusted, Limits::default());
+        let rig = rig(trusted, IngressLimits::default());
         rig.add("a.test", secure(&upstream));
         let served = Arc::new(authority.issue("a.test", 1));
         rig.change(|table| drop(table.certificates.insert(Domain::from("a.test"), served)));
@@ -130,7 +130,7 @@ fn regression_a_balancer_that_ends_tls_is_not_sent_in_circles() {
 fn nobody_else_is_believed() {
     let upstream = Upstream::text("one");
     for trusted in [&[][..], &["10.0.0.0/8"]] {
-        let rig = rig(trusted, Limits::default());
+        let rig = rig(trusted, IngressLimits::default());
         rig.route("a.test", "", &[&upstream]);
         for header in [V1, V2] {
             let mut client = rig.client();
@@ -152,7 +152,7 @@ fn a_balancer_introduces_its_connections_as_it_is_told_to() {
             proxy,
             ..TrustedProxy::from("127.0.0.1")
         };
-        let rig = rig_of(&[loopback], Limits::default());
+        let rig = rig_of(&[loopback], IngressLimits::default());
         rig.route("a.test", "", &[&upstream]);
         let mut client = rig.client();
         client.write(header).unwrap();
@@ -179,7 +179,7 @@ fn a_balancer_introduces_its_connections_as_it_is_told_to() {
 #[test]
 fn a_members_address_is_no_balancers() {
     let upstream = Upstream::text("one");
-    let rig = rig(&["127.0.0.0/8", "192.0.2.0/24"], Limits::default());
+    let rig = rig(&["127.0.0.0/8", "192.0.2.0/24"], IngressLimits::default());
     rig.route("a.test", "", &[&upstream]);
     let told = |header: &[u8]| {
         let mut client = rig.client();
@@ -201,9 +201,9 @@ fn a_members_address_is_no_balancers() {
 
 #[test]
 fn a_wrong_header_or_a_slow_one_ends_the_connection() {
-    let limits = Limits {
+    let limits = IngressLimits {
         header_read: Duration::from_millis(200),
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     let rig = rig(&["127.0.0.1"], limits);
     rig.route("a.test", "", &[&Upstream::text("one")]);
@@ -223,7 +223,7 @@ fn a_wrong_header_or_a_slow_one_ends_the_connection() {
 fn a_header_comes_before_a_handshake() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let rig = rig(&["127.0.0.1"], Limits::default());
+    let rig = rig(&["127.0.0.1"], IngressLimits::default());
     rig.add("a.test", secure(&upstream));
     let served = Arc::new(authority.issue("a.test", 1));
     rig.change(|table| drop(table.certificates.insert(Domain::from("a.test"), served)));

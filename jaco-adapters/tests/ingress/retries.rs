@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 
 use super::support::{DEADLINE, Rig, Upstream, addresses, get, nowhere, ok, post, route, until};
 
@@ -36,9 +36,9 @@ fn a_replica_that_cannot_be_reached_is_passed_over() {
 
 #[test]
 fn a_replica_that_could_not_be_reached_is_left_out_for_a_while() {
-    let limits = Limits {
+    let limits = IngressLimits {
         ejection: Duration::from_millis(500),
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     let rig = Rig::with_limits(limits);
     let other = Upstream::text("other");

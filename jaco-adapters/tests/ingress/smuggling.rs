@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -165,7 +165,7 @@ fn a_coding_of_a_response_wins_over_its_length() {
 fn no_bytes_bring_the_ingress_down() {
     let upstream = Upstream::text("one");
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let rig = Rig::on(http, 2, Limits::default());
+    let rig = Rig::on(http, 2, IngressLimits::default());
     rig.route("a.test", "", &[&upstream]);
     let piece = prop_oneof![
         proptest::collection::vec(any::<u8>(), 0..200),

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 
 use super::support::{Rig, Upstream, Wire, addresses, free_port, nowhere, port, tcp, until};
 
@@ -108,9 +108,9 @@ fn large_transfers_arrive_whole() {
 
 #[test]
 fn a_connection_without_a_byte_either_way_ends() {
-    let limits = Limits {
+    let limits = IngressLimits {
         tcp_idle: Duration::from_millis(500),
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     // It says a line from time to time, or nothing at all.
     let talks = Upstream::raw(|mut wire| {

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use jaco_adapters::ingress::Settings;
+use jaco_adapters::ingress::IngressSettings;
 use jaco_adapters::metrics::Metrics;
 use jaco_core::ports::ingress_proxy::IngressProxy;
 use tracing::field::{Field, Visit};
@@ -110,6 +110,7 @@ fn every_request_is_one_line_of_the_access_log() {
             "{name}: {line:?}"
         );
     }
+    assert_eq!(line.get("error"), None);
     assert!(line["micros"].parse::<u64>().is_ok(), "{line:?}");
 }
 
@@ -133,12 +134,53 @@ fn a_request_that_nobody_answers_is_told_without_an_upstream() {
 }
 
 #[test]
+fn access_log_names_the_cause_of_a_502() {
+    let log = Log::start();
+    let rig = Rig::new();
+    let (closed, closing) = (nowhere(), Upstream::answering(|_| None));
+    rig.add("closed.cause.test", route("", false, &[closed]));
+    rig.route("closing.cause.test", "", &[&closing]);
+    rig.add("empty.cause.test", route("", false, &[]));
+    for (host, cause) in [
+        (
+            "closed.cause.test",
+            format!("{closed}: failed to connect: "),
+        ),
+        (
+            "closing.cause.test",
+            format!("{}: failed to get a response: ", closing.address),
+        ),
+        (
+            "empty.cause.test",
+            "the service has no healthy replica".to_owned(),
+        ),
+    ] {
+        rig.ask(&get(host, "/"));
+        let line = log.of(host);
+        assert_eq!(line["status"], "502");
+        assert!(line["error"].starts_with(&cause), "{line:?}");
+    }
+}
+
+#[test]
+fn retry_on_another_replica_is_counted() {
+    let rig = Rig::new();
+    let metrics = Metrics::new();
+    metrics.add(rig.ingress.collector());
+    let [first, second] = [(); 2].map(|()| Upstream::answering(|_| None));
+    rig.route("retried.test", "", &[&first, &second]);
+    rig.ask(&get("retried.test", "/"));
+    let page = metrics.page();
+    assert!(page.contains("\njaco_ingress_retries_total 1\n"), "{page}");
+}
+
+#[test]
 fn answers_are_counted_by_route_and_status_over_changes_of_the_table() {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let rig = Rig::start(Settings {
+    let rig = Rig::start(IngressSettings {
         workers: 2,
         metered: true,
-        ..Settings::new(any, any, Arc::new(sealer()))
+        ..IngressSettings::new(any, any, Arc::new(sealer()))
     });
     let metrics = Metrics::new();
     metrics.add(rig.ingress.collector());

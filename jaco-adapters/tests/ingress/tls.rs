@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use jaco_adapters::ingress::{Limits, Settings};
+use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::Domain;
 use rustls::version::{TLS12, TLS13};
@@ -127,9 +127,9 @@ fn plain_http_is_sent_to_the_same_address_within_tls() {
     let upstream = Upstream::text("one");
     let port = free_port();
     let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let rig = Rig::start(Settings {
+    let rig = Rig::start(IngressSettings {
         workers: 1,
-        ..Settings::new(local(0), local(port), Arc::new(sealer()))
+        ..IngressSettings::new(local(0), local(port), Arc::new(sealer()))
     });
     rig.add("a.test", secure(&upstream));
     rig.route("plain.test", "", &[&upstream]);
@@ -178,9 +178,9 @@ fn regression_a_challenge_is_answered_at_any_host_before_routes_and_redirects() 
 fn a_handshake_that_does_not_end_is_closed() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
-    let rig = Rig::with_limits(Limits {
+    let rig = Rig::with_limits(IngressLimits {
         header_read: Duration::from_millis(200),
-        ..Limits::default()
+        ..IngressLimits::default()
     });
     rig.add("a.test", secure(&upstream));
     show(&rig, "a.test", authority.issue("a.test", 1));

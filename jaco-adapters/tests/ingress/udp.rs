@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 use jaco_core::manifest::spec::Protocol;
 
 use super::support::{DEADLINE, Rig, Upstream, Wire, free_port, port, tcp, until};
@@ -39,7 +39,7 @@ struct Published {
 }
 
 impl Published {
-    fn new(addresses: &[SocketAddr], limits: Limits) -> Self {
+    fn new(addresses: &[SocketAddr], limits: IngressLimits) -> Self {
         let published = Self {
             rig: Rig::with_limits(limits),
             port: free_udp_port(),
@@ -119,7 +119,7 @@ fn free_udp_port() -> u16 {
 
 #[test]
 fn datagrams_pass_both_ways_and_a_flow_keeps_its_replica() {
-    let published = Published::new(&[echo("one"), echo("two")], Limits::default());
+    let published = Published::new(&[echo("one"), echo("two")], IngressLimits::default());
     let clients: Vec<_> = (0..6).map(|_| published.client()).collect();
     let mut names = BTreeSet::new();
     let mut flows = BTreeSet::new();
@@ -141,7 +141,7 @@ fn datagrams_pass_both_ways_and_a_flow_keeps_its_replica() {
 #[test]
 fn a_local_replica_is_preferred_for_a_flow() {
     let (far, near) = (echo("far"), echo("near"));
-    let published = Published::new(&[far, near], Limits::default());
+    let published = Published::new(&[far, near], IngressLimits::default());
     published.rig.change(|table| {
         let route = table
             .ports
@@ -156,7 +156,7 @@ fn a_local_replica_is_preferred_for_a_flow() {
 
 #[test]
 fn a_large_datagram_arrives_whole() {
-    let published = Published::new(&[echo("one")], Limits::default());
+    let published = Published::new(&[echo("one")], IngressLimits::default());
     let client = published.client();
     let large = "x".repeat(60_000);
     assert_eq!(client.ask(&large).2, large);
@@ -164,7 +164,7 @@ fn a_large_datagram_arrives_whole() {
 
 #[test]
 fn an_answer_comes_from_the_address_that_was_asked() {
-    let published = Published::new(&[echo("one")], Limits::default());
+    let published = Published::new(&[echo("one")], IngressLimits::default());
     let v4 = [1, 2, 3].map(|last| IpAddr::from([127, 0, 0, last]));
     for here in v4.into_iter().chain([Ipv6Addr::LOCALHOST.into()]) {
         assert_eq!(published.client_of(here).ask("x").0, "one");
@@ -174,7 +174,7 @@ fn an_answer_comes_from_the_address_that_was_asked() {
 #[test]
 fn a_flow_moves_when_its_replica_leaves_the_table() {
     let (one, two) = (echo("one"), echo("two"));
-    let published = Published::new(&[one], Limits::default());
+    let published = Published::new(&[one], IngressLimits::default());
     let client = published.client();
     assert_eq!(client.ask("x").0, "one");
     published.to(&[two]);
@@ -184,7 +184,7 @@ fn a_flow_moves_when_its_replica_leaves_the_table() {
 #[test]
 fn a_flow_moves_when_its_replica_does_not_listen_any_more() {
     let (one, two) = (echo("one"), echo("two"));
-    let published = Published::new(&[one], Limits::default());
+    let published = Published::new(&[one], IngressLimits::default());
     let client = published.client();
     assert_eq!(client.ask("x").0, "one");
     published.to(&[one, two]);
@@ -195,10 +195,10 @@ fn a_flow_moves_when_its_replica_does_not_listen_any_more() {
 
 #[test]
 fn an_idle_flow_is_forgotten_and_no_more_begin_than_there_is_room_for() {
-    let limits = Limits {
+    let limits = IngressLimits {
         idle: Duration::from_millis(300),
         flows: 2,
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     let published = Published::new(&[echo("one")], limits);
     let [first, second, third] = [(); 3].map(|()| published.client());
@@ -255,9 +255,9 @@ fn a_udp_port_that_is_taken_is_reported() {
 
 #[test]
 fn sources_that_nobody_answers_keep_out_nobody() {
-    let limits = Limits {
+    let limits = IngressLimits {
         flows: 16,
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     // It repeats what one says who has something to say.
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
-use jaco_adapters::ingress::Limits;
+use jaco_adapters::ingress::IngressLimits;
 
 use super::support::{DEADLINE, Rig, Upstream, Wire, ok};
 
@@ -125,9 +125,9 @@ fn no_tunnel_is_opened_for_http_2_in_clear_text() {
 #[test]
 fn tunnel_is_closed_only_when_idle() {
     let tcp_idle = Duration::from_secs(1);
-    let rig = Rig::with_limits(Limits {
+    let rig = Rig::with_limits(IngressLimits {
         tcp_idle,
-        ..Limits::default()
+        ..IngressLimits::default()
     });
     rig.route("a.test", "", &[&echo()]);
     let mut client = switched(&rig);

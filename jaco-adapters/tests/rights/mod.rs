@@ -25,7 +25,7 @@ use jaco_core::ports::control_plane::{
     VolumeCalls,
 };
 use jaco_core::secret::Secret;
-use jaco_core::view::changes::Applied;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::image::{ImageList, ImagePush};
 use jaco_core::view::receiver::ReceiverTests;
@@ -179,7 +179,12 @@ impl DeploymentCalls for Daemon {
         not_here()
     }
 
-    async fn deploy(&self, caller: &Caller, _: Bundle, _: DeployOptions) -> Result<Applied, Error> {
+    async fn deploy(
+        &self,
+        caller: &Caller,
+        _: Bundle,
+        _: DeployOptions,
+    ) -> Result<AppliedRevision, Error> {
         let state = self.state(false).await?;
         caller.require(&state, Role::Deploy, Some(&DeploymentName::new("other")))?;
         not_here()

@@ -19,10 +19,10 @@ use crate::platform;
 const BLOCK: usize = 512;
 
 /// What a thread reads or makes.
-struct Pieces(mpsc::Receiver<Result<Vec<u8>, String>>);
+struct ThreadArchive(mpsc::Receiver<Result<Vec<u8>, String>>);
 
 #[async_trait]
-impl Archive for Pieces {
+impl Archive for ThreadArchive {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         self.0.recv().await
     }
@@ -127,7 +127,7 @@ pub(super) fn produce(
             let _ = sender.blocking_send(Err(error.to_string()));
         }
     });
-    Box::new(Pieces(receiver))
+    Box::new(ThreadArchive(receiver))
 }
 
 /// Gives each write to the archive's reader.
@@ -148,10 +148,10 @@ impl Write for Sent {
 /// A compressed archive that is being written. The file has its name only once it is whole.
 pub(super) struct Saved {
     path: Option<PathBuf>,
-    output: Output,
+    output: ArchiveOutput,
 }
 
-enum Output {
+enum ArchiveOutput {
     Compressing(GzEncoder<Box<dyn Write>>),
     /// What arrives is compressed already.
     Plain(Box<dyn Write>),
@@ -168,16 +168,16 @@ impl Saved {
             }
         };
         let output = match is_compressed {
-            true => Output::Plain(output),
-            false => Output::Compressing(GzEncoder::new(output, Compression::fast())),
+            true => ArchiveOutput::Plain(output),
+            false => ArchiveOutput::Compressing(GzEncoder::new(output, Compression::fast())),
         };
         Ok(Self { path, output })
     }
 
     pub(super) fn add(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let added = match &mut self.output {
-            Output::Compressing(output) => output.write_all(bytes),
-            Output::Plain(output) => output.write_all(bytes),
+            ArchiveOutput::Compressing(output) => output.write_all(bytes),
+            ArchiveOutput::Plain(output) => output.write_all(bytes),
         };
         added.map_err(|error| self.failed(&error))
     }
@@ -185,11 +185,11 @@ impl Saved {
     /// Writes the end, without which nobody can read it, and gives the file its name.
     pub(super) fn finish(mut self) -> Result<(), Failure> {
         let ended = match &mut self.output {
-            Output::Compressing(output) => {
+            ArchiveOutput::Compressing(output) => {
                 let ended = output.try_finish();
                 ended.and_then(|()| output.get_mut().flush())
             }
-            Output::Plain(output) => output.flush(),
+            ArchiveOutput::Plain(output) => output.flush(),
         };
         ended.map_err(|error| self.failed(&error))?;
         let Some(path) = self.path.take() else {

@@ -2,14 +2,8 @@
 
 mod backup;
 mod cluster;
-mod context;
 mod exec;
-mod file;
 mod global;
-mod migrate;
-mod notify;
-mod registry;
-mod token;
 mod up;
 mod upgrade;
 mod values;
@@ -20,16 +14,12 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 
-pub(super) use backup::{Backup, BackupCommand, BackupSchedule, BackupScheduleCommand, Restore};
+pub(super) use backup::{
+    BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
+};
 pub(super) use cluster::{ClusterCommand, NodeCommand, StateCommand};
-pub(super) use context::ContextCommand;
-pub(super) use exec::{Exec, Forward, Run};
-pub(super) use file::FileCommand;
+pub(super) use exec::{Exec, Forward, RunArgs};
 pub(super) use global::{Format, Global};
-pub(super) use migrate::MigrateCommand;
-pub(super) use notify::NotifyCommand;
-pub(super) use registry::RegistryCommand;
-pub(super) use token::{IssueToken, TokenCommand};
 pub(super) use up::{Down, Up};
 pub(super) use upgrade::{ClusterUpgrade, SelfUpgrade};
 use values::scaling;
@@ -43,11 +33,11 @@ pub struct Cli {
     #[command(flatten)]
     pub(super) global: Global,
     #[command(subcommand)]
-    pub(super) command: Command,
+    pub(super) command: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
+pub(super) enum CliCommand {
     /// Make a cluster of hosts that SSH reaches, or add them to one
     Up(Up),
     /// Take hosts out of their cluster, and remove JACO from them
@@ -62,7 +52,7 @@ pub(super) enum Command {
     #[command(subcommand)]
     State(StateCommand),
     /// Deploy a folder: write its jaco.yaml if there is none, build, apply, and show the URLs
-    Deploy(Deploy),
+    Deploy(DeployArgs),
     /// Write a jaco.yaml for a compose file
     Init(Init),
     /// Create or update a deployment from its files
@@ -70,7 +60,7 @@ pub(super) enum Command {
     /// Check files without a cluster
     Validate(Validate),
     /// Show deployments, replicas and routes
-    Status(Status),
+    Status(StatusArgs),
     /// Show deployments, replicas, routes or networks in detail
     #[command(subcommand)]
     Get(GetCommand),
@@ -110,15 +100,15 @@ pub(super) enum Command {
     #[command(subcommand)]
     Volume(VolumeCommand),
     /// Save the state of the cluster: deployments, secrets, certificates and tokens, no volumes
-    Backup(Backup),
+    Backup(BackupArgs),
     /// Make this host the first member of a cluster that is restored from a backup
-    Restore(Restore),
+    Restore(RestoreArgs),
     /// Show the logs of a service
     Logs(Logs),
     /// Run a command in a container
     Exec(Exec),
     /// Run a command in a new container of a service, and remove it afterwards
-    Run(Run),
+    Run(RunArgs),
     /// Reach a port of a service from this machine, for as long as the command runs
     Forward(Forward),
     /// Stop and delete a deployment
@@ -146,7 +136,7 @@ pub(super) enum Command {
         target: Scaling,
     },
     /// Show what an apply, or the loss of a node, would do
-    Plan(Plan),
+    Plan(PlanArgs),
     /// Explain why a replica runs where it does, or why it does not run
     Why {
         /// Replica ID, such as shop-web-1
@@ -269,7 +259,7 @@ pub(super) struct Init {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Deploy {
+pub(super) struct DeployArgs {
     /// Folder with the compose file
     #[arg(default_value = ".")]
     pub(super) directory: PathBuf,
@@ -311,7 +301,7 @@ pub(super) struct Apply {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Plan {
+pub(super) struct PlanArgs {
     /// The deployment's jaco.yaml (default: ./jaco.yaml, or none with --lose)
     pub(super) jaco: Option<PathBuf>,
     #[command(flatten)]
@@ -340,7 +330,7 @@ pub(super) struct Validate {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Status {
+pub(super) struct StatusArgs {
     /// <deployment> or <deployment>/<service>
     pub(super) target: Option<String>,
     /// Keep running and show every change
@@ -421,4 +411,158 @@ pub(super) struct Audit {
     /// Keep printing new events
     #[arg(short, long)]
     pub(super) follow: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ContextCommand {
+    /// Create a token and print the line that `context add` or $JACO_CONTEXT_LINE takes elsewhere
+    Export(IssueToken),
+    /// Save a cluster on this machine
+    Add {
+        /// Line from `jaco context export`, or ssh://[user@]host[:port] to go through a node's
+        /// SSH server (default: ask for it, or read standard input)
+        line: Option<String>,
+        /// Name of the context (default: that of the cluster)
+        #[arg(long)]
+        name: Option<String>,
+    },
+    /// Use a context for all commands that name no other
+    Use {
+        /// Context
+        name: String,
+    },
+    /// List the contexts
+    List,
+    /// Remove a context from this machine
+    Remove {
+        /// Context
+        name: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum FileCommand {
+    /// Set a value; services that use it are updated one after the other
+    Set {
+        /// Name
+        name: String,
+        /// File with the value (default: ask on a terminal, else read standard input)
+        file: Option<PathBuf>,
+    },
+    /// List names and the deployments that use them
+    List,
+    /// Show when a value was changed, and by whom
+    History {
+        /// Name
+        name: String,
+    },
+    /// Remove a value that no deployment uses
+    Remove {
+        /// Name
+        name: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum MigrateCommand {
+    /// Show what changes for the settings, deployments and volumes of the Go version of JACO; exits
+    /// with 1 if something has to be done first
+    Check {
+        /// The jaco.yaml of each deployment (default: ./jaco.yaml, if it exists)
+        deployments: Vec<PathBuf>,
+        /// Compose file (default: the one next to each jaco.yaml); can be repeated
+        #[arg(long)]
+        compose: Vec<PathBuf>,
+        /// Configuration file of jacod (default: /etc/jaco/jacod.yaml, if it exists)
+        #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum NotifyCommand {
+    /// Send a test message to a webhook or by mail, and notify of problems from then on
+    ///
+    /// The URL is read from standard input, or asked for on a terminal. For email it names the mail
+    /// server: smtps://user:password@mail.example.com/?from=jaco@example.com&to=ops@example.com
+    Add {
+        /// slack (also for Mattermost and Rocket.Chat), email, or webhook for JSON
+        #[arg(value_parser = ["webhook", "slack", "email"])]
+        kind: String,
+        /// Name for it, such as ops
+        name: String,
+    },
+    /// List who is notified, without their URLs
+    List,
+    /// Stop notifying somebody
+    Remove {
+        /// Name
+        name: String,
+    },
+    /// Send a test message now
+    Test {
+        /// Name (default: all)
+        name: Option<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum RegistryCommand {
+    /// Check a login and give it to all nodes
+    Login {
+        /// Registry, such as registry.example:5000, ghcr.io/team or docker.io
+        registry: String,
+        /// Username (default: ask on a terminal)
+        #[arg(short, long)]
+        username: Option<String>,
+        /// Read the password from standard input (default: ask on a terminal)
+        #[arg(long)]
+        password_stdin: bool,
+    },
+    /// Remove a login
+    Logout {
+        /// Registry
+        registry: String,
+    },
+    /// List logins, without their passwords
+    List,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum TokenCommand {
+    /// Create a token and print it once
+    Issue(IssueToken),
+    /// Revoke a token
+    Revoke {
+        /// Name that the token was issued for
+        name: String,
+        /// Revoke the token even if it is the last admin token
+        #[arg(long)]
+        force: bool,
+    },
+    /// List tokens, without their secrets
+    List,
+}
+
+/// Whose a new token is, and what it allows.
+#[derive(Debug, Args)]
+pub(super) struct IssueToken {
+    /// Name of the user or program, as shown in the audit log
+    #[arg(long)]
+    pub(super) name: String,
+    /// Role; each one includes the rights of those before it
+    #[arg(long, default_value = "deploy", value_parser = ["read", "deploy", "admin"])]
+    pub(super) role: String,
+    /// Limit the token to these deployments, comma-separated (default: all)
+    #[arg(long = "deployment", value_delimiter = ',')]
+    pub(super) deployments: Vec<String>,
+    /// Allow services that access their host: bind mounts, devices, added capabilities
+    #[arg(long)]
+    pub(super) allow_host: bool,
+    /// Allow privileged containers
+    #[arg(long)]
+    pub(super) allow_privileged: bool,
+    /// How long the token is valid, such as 12h or 90d (default: until revoked)
+    #[arg(long, value_parser = seconds)]
+    pub(super) ttl: Option<u64>,
 }

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What an argument names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Names {
+enum CompletionKind {
     Codes,
     Configs,
     Contexts,
@@ -86,9 +86,9 @@ fn completed(command: clap::Command, path: &str) -> clap::Command {
 }
 
 /// What an argument takes, by its command and by how help shows it.
-fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [Names]> {
-    use Names as N;
-    let of_noun = || -> Option<&'static [Names]> {
+fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [CompletionKind]> {
+    use CompletionKind as N;
+    let of_noun = || -> Option<&'static [CompletionKind]> {
         match path.split(' ').next() {
             Some("config") => Some(&[N::Configs]),
             Some("context") => Some(&[N::Contexts]),
@@ -121,7 +121,7 @@ fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [Names
 }
 
 /// Those that begin with what was typed, with `end`; none when nobody knows them in time.
-fn candidates(names: &[Names], end: &str, typed: &OsStr) -> Vec<CompletionCandidate> {
+fn candidates(names: &[CompletionKind], end: &str, typed: &OsStr) -> Vec<CompletionCandidate> {
     let typed = typed.to_string_lossy();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -152,7 +152,7 @@ fn global() -> Option<Global> {
     Global::from_arg_matches(&matches).ok()
 }
 
-async fn listed(names: Names, global: &Global) -> Result<Vec<String>, Failure> {
+async fn listed(names: CompletionKind, global: &Global) -> Result<Vec<String>, Failure> {
     let file = |kind: &str| messages::FileRequest {
         kind: kind.to_owned(),
         ..messages::FileRequest::default()
@@ -160,53 +160,53 @@ async fn listed(names: Names, global: &Global) -> Result<Vec<String>, Failure> {
     let read = messages::ReadRequest { consistent: false };
     let status = messages::StatusRequest::default();
     Ok(match names {
-        Names::Codes => names_of(ErrorCode::ALL, |code| code.as_str()),
-        Names::Contexts => names_of(Contexts::of_user().list()?.contexts, |row| row.name),
-        Names::Deployments => {
+        CompletionKind::Codes => names_of(ErrorCode::ALL, |code| code.as_str()),
+        CompletionKind::Contexts => names_of(Contexts::of_user().list()?.contexts, |row| row.name),
+        CompletionKind::Deployments => {
             let rows = client(global)?.status(status).await?.deployments;
             names_of(rows, |row| row.name)
         }
-        Names::Services => {
+        CompletionKind::Services => {
             let rows = client(global)?.status(status).await?.replicas;
             names_of(rows, |row| format!("{}/{}", row.deployment, row.service))
         }
-        Names::Replicas => {
+        CompletionKind::Replicas => {
             let rows = client(global)?.status(status).await?.replicas;
             names_of(rows, |row| row.id)
         }
-        Names::Domains => {
+        CompletionKind::Domains => {
             let rows = client(global)?.status(status).await?.routes;
             names_of(rows, |row| row.domain)
         }
-        Names::Nodes => {
+        CompletionKind::Nodes => {
             let rows = client(global)?.cluster_status(read).await?.nodes;
             names_of(rows, |row| row.hostname)
         }
-        Names::Networks => {
+        CompletionKind::Networks => {
             let rows = client(global)?.networks(read).await?.networks;
             names_of(rows, |row| row.name)
         }
-        Names::Receivers => {
+        CompletionKind::Receivers => {
             let rows = client(global)?.receivers(read).await?.receivers;
             names_of(rows, |row| row.name)
         }
-        Names::Registries => {
+        CompletionKind::Registries => {
             let rows = client(global)?.registries(read).await?.registries;
             names_of(rows, |row| row.registry)
         }
-        Names::Tokens => {
+        CompletionKind::Tokens => {
             let rows = client(global)?.tokens(read).await?.tokens;
             names_of(rows, |row| row.name)
         }
-        Names::Secrets => {
+        CompletionKind::Secrets => {
             let rows = client(global)?.files(file("secret")).await?.files;
             names_of(rows, |row| row.name)
         }
-        Names::Configs => {
+        CompletionKind::Configs => {
             let rows = client(global)?.files(file("config")).await?.files;
             names_of(rows, |row| row.name)
         }
-        Names::Volumes => {
+        CompletionKind::Volumes => {
             let rows = client(global)?.volumes(read).await?.volumes;
             names_of(rows, |row| format!("{}/{}", row.deployment, row.volume))
         }

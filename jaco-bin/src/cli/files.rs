@@ -90,7 +90,7 @@ fn with_compose(
     compose: &[PathBuf],
 ) -> Result<Manifests, Failure> {
     let discovered = match compose {
-        [] => match &compose_files(&jaco_source, &Disk::beside(&jaco_source.name))?[..] {
+        [] => match &compose_files(&jaco_source, &LocalFiles::beside(&jaco_source.name))?[..] {
             [] => discover(jaco)?,
             listed => listed.iter().map(|path| located(path)).collect(),
         },
@@ -136,7 +136,7 @@ impl Manifests {
         let request = self.request(profiles, strict);
         resolve(
             &ResolveRequest { builds, ..request },
-            &Disk::beside(&self.compose.name),
+            &LocalFiles::beside(&self.compose.name),
         )
     }
 
@@ -144,7 +144,7 @@ impl Manifests {
     pub(super) fn builds(&self, profiles: &[String]) -> Result<Vec<Build>, Report> {
         builds(
             &self.request(profiles, false),
-            &Disk::beside(&self.compose.name),
+            &LocalFiles::beside(&self.compose.name),
         )
     }
 
@@ -157,7 +157,7 @@ impl Manifests {
         starter(
             &self.request(profiles, false),
             domain,
-            &Disk::beside(&self.compose.name),
+            &LocalFiles::beside(&self.compose.name),
         )
     }
 
@@ -238,12 +238,12 @@ fn read_file(path: &Path, most: usize) -> std::io::Result<Vec<u8>> {
 }
 
 /// The files of this host.
-struct Disk {
+struct LocalFiles {
     /// Where the compose file is: links lead nowhere else.
     project: PathBuf,
 }
 
-impl Disk {
+impl LocalFiles {
     fn beside(compose: &str) -> Self {
         let folder = Path::new(compose).parent().unwrap_or(Path::new(""));
         let folder = Path::new(".").join(folder);
@@ -252,7 +252,7 @@ impl Disk {
     }
 }
 
-impl ProjectFiles for Disk {
+impl ProjectFiles for LocalFiles {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
         read_file(&located(path), MAX_CONTENTS).map_err(|error| reason(&error))
     }
@@ -386,7 +386,7 @@ mod tests {
         let dir = scratch("links");
         symlink(".", dir.join("a")).unwrap();
         symlink(".", dir.join("b")).unwrap();
-        let listed = Disk::beside("").list(dir.to_str().unwrap());
+        let listed = LocalFiles::beside("").list(dir.to_str().unwrap());
         std::fs::remove_dir_all(&dir).unwrap();
         assert!(matches!(listed, Err(FileError::Other(_))));
     }
@@ -399,7 +399,7 @@ mod tests {
         }
         std::fs::write(dir.join("shared/a"), "a").unwrap();
         symlink("../shared/a", dir.join("conf/a")).unwrap();
-        let disk = Disk::beside(dir.join("compose.yaml").to_str().unwrap());
+        let disk = LocalFiles::beside(dir.join("compose.yaml").to_str().unwrap());
         let list = || disk.list(dir.join("conf").to_str().unwrap());
         let inside = list().map(|files| files.len());
         symlink("/etc/hostname", dir.join("conf/b")).unwrap();
@@ -419,7 +419,7 @@ mod tests {
         for number in 0..=MAX_FILES {
             std::fs::File::create(dir.join(number.to_string())).unwrap();
         }
-        let listed = Disk::beside("").list(dir.to_str().unwrap());
+        let listed = LocalFiles::beside("").list(dir.to_str().unwrap());
         std::fs::remove_dir_all(&dir).unwrap();
         assert!(matches!(listed, Err(FileError::Other(_))));
     }

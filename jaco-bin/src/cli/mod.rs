@@ -27,7 +27,7 @@ pub use exit::Failure;
 
 use std::ffi::OsString;
 
-use args::{Command, Global, StateCommand};
+use args::{CliCommand, Global, StateCommand};
 use clap::{CommandFactory, FromArgMatches};
 use context::Context;
 use jaco_core::manifest::spec::FileKind;
@@ -97,68 +97,74 @@ fn start_logging(global: &Global, spans: Option<&wiring::Spans>) {
         .try_init();
 }
 
-async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
+async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure> {
     match command {
-        Command::Up(args) => commands::up::run(context, args).await,
-        Command::Down(args) => commands::up::down::run(context, args).await,
-        Command::Cluster(command) => commands::cluster::run(context, command).await,
-        Command::Node(command) => commands::node::run(context, command).await,
-        Command::State(StateCommand::RotateKey) => {
+        CliCommand::Up(args) => commands::up::run(context, args).await,
+        CliCommand::Down(args) => commands::up::down::run(context, args).await,
+        CliCommand::Cluster(command) => commands::cluster::run(context, command).await,
+        CliCommand::Node(command) => commands::node::run(context, command).await,
+        CliCommand::State(StateCommand::RotateKey) => {
             commands::rotate::run(context, RotatedKey::StateKey).await
         }
-        Command::Deploy(args) => commands::deploy::run(context, args).await,
-        Command::Init(args) => commands::init::run(context, &args).await,
-        Command::Apply(args) => commands::apply::run(context, &args).await,
-        Command::Validate(args) => commands::validate::run(context, &args),
-        Command::Status(args) => commands::status::run(context, &args).await,
-        Command::Get(command) => commands::get::run(context, command).await,
-        Command::Net(command) => commands::net::run(context, command).await,
-        Command::Network(command) => commands::network::run(context, command).await,
-        Command::Top => commands::top::run(context).await,
-        Command::Console { port } => commands::console::run(context, port).await,
-        Command::Doctor => commands::doctor::run(context).await,
-        Command::Registry(command) => commands::registry::run(context, command).await,
-        Command::Notify(command) => commands::notify::run(context, command).await,
-        Command::Image(command) => commands::image::run(context, command).await,
-        Command::Secret(command) => commands::file::run(context, FileKind::Secret, command).await,
-        Command::Config(command) => commands::file::run(context, FileKind::Config, command).await,
-        Command::Volume(command) => commands::volume::run(context, command).await,
-        Command::Backup(args) => commands::backup::run(context, args).await,
+        CliCommand::Deploy(args) => commands::deploy::run(context, args).await,
+        CliCommand::Init(args) => commands::init::run(context, &args).await,
+        CliCommand::Apply(args) => commands::apply::run(context, &args).await,
+        CliCommand::Validate(args) => commands::validate::run(context, &args),
+        CliCommand::Status(args) => commands::status::run(context, &args).await,
+        CliCommand::Get(command) => commands::get::run(context, command).await,
+        CliCommand::Net(command) => commands::net::run(context, command).await,
+        CliCommand::Network(command) => commands::network::run(context, command).await,
+        CliCommand::Top => commands::top::run(context).await,
+        CliCommand::Console { port } => commands::console::run(context, port).await,
+        CliCommand::Doctor => commands::doctor::run(context).await,
+        CliCommand::Registry(command) => commands::registry::run(context, command).await,
+        CliCommand::Notify(command) => commands::notify::run(context, command).await,
+        CliCommand::Image(command) => commands::image::run(context, command).await,
+        CliCommand::Secret(command) => {
+            commands::file::run(context, FileKind::Secret, command).await
+        }
+        CliCommand::Config(command) => {
+            commands::file::run(context, FileKind::Config, command).await
+        }
+        CliCommand::Volume(command) => commands::volume::run(context, command).await,
+        CliCommand::Backup(args) => commands::backup::run(context, args).await,
         #[cfg(target_os = "linux")]
-        Command::Restore(args) => commands::offline::restore(context, &args).await,
-        Command::Exec(args) => commands::exec::exec(context, args).await,
-        Command::Run(args) => commands::exec::run(context, args).await,
-        Command::Forward(args) => commands::forward::run(context, args).await,
-        Command::Logs(args) => commands::logs::run(context, &args).await,
-        Command::Delete { deployment } => commands::revisions::delete(context, deployment).await,
-        Command::Rollback { deployment, to } => {
+        CliCommand::Restore(args) => commands::offline::restore(context, &args).await,
+        CliCommand::Exec(args) => commands::exec::exec(context, args).await,
+        CliCommand::Run(args) => commands::exec::run(context, args).await,
+        CliCommand::Forward(args) => commands::forward::run(context, args).await,
+        CliCommand::Logs(args) => commands::logs::run(context, &args).await,
+        CliCommand::Delete { deployment } => commands::revisions::delete(context, deployment).await,
+        CliCommand::Rollback { deployment, to } => {
             commands::revisions::rollback(context, deployment, to).await
         }
-        Command::History { deployment } => commands::revisions::history(context, deployment).await,
-        Command::Scale { target } => commands::revisions::scale(context, target).await,
-        Command::Plan(args) => commands::plan::run(context, &args).await,
-        Command::Why { replica } => commands::plan::why(context, replica).await,
-        Command::Restart { target } => commands::revisions::restart(context, &target).await,
-        Command::Cert(command) => commands::cert::run(context, command).await,
-        Command::Token(command) => commands::token::run(context, command).await,
-        Command::Context(command) => commands::context::run(context, command).await,
-        Command::Audit(args) => commands::audit::run(context, &args).await,
+        CliCommand::History { deployment } => {
+            commands::revisions::history(context, deployment).await
+        }
+        CliCommand::Scale { target } => commands::revisions::scale(context, target).await,
+        CliCommand::Plan(args) => commands::plan::run(context, &args).await,
+        CliCommand::Why { replica } => commands::plan::why(context, replica).await,
+        CliCommand::Restart { target } => commands::revisions::restart(context, &target).await,
+        CliCommand::Cert(command) => commands::cert::run(context, command).await,
+        CliCommand::Token(command) => commands::token::run(context, command).await,
+        CliCommand::Context(command) => commands::context::run(context, command).await,
+        CliCommand::Audit(args) => commands::audit::run(context, &args).await,
         #[cfg(target_os = "linux")]
-        Command::SelfUpgrade(args) => commands::self_upgrade::run(context, &args).await,
+        CliCommand::SelfUpgrade(args) => commands::self_upgrade::run(context, &args).await,
         #[cfg(target_os = "linux")]
-        Command::Migrate(command) => commands::migrate::run(context, command),
-        Command::Explain { code } => commands::about::explain(context, &code),
+        CliCommand::Migrate(command) => commands::migrate::run(context, command),
+        CliCommand::Explain { code } => commands::about::explain(context, &code),
         #[cfg(target_os = "linux")]
-        Command::ManPages { directory } => commands::about::man_pages(&directory),
-        Command::Completion { shell } => commands::about::completion(context, shell),
-        Command::Version => commands::about::version(context),
+        CliCommand::ManPages { directory } => commands::about::man_pages(&directory),
+        CliCommand::Completion { shell } => commands::about::completion(context, shell),
+        CliCommand::Version => commands::about::version(context),
         #[cfg(target_os = "linux")]
-        Command::DialStdio => commands::dial_stdio::run(context),
+        CliCommand::DialStdio => commands::dial_stdio::run(context),
         #[cfg(not(target_os = "linux"))]
-        Command::Restore(_)
-        | Command::SelfUpgrade(_)
-        | Command::Migrate(_)
-        | Command::ManPages { .. }
-        | Command::DialStdio => Err(exit::needs_node()),
+        CliCommand::Restore(_)
+        | CliCommand::SelfUpgrade(_)
+        | CliCommand::Migrate(_)
+        | CliCommand::ManPages { .. }
+        | CliCommand::DialStdio => Err(exit::needs_node()),
     }
 }

@@ -54,10 +54,12 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Table => out(&table(value)),
-            Format::Json => out(&(serde_json::to_string_pretty(&Output(value))
+            Format::Json => out(&(serde_json::to_string_pretty(&PrintedDocument(value))
                 .map_err(Error::internal)?
                 + "\n")),
-            Format::Yaml => out(&serde_saphyr::to_string(&Output(value)).map_err(Error::internal)?),
+            Format::Yaml => {
+                out(&serde_saphyr::to_string(&PrintedDocument(value)).map_err(Error::internal)?)
+            }
         }
     }
 
@@ -69,11 +71,12 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Table => out(&line(value)),
-            Format::Json => {
-                out(&(serde_json::to_string(&Output(value)).map_err(Error::internal)? + "\n"))
-            }
+            Format::Json => out(&(serde_json::to_string(&PrintedDocument(value))
+                .map_err(Error::internal)?
+                + "\n")),
             Format::Yaml => {
-                let yaml = serde_saphyr::to_string(&Output(value)).map_err(Error::internal)?;
+                let yaml =
+                    serde_saphyr::to_string(&PrintedDocument(value)).map_err(Error::internal)?;
                 out(&format!("---\n{yaml}"))
             }
         }
@@ -114,9 +117,9 @@ impl Printer {
 }
 
 /// A document as it is printed.
-struct Output<'a, T>(&'a T);
+struct PrintedDocument<'a, T>(&'a T);
 
-impl<T: Serialize> Serialize for Output<'_, T> {
+impl<T: Serialize> Serialize for PrintedDocument<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if !go_output::is_enabled() {
             return self.0.serialize(serializer);

@@ -3,7 +3,7 @@
 use std::process::{Output, Stdio};
 
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::provision::{Answer, Facts, Visit};
+use jaco_core::provision::{Facts, HostInspection, Visit};
 use jaco_core::view::doctor::Finding;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
@@ -53,13 +53,13 @@ impl Host {
     pub(super) async fn visit(&self) -> Visit {
         let begin = now();
         let answer = match self.call(&["facts"], &[]).await {
-            Err(error) => Answer::Unreachable(format!("cannot run `ssh`: {error}")),
-            Ok(output) if output.status.code() == Some(NOT_ROOT) => Answer::NotRoot,
+            Err(error) => HostInspection::Unreachable(format!("cannot run `ssh`: {error}")),
+            Ok(output) if output.status.code() == Some(NOT_ROOT) => HostInspection::NotRoot,
             Ok(output) if output.status.success() => {
                 let text = String::from_utf8_lossy(&output.stdout);
-                Answer::Host(Box::new(Facts::parse(&text)))
+                HostInspection::Host(Box::new(Facts::parse(&text)))
             }
-            Ok(output) => Answer::Unreachable(self.complaint(&output)),
+            Ok(output) => HostInspection::Unreachable(self.complaint(&output)),
         };
         Visit {
             target: self.name().to_owned(),

@@ -11,9 +11,10 @@ use jaco_adapters::api::client::{CallError, Trust};
 use jaco_adapters::seal::archive::Damage;
 use jaco_adapters::seal::{self, AesSealer};
 use jaco_adapters::system;
-use jaco_adapters::transport::otlp::Collector;
+use jaco_adapters::transport::otlp::{Collector, ExporterError};
 use jaco_adapters::transport::pki;
 use jaco_adapters::transport::spans::{TRACEPARENT, continue_trace, with_alias};
+use jaco_core::backoff::Backoff;
 use jaco_core::cluster::keys::state_keys_in;
 use jaco_core::context::{self, Access, Named, Remote, Target};
 use jaco_core::error::{Error, ErrorCode};
@@ -41,6 +42,8 @@ pub(super) const COMPLETION: &str = "JACO_COMPLETE";
 
 /// How long a call waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// An election takes about a second, so a longer delay would only add to it.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(200));
 /// How long a call may take that is repeated soon.
 const POLL_TIMEOUT: Duration = Duration::from_secs(8);
 /// How soon such a call goes to another node.
@@ -55,7 +58,7 @@ const DEFAULT_SOCKET: &str = "/var/run/jaco/jaco.sock";
 const DEFAULT_CA: &str = "/var/lib/jaco/node/ca.crt";
 
 /// Begins to send spans, if `JACO_OTLP_ENDPOINT` names a collector.
-pub(super) fn spans() -> Result<Option<Spans>, String> {
+pub(super) fn spans() -> Result<Option<Spans>, ExporterError> {
     let url = std::env::var("JACO_OTLP_ENDPOINT").unwrap_or_default();
     let collector = || Collector::new(&url, "jaco", &system::hostname());
     let is_named = !url.is_empty();
@@ -276,7 +279,7 @@ where
     F: Future<Output = Result<T, CallError>>,
 {
     let begin = Instant::now();
-    let mut pause = Duration::from_millis(50);
+    let mut failures = 0;
     let mut has_told = false;
     let mut unknown = None;
     loop {
@@ -311,9 +314,8 @@ where
             }
             has_told = true;
         }
-        tokio::time::sleep(pause).await;
-        // An election takes a second or so: a longer pause would only add to it.
-        pause = (pause * 2).min(Duration::from_millis(200));
+        failures += 1;
+        tokio::time::sleep(BACKOFF.delay(failures)).await;
     }
 }
 

@@ -14,7 +14,7 @@ use crate::trace::TraceParent;
 
 /// Who may write a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need<'a> {
+pub enum EntryRequirement<'a> {
     /// The unix socket of the node that forms the cluster.
     Socket,
     /// This member, of itself.
@@ -33,12 +33,15 @@ pub enum Need<'a> {
     Named(&'a Identity),
 }
 
+/// The former name of [`EntryRequirement`].
+pub use EntryRequirement as Need;
+
 /// Who may write this.
-pub fn need(command: &Command) -> Need<'_> {
-    let deploy = |name| Need::Role(Role::Deploy, Some(name));
+pub fn need(command: &Command) -> EntryRequirement<'_> {
+    let deploy = |name| EntryRequirement::Role(Role::Deploy, Some(name));
     match command {
         Command::Once { command, .. } => need(command),
-        Command::ClusterInit(_) => Need::Socket,
+        Command::ClusterInit(_) => EntryRequirement::Socket,
         Command::NodeReport { node, .. }
         | Command::NodeUsage { node, .. }
         | Command::IsolationRepaired { node, .. }
@@ -46,18 +49,18 @@ pub fn need(command: &Command) -> Need<'_> {
         | Command::Published { node, .. }
         | Command::Observe { node, .. }
         | Command::LoginFailed { node, .. }
-        | Command::Backups(BackupStep::Done { node, .. }) => Need::Own(node),
-        Command::NodeJoin { .. } => Need::JoinToken,
+        | Command::Backups(BackupStep::Done { node, .. }) => EntryRequirement::Own(node),
+        Command::NodeJoin { .. } => EntryRequirement::JoinToken,
         Command::Lead { .. }
         | Command::NodeCondition { .. }
         | Command::Schedule { .. }
         | Command::Incidents { .. }
-        | Command::KeyStep(_) => Need::Leader,
+        | Command::KeyStep(_) => EntryRequirement::Leader,
         Command::Certificate { .. }
         | Command::OneOffEnd { .. }
         | Command::Notified { .. }
         | Command::AcmeAccount { .. }
-        | Command::AcmeAccountGone { .. } => Need::Member,
+        | Command::AcmeAccountGone { .. } => EntryRequirement::Member,
         Command::JoinTokenIssue { .. }
         | Command::NetworkCreate { .. }
         | Command::NetworkRemove { .. }
@@ -76,8 +79,8 @@ pub fn need(command: &Command) -> Need<'_> {
         | Command::ReceiverRemove { .. }
         | Command::ImagePush { .. }
         | Command::ImagePrune
-        | Command::CertificateRenew { .. } => Need::Role(Role::Admin, None),
-        Command::TokenRevoke { name, .. } => Need::Named(name),
+        | Command::CertificateRenew { .. } => EntryRequirement::Role(Role::Admin, None),
+        Command::TokenRevoke { name, .. } => EntryRequirement::Named(name),
         Command::Apply { spec, .. } => deploy(&spec.name),
         Command::Delete { deployment }
         | Command::Rollback { deployment, .. }
@@ -88,13 +91,13 @@ pub fn need(command: &Command) -> Need<'_> {
         Command::Exec { deployment, .. }
         | Command::OneOff { deployment, .. }
         | Command::RunNow { deployment, .. } => deploy(deployment),
-        Command::FileSet { .. } | Command::FileRemove { .. } => Need::DeployAll,
+        Command::FileSet { .. } | Command::FileRemove { .. } => EntryRequirement::DeployAll,
     }
 }
 
 /// On whose behalf an entry is applied, and with which rights.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub(crate) struct EntryCaller {
     pub(crate) identity: Identity,
     pub(crate) rights: Rights,
     /// The entry names its author, so that the bounds of this version hold for it.
@@ -103,7 +106,7 @@ pub(crate) struct Caller {
     pub(crate) trace: Option<TraceParent>,
 }
 
-impl Caller {
+impl EntryCaller {
     /// The scheduler, inside an entry that was judged already.
     pub(crate) fn scheduler() -> Self {
         Self {
@@ -145,14 +148,14 @@ impl Caller {
 ///
 /// # Errors
 /// `permission_denied`, `token_invalid`, `token_revoked`, `node_not_found`.
-pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Caller, Error> {
+pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<EntryCaller, Error> {
     let command = &proposal.command;
     let Some(author) = &proposal.author else {
         let allow_privileged = match command.plain() {
             Command::Apply { privileged, .. } => *privileged,
             _ => true,
         };
-        return Ok(Caller {
+        return Ok(EntryCaller {
             identity: proposal.identity.clone(),
             rights: Rights {
                 allow_privileged,
@@ -167,25 +170,27 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Cal
             let token = state.authenticate(hash, state.clock)?;
             let (identity, rights) = (&token.identity, &token.rights);
             match need(command) {
-                Need::Role(role, deployment) if !rights.has(role, deployment) => {
+                EntryRequirement::Role(role, deployment) if !rights.has(role, deployment) => {
                     return Err(denied(state, identity, role, deployment));
                 }
-                Need::DeployAll if !rights.may_deploy_all() => {
+                EntryRequirement::DeployAll if !rights.may_deploy_all() => {
                     return Err(denied(state, identity, Role::Deploy, None));
                 }
-                Need::Named(name) if name != identity && rights.role < Role::Admin => {
+                EntryRequirement::Named(name) if name != identity && rights.role < Role::Admin => {
                     return Err(denied(state, identity, Role::Admin, None));
                 }
-                Need::Role(..) | Need::Named(_) | Need::DeployAll => {
-                    (identity.clone(), rights.clone())
-                }
+                EntryRequirement::Role(..)
+                | EntryRequirement::Named(_)
+                | EntryRequirement::DeployAll => (identity.clone(), rights.clone()),
                 _ => return Err(not_yours(author)),
             }
         }
         Author::Local { node, .. } => {
             match need(command) {
-                Need::Socket => {}
-                Need::Role(..) | Need::Named(_) | Need::DeployAll => drop(state.node(node)?),
+                EntryRequirement::Socket => {}
+                EntryRequirement::Role(..)
+                | EntryRequirement::Named(_)
+                | EntryRequirement::DeployAll => drop(state.node(node)?),
                 _ => return Err(not_yours(author)),
             }
             (Identity::new("local"), Rights::every())
@@ -193,13 +198,15 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Cal
         Author::Member(member) => {
             state.node(member)?;
             match (need(command), command) {
-                (Need::JoinToken, Command::NodeJoin { node, .. }) => {
+                (EntryRequirement::JoinToken, Command::NodeJoin { node, .. }) => {
                     (Identity::new(node.name.as_str()), Rights::of(Role::Read))
                 }
-                (Need::Own(node), _) if node == member => {
+                (EntryRequirement::Own(node), _) if node == member => {
                     (Identity::system(), Rights::of(Role::Read))
                 }
-                (Need::Leader | Need::Member, _) => (Identity::system(), Rights::of(Role::Read)),
+                (EntryRequirement::Leader | EntryRequirement::Member, _) => {
+                    (Identity::system(), Rights::of(Role::Read))
+                }
                 _ => return Err(not_yours(author)),
             }
         }
@@ -208,7 +215,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Cal
         Command::Once { trace, .. } => trace.clone(),
         _ => None,
     };
-    Ok(Caller {
+    Ok(EntryCaller {
         identity,
         rights,
         is_named: true,
@@ -226,7 +233,12 @@ pub fn may_pass_on(member: &NodeName, author: &Author, command: &Command) -> Res
         Author::Member(node) | Author::Local { node, .. } => node == member,
         Author::Token(_) => true,
     };
-    if is_its_own && !matches!(need(command), Need::Leader | Need::Socket) {
+    if is_its_own
+        && !matches!(
+            need(command),
+            EntryRequirement::Leader | EntryRequirement::Socket
+        )
+    {
         return Ok(());
     }
     let message = format!("member \"{member}\" may not propose this");

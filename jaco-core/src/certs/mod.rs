@@ -49,7 +49,7 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// What the leader's configuration says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct CertSettings {
     /// False: no ACME traffic at all.
     pub enabled: bool,
     /// Directory whose certificates visitors get.
@@ -60,7 +60,10 @@ pub struct Settings {
     pub email: Option<String>,
 }
 
-impl Settings {
+/// The former name of [`CertSettings`].
+pub use CertSettings as Settings;
+
+impl CertSettings {
     /// From the configuration (spec 11): an empty `ca` is Let's Encrypt, and only that has a
     /// staging directory.
     pub fn new(enabled: bool, ca: &str, email: &str, skip_staging: bool) -> Self {
@@ -77,7 +80,7 @@ impl Settings {
 
 /// What the leader does next. Each names the steps it was decided on.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub enum CertAction {
     /// Have an account made; orders that need it wait.
     Register {
         domain: Domain,
@@ -109,7 +112,10 @@ pub enum Action {
     Commit(Command),
 }
 
-impl Action {
+/// The former name of [`CertAction`].
+pub use CertAction as Action;
+
+impl CertAction {
     /// Whom it is about.
     pub fn domain(&self) -> Option<&Domain> {
         match self {
@@ -125,10 +131,10 @@ impl Action {
 /// What to do now; `busy` are the domains that something is being done for.
 pub fn plan(
     state: &ClusterState,
-    settings: &Settings,
+    settings: &CertSettings,
     busy: &BTreeSet<Domain>,
     now: Timestamp,
-) -> Vec<Action> {
+) -> Vec<CertAction> {
     let mut room = MAX_ORDERS.saturating_sub(busy.len());
     let mut actions = Vec::new();
     let mut registering: BTreeSet<AccountKey> = busy
@@ -144,7 +150,7 @@ pub fn plan(
         let Some(action) = with_account(state, action, &mut registering) else {
             continue;
         };
-        let commits = matches!(action, Action::Commit(_));
+        let commits = matches!(action, CertAction::Commit(_));
         if commits || room > 0 {
             room = room.saturating_sub(usize::from(!commits));
             actions.push(action);
@@ -173,10 +179,10 @@ pub fn wake(state: &ClusterState, now: Timestamp) -> Option<Timestamp> {
 
 fn next(
     state: &ClusterState,
-    settings: &Settings,
+    settings: &CertSettings,
     certificate: &Certificate,
     now: Timestamp,
-) -> Option<Action> {
+) -> Option<CertAction> {
     let served = certificate.served.as_ref();
     if served.is_some_and(|served| served.not_after <= now) {
         return Some(commit(certificate, CertStep::Expired));
@@ -200,10 +206,10 @@ fn is_due(certificate: &Certificate, now: Timestamp) -> bool {
     certificate.wanted_now || wanted && !held
 }
 
-fn ask_renewal(certificate: &Certificate, now: Timestamp) -> Option<Action> {
+fn ask_renewal(certificate: &Certificate, now: Timestamp) -> Option<CertAction> {
     let asked = certificate.renewal.ask_at.is_some_and(|at| at > now);
     let served = certificate.served.as_ref().filter(|_| !asked)?;
-    Some(Action::AskRenewal {
+    Some(CertAction::AskRenewal {
         domain: certificate.domain.clone(),
         after: certificate.steps,
         issued: Arc::clone(served),
@@ -216,7 +222,7 @@ fn go_on(
     certificate: &Certificate,
     order: &Order,
     now: Timestamp,
-) -> Option<Action> {
+) -> Option<CertAction> {
     if now >= order.at + ORDER_TIMEOUT {
         let reason = format!(
             "the CA did not finish the order in {} min",
@@ -230,7 +236,7 @@ fn go_on(
         .map(|_| unacknowledged(state, order));
     let missing = missing.unwrap_or_default();
     if missing.is_empty() {
-        return Some(Action::Complete {
+        return Some(CertAction::Complete {
             domain: certificate.domain.clone(),
             after: certificate.steps,
             order: order.clone(),
@@ -243,9 +249,9 @@ fn go_on(
     })
 }
 
-fn order(state: &ClusterState, settings: &Settings, certificate: &Certificate) -> Action {
+fn order(state: &ClusterState, settings: &CertSettings, certificate: &Certificate) -> CertAction {
     let (environment, account) = account(state, settings, certificate);
-    Action::Order {
+    CertAction::Order {
         domain: certificate.domain.clone(),
         after: certificate.steps,
         environment,
@@ -262,7 +268,7 @@ fn is_new(certificate: &Certificate) -> bool {
 /// Where the next certificate is ordered, and by whom.
 fn account(
     state: &ClusterState,
-    settings: &Settings,
+    settings: &CertSettings,
     certificate: &Certificate,
 ) -> (Environment, AccountKey) {
     let staging = settings.staging.as_ref().filter(|_| is_new(certificate));
@@ -279,11 +285,11 @@ fn account(
 /// Puts the making of an account before the first order that needs it; the others wait.
 fn with_account(
     state: &ClusterState,
-    action: Action,
+    action: CertAction,
     registering: &mut BTreeSet<AccountKey>,
-) -> Option<Action> {
+) -> Option<CertAction> {
     match action {
-        Action::Order {
+        CertAction::Order {
             domain,
             after,
             environment,
@@ -291,7 +297,7 @@ fn with_account(
             ..
         } if !state.acme_accounts.contains_key(&account.to_string()) => registering
             .insert(account.clone())
-            .then_some(Action::Register {
+            .then_some(CertAction::Register {
                 domain,
                 after,
                 environment,
@@ -327,8 +333,8 @@ fn failed(stage: Stage, order: &Order, reason: String) -> CertStep {
     }
 }
 
-fn commit(certificate: &Certificate, step: CertStep) -> Action {
-    Action::Commit(Command::Certificate {
+fn commit(certificate: &Certificate, step: CertStep) -> CertAction {
+    CertAction::Commit(Command::Certificate {
         domain: certificate.domain.clone(),
         after: certificate.steps,
         step,

@@ -10,15 +10,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::backoff::Backoff;
 use crate::id::{DeploymentName, Domain};
 use crate::time::Timestamp;
 
-/// Waits after the first, the second and every later failure in a row.
-const BACKOFF: [Duration; 3] = [
-    Duration::from_secs(15 * 60),
-    Duration::from_secs(30 * 60),
-    Duration::from_secs(60 * 60),
-];
+/// The delay after failed orders: 15, 30, then 60 minutes.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(15 * 60), Duration::from_secs(60 * 60));
 
 /// The certificate of one domain, and the progress towards the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -277,8 +274,7 @@ pub fn account_name(account: &AccountKey) -> String {
 
 /// How long nothing is tried after so many failures in a row.
 pub fn backoff(failures: u32) -> Duration {
-    let at = usize::try_from(failures.saturating_sub(1)).unwrap_or(usize::MAX);
-    BACKOFF[at.min(BACKOFF.len() - 1)]
+    BACKOFF.delay(failures)
 }
 
 impl Certificate {

@@ -21,7 +21,7 @@ use super::replica::Observation;
 pub use super::replica::Skip;
 pub use super::step::{Load, Step};
 use super::traffic::Traffic;
-use super::usage::Measured;
+use super::usage::MeasuredUsage;
 use super::volumes::{VolumeAccess, VolumeId};
 use crate::access::{Author, Rights};
 use crate::id::{
@@ -95,7 +95,7 @@ pub enum Command {
         used: Resources,
         /// How often the node says so.
         interval: Duration,
-        replicas: Vec<Measured>,
+        replicas: Vec<MeasuredUsage>,
         /// What its ingress served since it last said so.
         #[serde(default)]
         traffic: Traffic,

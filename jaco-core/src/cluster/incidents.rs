@@ -9,6 +9,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::mail;
+use crate::backoff::Backoff;
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName, ReceiverName};
 use crate::time::Timestamp;
@@ -21,8 +22,7 @@ const KEPT_INCIDENTS: usize = 200;
 const BURST: u32 = 5;
 /// After those, it gets one this often.
 const PACE: Duration = Duration::from_secs(5 * 60);
-/// After the first message that a receiver did not take. The wait doubles each time.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), MAX_RETRY_AFTER);
 /// The longest wait.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
 /// Bytes of a receiver's name.
@@ -269,11 +269,10 @@ impl Receiver {
             return;
         };
         let attempts = self.failure.as_ref().map_or(0, |it| it.attempts) + 1;
-        let wait = RETRY_AFTER * (1 << (attempts - 1).min(10));
         self.failure = Some(SendFailure {
             reason: reason.to_owned(),
             attempts,
-            next_attempt_at: now + wait.min(MAX_RETRY_AFTER),
+            next_attempt_at: now + BACKOFF.delay(attempts),
         });
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::node::{Node, NodeCondition};
 use super::state::ClusterState;
-use super::voters::{self, Member};
+use super::voters::{self, MemberStanding};
 use crate::id::{MemberId, NodeName};
 use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
@@ -19,7 +19,7 @@ const CAUGHT_UP_LAG: u64 = 16;
 
 /// One thing for the leader to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum MembershipAction {
     AddLearner {
         member: MemberId,
         node: NodeName,
@@ -36,6 +36,9 @@ pub enum Action {
         condition: NodeCondition,
     },
 }
+
+/// The former name of [`MembershipAction`].
+pub use MembershipAction as Action;
 
 /// Since when each follower has been caught up. Kept by the leader, lost with leadership.
 #[derive(Clone, Debug, Default)]
@@ -71,29 +74,24 @@ pub fn plan(
     caught_up: &CaughtUp,
     unreachable_after: Duration,
     now: Timestamp,
-) -> Vec<Action> {
+) -> Vec<MembershipAction> {
     let mut actions = conditions(state, status, unreachable_after);
     let in_group = |id: &MemberId| status.voters.contains(id) || status.learners.contains(id);
     if let Some(node) = state.nodes.values().find(|node| !in_group(&node.member)) {
-        actions.push(Action::AddLearner {
+        actions.push(MembershipAction::AddLearner {
             member: node.member,
             node: node.name.clone(),
             address: node.cluster_address.clone(),
         });
         return actions;
     }
-    actions.extend(removal(state, status, caught_up, unreachable_after, now));
+    let members = members(state, status, caught_up, unreachable_after, now);
+    actions.extend(removal(status, &members, unreachable_after));
     if !actions
         .iter()
-        .any(|action| matches!(action, Action::ChangeVoters { .. }))
+        .any(|action| matches!(action, MembershipAction::ChangeVoters { .. }))
     {
-        actions.extend(voter_change(
-            state,
-            status,
-            caught_up,
-            unreachable_after,
-            now,
-        ));
+        actions.extend(voter_change(status, &members));
     }
     actions
 }
@@ -110,7 +108,11 @@ pub fn was_removed(others: usize, refused_by: usize) -> bool {
     refused_by * 2 > others
 }
 
-fn conditions(state: &ClusterState, status: &ConsensusStatus, limit: Duration) -> Vec<Action> {
+fn conditions(
+    state: &ClusterState,
+    status: &ConsensusStatus,
+    limit: Duration,
+) -> Vec<MembershipAction> {
     let condition = |id: MemberId| match status.followers.get(&id) {
         _ if id == status.me => Some(NodeCondition::Reachable),
         None => None,
@@ -121,7 +123,7 @@ fn conditions(state: &ClusterState, status: &ConsensusStatus, limit: Duration) -
     };
     let changed = state.nodes.values().filter_map(|node| {
         let condition = condition(node.member)?;
-        (condition != node.condition).then(|| Action::SetCondition {
+        (condition != node.condition).then(|| MembershipAction::SetCondition {
             node: node.name.clone(),
             condition,
         })
@@ -131,13 +133,11 @@ fn conditions(state: &ClusterState, status: &ConsensusStatus, limit: Duration) -
 
 /// Drops members that the state no longer has, once they know it or cannot be reached.
 fn removal(
-    state: &ClusterState,
     status: &ConsensusStatus,
-    caught_up: &CaughtUp,
+    members: &[MemberStanding],
     limit: Duration,
-    now: Timestamp,
-) -> Option<Action> {
-    let known: BTreeSet<MemberId> = state.nodes.values().map(|node| node.member).collect();
+) -> Option<MembershipAction> {
+    let known: BTreeSet<MemberId> = members.iter().map(|member| member.id).collect();
     let group = status.voters.union(&status.learners);
     let gone: BTreeSet<MemberId> = group.copied().filter(|id| !known.contains(id)).collect();
     let informed = |id: &MemberId| {
@@ -151,9 +151,8 @@ fn removal(
     if gone.is_empty() || !gone.iter().all(informed) {
         return None;
     }
-    let members = members(state, status, caught_up, limit, now);
-    let voters = voters::after_removal(status.me, &members);
-    Some(Action::ChangeVoters {
+    let voters = voters::after_removal(status.me, members);
+    Some(MembershipAction::ChangeVoters {
         voters,
         promoted: Vec::new(),
         removed: gone,
@@ -161,21 +160,14 @@ fn removal(
 }
 
 /// Changes the voters if the voter policy would choose others.
-fn voter_change(
-    state: &ClusterState,
-    status: &ConsensusStatus,
-    caught_up: &CaughtUp,
-    limit: Duration,
-    now: Timestamp,
-) -> Option<Action> {
-    let members = members(state, status, caught_up, limit, now);
-    let voters = voters::next_voters(status.me, &members)?;
+fn voter_change(status: &ConsensusStatus, members: &[MemberStanding]) -> Option<MembershipAction> {
+    let voters = voters::next_voters(status.me, members)?;
     let promoted = members
         .iter()
         .filter(|member| voters.contains(&member.id) && !member.voter)
         .map(|member| member.name.clone())
         .collect();
-    Some(Action::ChangeVoters {
+    Some(MembershipAction::ChangeVoters {
         voters,
         promoted,
         removed: BTreeSet::new(),
@@ -189,8 +181,8 @@ fn members(
     caught_up: &CaughtUp,
     limit: Duration,
     now: Timestamp,
-) -> Vec<Member> {
-    let member = |node: &Arc<Node>| Member {
+) -> Vec<MemberStanding> {
+    let member = |node: &Arc<Node>| MemberStanding {
         id: node.member,
         name: node.name.clone(),
         voter: status.voters.contains(&node.member),

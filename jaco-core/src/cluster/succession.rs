@@ -49,17 +49,17 @@ pub(super) fn takes_traffic(
         && holdings(new, added).any(|holding| is_traffic(&holding) && before.contains(&holding))
 }
 
-type Named<'a> = (&'a ServiceName, &'a ServiceSpec);
+type NamedService<'a> = (&'a ServiceName, &'a ServiceSpec);
 
 /// The services that run all the time: a job takes over from none.
-fn lasting(spec: &DeploymentSpec) -> impl Iterator<Item = Named<'_>> {
+fn lasting(spec: &DeploymentSpec) -> impl Iterator<Item = NamedService<'_>> {
     let services = spec.services.iter();
     services.filter(|(_, service)| service.kind == ServiceKind::Service)
 }
 
 fn holdings<'a>(
     spec: &'a DeploymentSpec,
-    (name, service): Named<'a>,
+    (name, service): NamedService<'a>,
 ) -> impl Iterator<Item = Holding<'a>> {
     let mounts = service.container.mounts.iter().filter(|it| !it.read_only);
     let data = mounts.filter_map(|mount| match &mount.source {

@@ -34,11 +34,14 @@ pub struct NodeUsage {
 
 /// What one replica used lately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Measured {
+pub struct MeasuredUsage {
     pub deployment: DeploymentName,
     pub replica: ReplicaId,
     pub used: Resources,
 }
+
+/// The former name of [`MeasuredUsage`].
+pub use MeasuredUsage as Measured;
 
 /// A dimension of [`Resources`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

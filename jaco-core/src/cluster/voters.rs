@@ -13,7 +13,7 @@ pub const PROMOTE_AFTER: Duration = Duration::from_secs(3);
 
 /// What the leader knows of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct MemberStanding {
     pub id: MemberId,
     pub name: NodeName,
     pub voter: bool,
@@ -21,6 +21,9 @@ pub struct Member {
     /// For how long its log has been as long as the leader's.
     pub caught_up_for: Duration,
 }
+
+/// The former name of [`MemberStanding`].
+pub use MemberStanding as Member;
 
 /// How many voters a cluster of this many members has.
 pub fn target(members: usize) -> usize {
@@ -38,9 +41,10 @@ pub fn target(members: usize) -> usize {
 /// Promotes the first caught-up and reachable nonvoters by name; demotes the last voter by
 /// name, never the leader; replaces a dead voter by a live nonvoter first. From one voter the
 /// step to three is taken at once, when two candidates are ready.
-pub fn next_voters(leader: MemberId, members: &[Member]) -> Option<BTreeSet<MemberId>> {
-    let by_name: BTreeMap<&NodeName, &Member> = members.iter().map(|m| (&m.name, m)).collect();
-    let voters: Vec<&Member> = by_name.values().copied().filter(|m| m.voter).collect();
+pub fn next_voters(leader: MemberId, members: &[MemberStanding]) -> Option<BTreeSet<MemberId>> {
+    let by_name: BTreeMap<&NodeName, &MemberStanding> =
+        members.iter().map(|m| (&m.name, m)).collect();
+    let voters: Vec<&MemberStanding> = by_name.values().copied().filter(|m| m.voter).collect();
     let mut candidates = by_name
         .values()
         .copied()
@@ -75,14 +79,16 @@ pub fn next_voters(leader: MemberId, members: &[Member]) -> Option<BTreeSet<Memb
 
 /// The voters once those that left the cluster are no longer among the members: an odd number,
 /// so that the loss of one of three does not leave two.
-pub fn after_removal(leader: MemberId, members: &[Member]) -> BTreeSet<MemberId> {
-    let by_name: BTreeMap<&NodeName, &Member> = members.iter().map(|m| (&m.name, m)).collect();
-    let (voters, others): (Vec<&Member>, Vec<&Member>) = by_name.values().partition(|m| m.voter);
+pub fn after_removal(leader: MemberId, members: &[MemberStanding]) -> BTreeSet<MemberId> {
+    let by_name: BTreeMap<&NodeName, &MemberStanding> =
+        members.iter().map(|m| (&m.name, m)).collect();
+    let (voters, others): (Vec<&MemberStanding>, Vec<&MemberStanding>) =
+        by_name.values().partition(|m| m.voter);
     let mut next: BTreeSet<MemberId> = voters.iter().map(|m| m.id).collect();
     if next.len() % 2 == 1 {
         return next;
     }
-    let ready = |m: &&&Member| m.reachable && m.caught_up_for >= PROMOTE_AFTER;
+    let ready = |m: &&&MemberStanding| m.reachable && m.caught_up_for >= PROMOTE_AFTER;
     let heir = others.iter().find(ready);
     if next.is_empty() {
         let anyone = others.iter().find(|m| m.reachable).or(others.first());
@@ -97,7 +103,7 @@ pub fn after_removal(leader: MemberId, members: &[Member]) -> BTreeSet<MemberId>
 }
 
 /// Dead voters go first, then the last by name; never the leader.
-fn demotions(leader: MemberId, voters: &[&Member], count: usize) -> BTreeSet<MemberId> {
+fn demotions(leader: MemberId, voters: &[&MemberStanding], count: usize) -> BTreeSet<MemberId> {
     let dead = voters.iter().rev().filter(|m| !m.reachable);
     let live = voters.iter().rev().filter(|m| m.reachable);
     dead.chain(live)

@@ -14,12 +14,15 @@ use crate::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 
 /// What could be learned of an image by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct DigestLookup {
     /// The digest of its index, or why the registry gave none.
     pub registry: Result<String, String>,
     /// What engines have under that name.
     pub nodes: BTreeMap<NodeName, LocalImage>,
 }
+
+/// The former name of [`DigestLookup`].
+pub use DigestLookup as Answer;
 
 /// Whom to ask about an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +60,7 @@ pub fn pin(
     old: Option<&Deployment>,
     new: &mut DeploymentSpec,
     pull: bool,
-    answers: &BTreeMap<String, Answer>,
+    answers: &BTreeMap<String, DigestLookup>,
 ) -> Vec<String> {
     let mut notices = Vec::new();
     for (name, service) in &mut new.services {
@@ -97,7 +100,7 @@ pub fn missing(
     old: Option<&Deployment>,
     new: &DeploymentSpec,
     pull: bool,
-    answers: &BTreeMap<String, Answer>,
+    answers: &BTreeMap<String, DigestLookup>,
 ) -> Option<Error> {
     let mut services = new.services.iter();
     services.find_map(|(name, service)| {
@@ -178,7 +181,7 @@ fn before(old: Option<&Deployment>, name: &ServiceName, image: &str) -> Option<D
 /// The digest that an answer gives, and why it is not the registry's.
 fn settle(
     image: &str,
-    answer: &Answer,
+    answer: &DigestLookup,
     before: Option<Digest>,
 ) -> (Option<Digest>, Option<String>) {
     let reason = match &answer.registry {

@@ -23,12 +23,15 @@ const USE_RESOLUTION: Duration = Duration::from_secs(3600);
 
 /// When images go (`jacod.yaml`, `images`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub struct PruneSettings {
     /// How long after their last use.
     pub keep: Duration,
     /// From this share of the disk on they go earlier; in hundredths.
     pub disk: u8,
 }
+
+/// The former name of [`PruneSettings`].
+pub use PruneSettings as Settings;
 
 /// The images that a node has fetched for the cluster, by id. Kept on its disk: an engine does not
 /// know who pulled what.
@@ -133,7 +136,7 @@ pub fn plan(
     images: &[LocalImage],
     wanted: &BTreeSet<String>,
     disk: Disk,
-    settings: Settings,
+    settings: PruneSettings,
     now: Timestamp,
 ) -> Vec<Removal> {
     let idle = images.iter().filter(|image| !is_used(image, wanted));

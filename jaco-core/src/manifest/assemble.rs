@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::compose::{Compose, Deploy, Service, default_rollback, platform_architecture};
-use super::contents::Contents;
+use super::compose::{
+    Compose, ComposeService, DeploySection, default_rollback, platform_architecture,
+};
+use super::contents::ContentSource;
 use super::findings::Findings;
-use super::jaco::{Jaco, Override, PlacementWord, Route};
+use super::jaco::{Jaco, Override, PlacementWord, RouteEntry};
 use super::position::At;
 use super::size::Size;
 use super::spec::{
@@ -15,17 +17,17 @@ use super::spec::{
 };
 use super::spec_hash::spec_hash;
 use super::validate::Rules;
-use super::yaml::Node;
+use super::yaml::YamlNode;
 use super::{bounds, compose, jaco, read};
 use crate::id::{DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName};
 
 /// Decodes both documents, checks every rule and merges them. A document that is absent could
 /// not be parsed; the other is still checked on its own. `None` when anything is wrong.
 pub(crate) fn assemble(
-    jaco_document: Option<&Node>,
-    compose: Option<&Node>,
+    jaco_document: Option<&YamlNode>,
+    compose: Option<&YamlNode>,
     inactive: &BTreeSet<String>,
-    contents: &dyn Contents,
+    contents: &dyn ContentSource,
     findings: &Findings,
 ) -> Option<DeploymentSpec> {
     let view = |node| read::View {
@@ -91,11 +93,11 @@ fn replicas_at(jaco: &Jaco, compose: &Compose) -> BTreeMap<ServiceName, (At, Str
 
 /// The compose document with the `ports` that `jaco.yaml` gives services instead of theirs: those
 /// are not even checked, so that a file which publishes port 80 needs no change.
-fn with_own_ports<'a>(compose: &'a Node, jaco: Option<&Node>) -> Cow<'a, Node> {
+fn with_own_ports<'a>(compose: &'a YamlNode, jaco: Option<&YamlNode>) -> Cow<'a, YamlNode> {
     let entries = jaco.into_iter().flat_map(|jaco| jaco.items("services"));
     let own =
         entries.filter_map(|entry| Some((entry.get("name")?.as_text()?, entry.get("ports")?)));
-    let own: BTreeMap<&str, &Node> = own.filter(|(_, ports)| !ports.is_null()).collect();
+    let own: BTreeMap<&str, &YamlNode> = own.filter(|(_, ports)| !ports.is_null()).collect();
     if own.is_empty() {
         return Cow::Borrowed(compose);
     }
@@ -111,7 +113,7 @@ fn with_own_ports<'a>(compose: &'a Node, jaco: Option<&Node>) -> Cow<'a, Node> {
 fn deployment(
     jaco: Jaco,
     compose: Compose,
-    contents: &dyn Contents,
+    contents: &dyn ContentSource,
     spend: impl Fn(Size) -> Option<()>,
 ) -> Option<DeploymentSpec> {
     let jobs = awaited_jobs(&compose.services);
@@ -125,7 +127,7 @@ fn deployment(
         let name = if name.is_empty() { key } else { name };
         Some((key.clone(), NetworkName::shared(name)))
     });
-    let declared = Declared {
+    let declared = ClusterResources {
         shared: shared.collect(),
         networks: declared_networks(compose.networks),
         volumes: engine_volumes(&jaco.deployment, compose.volumes, &compose.services),
@@ -163,14 +165,14 @@ fn deployment(
 }
 
 /// What services refer to, by the names the cluster uses.
-struct Declared {
+struct ClusterResources {
     /// The shared networks, by what the file calls them.
     shared: BTreeMap<String, NetworkName>,
     networks: BTreeMap<NetworkName, NetworkSpec>,
     volumes: BTreeMap<String, VolumeSpec>,
 }
 
-impl Declared {
+impl ClusterResources {
     /// Compose calls it `default`; the cluster calls it `_default`.
     fn network_name(&self, name: &str) -> NetworkName {
         let key = if name == DEFAULT_NETWORK {
@@ -223,7 +225,7 @@ fn declared_networks(
 fn engine_volumes(
     deployment: &str,
     mut volumes: BTreeMap<String, VolumeSpec>,
-    services: &[Service],
+    services: &[ComposeService],
 ) -> BTreeMap<String, VolumeSpec> {
     for mount in services.iter().flat_map(|it| &it.container.mounts) {
         if let MountSource::Volume { key, .. } = &mount.source {
@@ -243,7 +245,7 @@ fn engine_volumes(
 }
 
 /// Services whose only consumers wait for their completion.
-fn awaited_jobs(services: &[Service]) -> BTreeSet<ServiceName> {
+fn awaited_jobs(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     let mut only_completion: BTreeMap<&str, bool> = BTreeMap::new();
     for dependency in services.iter().flat_map(|service| &service.depends_on) {
         let completion = dependency.value.condition == Condition::ServiceCompletedSuccessfully;
@@ -253,7 +255,7 @@ fn awaited_jobs(services: &[Service]) -> BTreeSet<ServiceName> {
     jobs.map(|(name, _)| ServiceName::new(name)).collect()
 }
 
-fn route(route: Route, acme: bool) -> RouteSpec {
+fn route(route: RouteEntry, acme: bool) -> RouteSpec {
     RouteSpec {
         domain: Domain::new(route.domain),
         service: ServiceName::new(route.service.value),
@@ -266,10 +268,10 @@ fn route(route: Route, acme: bool) -> RouteSpec {
 }
 
 fn service(
-    mut composed: Service,
+    mut composed: ComposeService,
     entry: Option<Override>,
     jobs: &BTreeSet<ServiceName>,
-    declared: &Declared,
+    declared: &ClusterResources,
 ) -> ServiceSpec {
     let networks = attachments(&composed, entry.as_ref(), declared);
     let interfaces = composed.networks.iter().filter_map(|network| {
@@ -341,7 +343,7 @@ fn service(
     service
 }
 
-fn hash(service: &ServiceSpec, declared: &Declared) -> crate::id::SpecHash {
+fn hash(service: &ServiceSpec, declared: &ClusterResources) -> crate::id::SpecHash {
     let networks = service.networks.iter();
     let networks =
         networks.map(|(name, attached)| (name.clone(), (attached, declared.network(name))));
@@ -353,7 +355,7 @@ fn hash(service: &ServiceSpec, declared: &Declared) -> crate::id::SpecHash {
     )
 }
 
-fn placement(deploy: &Deploy, entry: Option<Override>) -> Placement {
+fn placement(deploy: &DeploySection, entry: Option<Override>) -> Placement {
     let (word, hosts) = match entry {
         Some(entry) => (
             entry.placement.map(|p| p.value),
@@ -378,7 +380,7 @@ fn placement(deploy: &Deploy, entry: Option<Override>) -> Placement {
 }
 
 /// Those of `deploy.placement`, and the architecture that `platform` asks for.
-fn constraints(deploy: &Deploy, platform: Option<&str>) -> Vec<Constraint> {
+fn constraints(deploy: &DeploySection, platform: Option<&str>) -> Vec<Constraint> {
     let of_platform = platform.map(|platform| Constraint {
         attribute: Attribute::Arch,
         equal: true,
@@ -395,9 +397,9 @@ fn constraints(deploy: &Deploy, platform: Option<&str>) -> Vec<Constraint> {
 /// The service's networks: what `jaco.yaml` lists, else what compose lists, else the default.
 /// Aliases are compose's in each case.
 fn attachments(
-    service: &Service,
+    service: &ComposeService,
     entry: Option<&Override>,
-    declared: &Declared,
+    declared: &ClusterResources,
 ) -> BTreeMap<NetworkName, NetworkAttachment> {
     if service.network_mode != NetworkMode::Networks {
         return BTreeMap::new();

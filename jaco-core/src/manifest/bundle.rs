@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::assemble::assemble;
 use super::bounds::MAX_MANIFEST;
-use super::contents::{BindKind, CarriedFile, Contents};
+use super::contents::{BindKind, CarriedFile, ContentError, ContentSource};
 use super::findings::Findings;
 use super::spec::{Content, DeploymentSpec};
 use super::{paths, yaml};
@@ -112,11 +112,15 @@ struct BundleFiles<'a> {
 }
 
 impl BundleFiles<'_> {
-    fn tree(&self, path: &str) -> Result<Vec<CarriedFile>, String> {
+    fn tree(&self, path: &str) -> Result<Vec<CarriedFile>, ContentError> {
         let files = self.bundle.files.get(path);
-        let files = files.ok_or_else(|| format!("{path:?} is not in the bundle"))?;
+        let files = files.ok_or_else(|| ContentError::FileNotBundled {
+            path: path.to_owned(),
+        })?;
         if let Some(escaping) = files.iter().find(|file| !stays_inside(&file.path)) {
-            return Err(format!("{:?} leaves its directory", escaping.path));
+            return Err(ContentError::Escapes {
+                path: escaping.path.clone(),
+            });
         }
         for file in files {
             self.take(&file.content)?;
@@ -124,9 +128,9 @@ impl BundleFiles<'_> {
         Ok(files.clone())
     }
 
-    fn take(&self, hash: &str) -> Result<String, String> {
+    fn take(&self, hash: &str) -> Result<String, ContentError> {
         let content = self.bundle.contents.get(hash);
-        let content = content.ok_or_else(|| "its content is not in the bundle".to_owned())?;
+        let content = content.ok_or(ContentError::BlobNotBundled)?;
         self.taken
             .borrow_mut()
             .entry(hash.to_owned())
@@ -135,19 +139,23 @@ impl BundleFiles<'_> {
     }
 }
 
-impl Contents for BundleFiles<'_> {
-    fn file(&self, path: &str) -> Result<String, String> {
+impl ContentSource for BundleFiles<'_> {
+    fn file(&self, path: &str) -> Result<String, ContentError> {
         match self.bundle.files.get(path).map(Vec::as_slice) {
-            None => Err(format!("{path:?} is not in the bundle")),
+            None => Err(ContentError::FileNotBundled {
+                path: path.to_owned(),
+            }),
             Some([file]) if file.path.is_empty() => self.take(&file.content),
-            _ => Err("it is not one file".to_owned()),
+            _ => Err(ContentError::NotOneFile),
         }
     }
 
-    fn variable(&self, name: &str) -> Result<String, String> {
+    fn variable(&self, name: &str) -> Result<String, ContentError> {
         match self.bundle.variables.get(name) {
             Some(hash) => self.take(hash),
-            None => Err(format!("variable {name:?} is not in the bundle")),
+            None => Err(ContentError::VariableNotBundled {
+                name: name.to_owned(),
+            }),
         }
     }
 
@@ -160,7 +168,7 @@ impl Contents for BundleFiles<'_> {
         hash
     }
 
-    fn bind(&self, path: &str, _: bool) -> Result<Option<Vec<CarriedFile>>, String> {
+    fn bind(&self, path: &str, _: bool) -> Result<Option<Vec<CarriedFile>>, ContentError> {
         let bound = self.bundle.binds.get(&paths::join_explicit("", path));
         match bound.map(|bound| bound.kind) {
             Some(BindKind::Data) => Ok(None),

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::read::{KeyRefusal, Path};
-use super::yaml::Node;
+use super::yaml::YamlNode;
 use crate::error::ErrorCode;
 
 /// What JACO does with a key.
@@ -167,7 +167,7 @@ pub fn honoured_keys() -> impl Iterator<Item = String> {
 }
 
 /// The keys that a compose document uses, in file order, with their classes.
-pub(crate) fn keys(document: &Node) -> Vec<KeyUse> {
+pub(crate) fn keys(document: &YamlNode) -> Vec<KeyUse> {
     let mut uses = Vec::new();
     each_key(document, &Path::Root, |key, path, value| {
         if key != "services" {
@@ -217,9 +217,9 @@ pub(crate) fn top_refusal(key: &str) -> Option<KeyRefusal> {
     })
 }
 
-type Class = (KeyClass, &'static str);
+type KeyHandling = (KeyClass, &'static str);
 
-fn service_class(key: &str) -> Class {
+fn service_class(key: &str) -> KeyHandling {
     let tables = [
         (HONOURED_SERVICE_KEYS, KeyClass::Honoured),
         (IGNORED_SERVICE_KEYS, KeyClass::Ignored),
@@ -229,7 +229,7 @@ fn service_class(key: &str) -> Class {
     class(key, &tables)
 }
 
-fn top_class(key: &str) -> Class {
+fn top_class(key: &str) -> KeyHandling {
     class(
         key,
         &[
@@ -240,7 +240,7 @@ fn top_class(key: &str) -> Class {
     )
 }
 
-fn deploy_class(key: &str) -> Class {
+fn deploy_class(key: &str) -> KeyHandling {
     class(
         key,
         &[
@@ -250,7 +250,7 @@ fn deploy_class(key: &str) -> Class {
     )
 }
 
-fn class(key: &str, tables: &[(&Notes, KeyClass)]) -> Class {
+fn class(key: &str, tables: &[(&Notes, KeyClass)]) -> KeyHandling {
     if key.starts_with("x-") {
         return (KeyClass::Ignored, "extension");
     }
@@ -267,7 +267,7 @@ fn find(notes: &Notes, key: &str) -> Option<&'static str> {
         .map(|(_, note)| *note)
 }
 
-fn used(path: &Path<'_>, (class, note): Class) -> KeyUse {
+fn used(path: &Path<'_>, (class, note): KeyHandling) -> KeyUse {
     KeyUse {
         path: path.to_string(),
         class,
@@ -275,7 +275,7 @@ fn used(path: &Path<'_>, (class, note): Class) -> KeyUse {
     }
 }
 
-fn each_key(node: &Node, path: &Path<'_>, mut visit: impl FnMut(&str, &Path<'_>, &Node)) {
+fn each_key(node: &YamlNode, path: &Path<'_>, mut visit: impl FnMut(&str, &Path<'_>, &YamlNode)) {
     for entry in node
         .as_mapping()
         .into_iter()

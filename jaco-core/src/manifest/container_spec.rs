@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::host_access::{Allowed, Class, Demand, RESERVED_PATHS, of_container, of_volume};
+use super::host_access::{
+    Allowed, Class, HostAccessDemand, RESERVED_PATHS, of_container, of_volume,
+};
 use super::spec::VolumeSpec;
 use super::tuning::Tuning;
 use crate::images::{Digest, PinnedImage};
@@ -103,7 +105,7 @@ impl ContainerSpec {
                 demands.extend(of_volume(key, volume, &RESERVED_PATHS));
             }
         }
-        let privileged = |demand: &Demand| demand.class == Class::Privileged;
+        let privileged = |demand: &HostAccessDemand| demand.class == Class::Privileged;
         demands
             .into_iter()
             .find(privileged)

@@ -11,7 +11,7 @@ use crate::hash::{hex, unhex};
 
 /// One content. Its hash is the key under which it stands, so that two of one key are equal.
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(from = "Stored", into = "Stored")]
+#[serde(from = "ContentJson", into = "ContentJson")]
 pub struct Content {
     size: u64,
     /// Absent where it is kept apart.
@@ -64,15 +64,15 @@ impl fmt::Debug for Content {
 
 /// As JSON. Versions that kept contents in the log wrote their bytes, as hex, and no size.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct ContentJson {
     #[serde(default)]
     size: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bytes: Option<String>,
 }
 
-impl From<Stored> for Content {
-    fn from(stored: Stored) -> Self {
+impl From<ContentJson> for Content {
+    fn from(stored: ContentJson) -> Self {
         match stored.bytes {
             // What is not hex has no bytes that its hash fits; whoever reads it checks that.
             Some(text) => Self::of(unhex(&text).unwrap_or_default()),
@@ -84,7 +84,7 @@ impl From<Stored> for Content {
     }
 }
 
-impl From<Content> for Stored {
+impl From<Content> for ContentJson {
     fn from(content: Content) -> Self {
         Self {
             size: content.size,

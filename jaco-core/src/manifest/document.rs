@@ -10,11 +10,11 @@ use serde_json::Value;
 use super::bundle::Bundle;
 use super::findings::Findings;
 use super::read::parse_mode;
-use super::yaml::{self, Entry, Mapping, Node, Scalar};
+use super::yaml::{self, Mapping, Scalar, YamlEntry, YamlNode};
 
 /// The document that a resolution ends with, and the services that are off.
 #[derive(Clone)]
-pub struct Document(Node);
+pub struct Document(YamlNode);
 
 /// Environment values may be secret.
 impl fmt::Debug for Document {
@@ -25,7 +25,7 @@ impl fmt::Debug for Document {
 
 impl Document {
     /// Services that are on stay so without their profile being named again.
-    pub(crate) fn new(mut document: Node, off: Vec<Entry>) -> Self {
+    pub(crate) fn new(mut document: YamlNode, off: Vec<YamlEntry>) -> Self {
         if let Some(services) = services(&mut document) {
             for entry in &mut services.entries {
                 if let Some(service) = entry.value.as_mapping_mut() {
@@ -52,7 +52,7 @@ impl Document {
 }
 
 /// In the long form of `depends_on`, which merging produces, docker compose requires a condition.
-fn add_condition(dependency: &mut Node) {
+fn add_condition(dependency: &mut YamlNode) {
     let at = dependency.at;
     if dependency.is_null() {
         dependency.value = yaml::Value::Mapping(Mapping::default());
@@ -60,12 +60,12 @@ fn add_condition(dependency: &mut Node) {
     if let Some(fields) = dependency.as_mapping_mut()
         && fields.get("condition").is_none()
     {
-        fields.set("condition", at, Node::text("service_started", at));
+        fields.set("condition", at, YamlNode::text("service_started", at));
     }
 }
 
 /// Writes each mode as docker compose accepts it: octal text for a file, a number for a tmpfs.
-fn spell_modes(service: &mut Node) {
+fn spell_modes(service: &mut YamlNode) {
     for (key, quoted) in [("secrets", true), ("configs", true), ("volumes", false)] {
         let Some(yaml::Value::Sequence(items)) = service.get_mut(key).map(|it| &mut it.value)
         else {
@@ -91,7 +91,7 @@ fn spell_modes(service: &mut Node) {
     }
 }
 
-fn services(document: &mut Node) -> Option<&mut Mapping> {
+fn services(document: &mut YamlNode) -> Option<&mut Mapping> {
     document
         .as_mapping_mut()?
         .get_mut("services")?

@@ -43,7 +43,7 @@ const MAX_NOTICES: usize = 10_000;
 const MAX_REPORTED_BYTES: usize = 4 << 20;
 
 /// The place, code and text that make two findings the same.
-type Identity = (FileId, Option<Span>, Option<ErrorCode>, String);
+type FindingKey = (FileId, Option<Span>, Option<ErrorCode>, String);
 
 /// The growing lists. Shared by reference through a whole decode, hence the cells.
 #[derive(Default)]
@@ -51,7 +51,7 @@ pub(crate) struct Findings {
     files: RefCell<Vec<String>>,
     violations: RefCell<Vec<(FileId, Violation)>>,
     notices: RefCell<Vec<(FileId, Notice)>>,
-    seen: RefCell<BTreeSet<Identity>>,
+    seen: RefCell<BTreeSet<FindingKey>>,
     reported_bytes: Cell<usize>,
     /// Everything that was read or copied so far.
     spent: Cell<Size>,

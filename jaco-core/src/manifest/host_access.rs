@@ -1,8 +1,8 @@
 //! What access to its host a service needs beyond what every container has (spec 10).
 //!
-//! One pure function from a manifest to its [`Demand`]s. Validation prints them, `apply` compares
-//! them with the rights of its author, and the node asks again, with its own lists and with
-//! symbolic links resolved, before it starts a container.
+//! One pure function from a manifest to its [`HostAccessDemand`]s. Validation prints them, `apply`
+//! compares them with the rights of its author, and the node asks again, with its own lists and
+//! with symbolic links resolved, before it starts a container.
 //!
 //! Invariant (`tests/host_access.rs`): no known escape is without a demand, no harmless file has
 //! one.
@@ -42,7 +42,7 @@ impl Class {
 
 /// One key that reaches beyond the container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Demand {
+pub struct HostAccessDemand {
     /// What it takes.
     pub class: Class,
     /// The compose key.
@@ -51,7 +51,10 @@ pub struct Demand {
     pub value: String,
 }
 
-impl Demand {
+/// The former name of [`HostAccessDemand`].
+pub use HostAccessDemand as Demand;
+
+impl HostAccessDemand {
     /// Creates a demand for the right `host`.
     pub(crate) fn host(key: &str, value: String) -> Self {
         Self {
@@ -161,7 +164,11 @@ const LOG_DRIVERS: [&str; 4] = ["json-file", "local", "none", "journald"];
 const MAX_NETWORK_HOPS: usize = 32;
 
 /// Everything that a service asks of its host.
-pub fn demands(spec: &DeploymentSpec, service: &ServiceSpec, allowed: &Allowed) -> Vec<Demand> {
+pub fn demands(
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+    allowed: &Allowed,
+) -> Vec<HostAccessDemand> {
     let mut demands = replicated_demands(spec, service, allowed);
     demands.extend(prechecked_demands(spec, service));
     demands
@@ -169,12 +176,18 @@ pub fn demands(spec: &DeploymentSpec, service: &ServiceSpec, allowed: &Allowed) 
 
 /// Returns the demands that are checked only before a command is written. Earlier versions accepted
 /// them: their log entries must replay, and their containers must start again.
-pub(crate) fn prechecked_demands(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<Demand> {
+pub(crate) fn prechecked_demands(
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> Vec<HostAccessDemand> {
     let mut demands = Vec::new();
     if let NetworkMode::Service(with) = &service.network_mode
         && leads_to_host_network(spec, with)
     {
-        demands.push(Demand::host("network_mode", format!("service:{with}")));
+        demands.push(HostAccessDemand::host(
+            "network_mode",
+            format!("service:{with}"),
+        ));
     }
     for mount in &service.container.mounts {
         if let MountSource::Volume { key, .. } = &mount.source
@@ -192,7 +205,7 @@ pub(crate) fn prechecked_demands(spec: &DeploymentSpec, service: &ServiceSpec) -
         .iter()
         .filter_map(|gpu| gpu.driver.as_deref());
     for driver in drivers.filter(|driver| !matches!(*driver, "" | "nvidia")) {
-        demands.push(Demand::host("gpus", format!("driver {driver}")));
+        demands.push(HostAccessDemand::host("gpus", format!("driver {driver}")));
     }
     demands
 }
@@ -212,7 +225,7 @@ pub(crate) fn replicated_demands(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
     allowed: &Allowed,
-) -> Vec<Demand> {
+) -> Vec<HostAccessDemand> {
     let mut demands = of_container(&service.container, allowed, &RESERVED_PATHS);
     if service.network_mode == NetworkMode::Host {
         demands.push(host_network());
@@ -228,21 +241,25 @@ pub(crate) fn replicated_demands(
     demands
 }
 
-fn host_network() -> Demand {
-    Demand::host("network_mode", "host".to_owned())
+fn host_network() -> HostAccessDemand {
+    HostAccessDemand::host("network_mode", "host".to_owned())
 }
 
 /// The furthest that demands reach.
-pub fn class(demands: &[Demand]) -> Class {
+pub fn class(demands: &[HostAccessDemand]) -> Class {
     let classes = demands.iter().map(|demand| demand.class);
     classes.max().unwrap_or(Class::Baseline)
 }
 
 /// What a container asks for. `reserved` are the paths that only privilege reaches.
-pub fn of_container(spec: &ContainerSpec, allowed: &Allowed, reserved: &[&str]) -> Vec<Demand> {
+pub fn of_container(
+    spec: &ContainerSpec,
+    allowed: &Allowed,
+    reserved: &[&str],
+) -> Vec<HostAccessDemand> {
     let mut found = Vec::new();
     let mut demand = |class: Class, key: &str, value: &str| {
-        found.push(Demand {
+        found.push(HostAccessDemand {
             class,
             key: key.to_owned(),
             value: value.to_owned(),
@@ -319,7 +336,7 @@ pub fn of_container(spec: &ContainerSpec, allowed: &Allowed, reserved: &[&str]) 
 
 /// What a named volume asks for, whoever it belongs to. Its options are those of a mount, so they
 /// can bind or overlay what a bind may not.
-pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<Demand> {
+pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<HostAccessDemand> {
     let path = option_paths(volume).find(|path| touches(path, reserved));
     let (class, value) = if let Some(path) = path {
         (Class::Privileged, format!("{key}: driver_opts {path}"))
@@ -329,7 +346,7 @@ pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<De
         let driver = volume.driver.as_deref().filter(|name| *name != "local")?;
         (Class::Host, format!("{key}: driver {driver}"))
     };
-    Some(Demand {
+    Some(HostAccessDemand {
         class,
         key: "volumes".to_owned(),
         value,
@@ -337,7 +354,11 @@ pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<De
 }
 
 /// An external volume that is named like those of another deployment.
-fn of_owner(deployment: &DeploymentName, key: &str, volume: &VolumeSpec) -> Option<Demand> {
+fn of_owner(
+    deployment: &DeploymentName,
+    key: &str,
+    volume: &VolumeSpec,
+) -> Option<HostAccessDemand> {
     (volume.external && owner(volume)? != deployment.as_str()).then(|| external_volume(key, volume))
 }
 
@@ -346,8 +367,8 @@ fn owner(volume: &VolumeSpec) -> Option<&str> {
     Some(volume.engine_name.strip_prefix("jaco_")?.split_once('_')?.0)
 }
 
-fn external_volume(key: &str, volume: &VolumeSpec) -> Demand {
-    Demand::host("volumes", format!("{key}: external {}", volume.engine_name))
+fn external_volume(key: &str, volume: &VolumeSpec) -> HostAccessDemand {
+    HostAccessDemand::host("volumes", format!("{key}: external {}", volume.engine_name))
 }
 
 /// The absolute paths in a volume's options: `/a` of `device: /a` and of `o: lowerdir=/b:/a,ro`.
@@ -414,7 +435,7 @@ pub fn may_start(
     allowed: &Allowed,
     reserved: &[&str],
     resolve: &dyn Fn(&str) -> String,
-) -> Result<(), Vec<Demand>> {
+) -> Result<(), Vec<HostAccessDemand>> {
     let mut real = spec.clone();
     for mount in &mut real.mounts {
         if let MountSource::Bind(bind) = &mut mount.source {

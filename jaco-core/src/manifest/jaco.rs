@@ -10,7 +10,7 @@ use super::read::schedule::schedule;
 use super::read::{View, boolean, choice, count, duration, list, map, non_empty, port, string};
 use super::schedule::Schedule;
 use super::yaml::scalar::parse_bool;
-use super::yaml::{At, Node};
+use super::yaml::{At, YamlNode};
 use crate::id::is_dns_label;
 
 /// A decoded `jaco.yaml`; rules that need the compose file have not run.
@@ -20,7 +20,7 @@ pub(crate) struct Jaco {
     /// False for `acme: off`.
     pub(crate) acme: bool,
     pub(crate) acme_email: Option<String>,
-    pub(crate) routes: Vec<Route>,
+    pub(crate) routes: Vec<RouteEntry>,
     pub(crate) overrides: Vec<Override>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Located<T> {
 }
 
 /// One entry of `routes`.
-pub(crate) struct Route {
+pub(crate) struct RouteEntry {
     pub(crate) domain: String,
     pub(crate) service: Located<String>,
     pub(crate) port: u16,
@@ -86,8 +86,8 @@ pub(crate) struct BindChoice {
 }
 
 /// All that `binds` says, as far as it can be read.
-pub(crate) fn binds(document: &Node) -> Vec<BindChoice> {
-    let services = document.get("services").and_then(Node::as_sequence);
+pub(crate) fn binds(document: &YamlNode) -> Vec<BindChoice> {
+    let services = document.get("services").and_then(YamlNode::as_sequence);
     let binds = services.into_iter().flatten();
     let binds = binds.filter_map(|service| service.get("binds")?.as_mapping());
     let choices = binds.flat_map(|binds| &binds.entries).filter_map(|entry| {
@@ -127,7 +127,7 @@ fn services(view: View<'_>) -> Option<Vec<Override>> {
 }
 
 /// The `environment:` path, read before anything else is decoded.
-pub(crate) fn environment(document: &Node) -> Option<(&str, At)> {
+pub(crate) fn environment(document: &YamlNode) -> Option<(&str, At)> {
     let node = document.get("environment")?;
     node.as_text()
         .filter(|path| !path.is_empty())
@@ -157,7 +157,7 @@ fn email(view: View<'_>) -> Option<String> {
     }
 }
 
-fn route(view: View<'_>) -> Option<Route> {
+fn route(view: View<'_>) -> Option<RouteEntry> {
     let mut fields = view.fields()?;
     let domain = fields.require("domain", domain);
     let service = fields.require("service", located(non_empty));
@@ -167,7 +167,7 @@ fn route(view: View<'_>) -> Option<Route> {
     let strip_path = fields.take_or_default("strip_path", boolean);
     let response_timeout = fields.take("response_timeout", response_timeout);
     fields.close_without_extensions();
-    Some(Route {
+    Some(RouteEntry {
         domain: domain?,
         service: service?,
         port: port?,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 
 use super::compose::port_identity;
-use super::yaml::{At, Entry, Mapping, MergeTag, Node, Value};
+use super::yaml::{At, Mapping, MergeTag, Value, YamlEntry, YamlNode};
 
 /// Bytes of a host name, by RFC 1035.
 const MAX_HOST_NAME: usize = 255;
@@ -26,7 +26,7 @@ enum Rule {
     /// Hosts with their addresses, as a list or as keys.
     Hosts,
     /// Lists whose items are told apart by what the function says.
-    Items(fn(&Node) -> Option<String>),
+    Items(fn(&YamlNode) -> Option<String>),
     /// By the kind of the values.
     Natural,
 }
@@ -56,7 +56,7 @@ const SERVICE_RULES: &[(&str, Rule)] = &[
 ];
 
 /// The service `over`, with whatever `base` has and it does not change.
-pub(crate) fn service(base: Node, over: Node) -> Node {
+pub(crate) fn service(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |key, base, over| {
         let rule = SERVICE_RULES.iter().find(|(name, _)| *name == key);
         match (key, rule) {
@@ -70,14 +70,14 @@ pub(crate) fn service(base: Node, over: Node) -> Node {
 }
 
 /// A whole document over another: sections merge by name, services by the rules of services.
-pub(crate) fn document(base: Node, over: Node) -> Node {
+pub(crate) fn document(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |section, base, over| {
         mapping_with(base, over, |_, base, over| entry(section, base, over))
     })
 }
 
 /// Merges two entries of the same name in a section of the document.
-pub(crate) fn entry(section: &str, base: Node, over: Node) -> Node {
+pub(crate) fn entry(section: &str, base: YamlNode, over: YamlNode) -> YamlNode {
     match section {
         "services" => service(base, over),
         _ => declared(base, over),
@@ -85,7 +85,7 @@ pub(crate) fn entry(section: &str, base: Node, over: Node) -> Node {
 }
 
 /// A network, volume, secret or config over another.
-fn declared(base: Node, over: Node) -> Node {
+fn declared(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |key, base, over| match key {
         "labels" | "driver_opts" => merge(base, over, Rule::Pairs),
         _ => merge(base, over, Rule::Natural),
@@ -93,7 +93,7 @@ fn declared(base: Node, over: Node) -> Node {
 }
 
 /// Removes what `!reset` marks; to be called once nothing merges any more.
-pub(crate) fn drop_resets(node: &mut Node) {
+pub(crate) fn drop_resets(node: &mut YamlNode) {
     match &mut node.value {
         Value::Mapping(mapping) => {
             mapping
@@ -112,7 +112,7 @@ pub(crate) fn drop_resets(node: &mut Node) {
     }
 }
 
-fn merge(base: Node, over: Node, rule: Rule) -> Node {
+fn merge(base: YamlNode, over: YamlNode, rule: Rule) -> YamlNode {
     if over.merge != MergeTag::None {
         return over;
     }
@@ -130,7 +130,7 @@ fn merge(base: Node, over: Node, rule: Rule) -> Node {
 }
 
 /// By kind: mappings merge, lists append what they do not have, the rest is replaced.
-fn natural(_: &str, base: Node, over: Node) -> Node {
+fn natural(_: &str, base: YamlNode, over: YamlNode) -> YamlNode {
     match (&base.value, &over.value) {
         _ if over.merge != MergeTag::None => over,
         _ if over.is_null() => base,
@@ -141,7 +141,11 @@ fn natural(_: &str, base: Node, over: Node) -> Node {
 }
 
 /// Merges two mappings key by key; anything else is replaced whole.
-fn mapping_with(base: Node, over: Node, merge_values: impl Fn(&str, Node, Node) -> Node) -> Node {
+fn mapping_with(
+    base: YamlNode,
+    over: YamlNode,
+    merge_values: impl Fn(&str, YamlNode, YamlNode) -> YamlNode,
+) -> YamlNode {
     if over.merge == MergeTag::None && over.is_null() {
         return base;
     }
@@ -149,40 +153,40 @@ fn mapping_with(base: Node, over: Node, merge_values: impl Fn(&str, Node, Node) 
         (Value::Mapping(base), Value::Mapping(upper)) if over.merge == MergeTag::None => {
             (base, upper)
         }
-        (_, value) => return Node { value, ..over },
+        (_, value) => return YamlNode { value, ..over },
     };
     let upper = upper.entries.into_iter();
     let mut upper: IndexMap<_, _> = upper.map(|it| (it.key.clone(), Some(it))).collect();
     let merged = base.entries.into_iter().map(|lower| {
         match upper.get_mut(&lower.key).and_then(Option::take) {
-            Some(entry) => Entry {
+            Some(entry) => YamlEntry {
                 value: merge_values(&lower.key, lower.value, entry.value),
                 ..entry
             },
             None => lower,
         }
     });
-    let mut entries: Vec<Entry> = merged.collect();
+    let mut entries: Vec<YamlEntry> = merged.collect();
     entries.extend(upper.into_values().flatten());
-    Node::new(Value::Mapping(Mapping { entries }), over.at)
+    YamlNode::new(Value::Mapping(Mapping { entries }), over.at)
 }
 
 /// The items of both lists; an upper item takes the place of the lower one it stands for.
-fn items(base: Node, over: Node, identity: fn(&Node) -> Option<String>) -> Node {
+fn items(base: YamlNode, over: YamlNode, identity: fn(&YamlNode) -> Option<String>) -> YamlNode {
     let (Value::Sequence(mut items), Value::Sequence(upper)) = (base.value, &over.value) else {
         return over;
     };
     let replaced: BTreeSet<String> = upper.iter().filter_map(identity).collect();
     items.retain(|item| identity(item).is_none_or(|name| !replaced.contains(&name)));
     items.extend(upper.iter().cloned());
-    Node::new(Value::Sequence(items), over.at)
+    YamlNode::new(Value::Sequence(items), over.at)
 }
 
 /// Driver options belong to their driver: another driver starts from nothing.
-fn logging(base: Node, over: Node) -> Node {
-    let driver = |node: &Node| {
+fn logging(base: YamlNode, over: YamlNode) -> YamlNode {
+    let driver = |node: &YamlNode| {
         node.get("driver")
-            .and_then(Node::as_text)
+            .and_then(YamlNode::as_text)
             .map(str::to_owned)
     };
     match (driver(&base), driver(&over)) {
@@ -192,14 +196,14 @@ fn logging(base: Node, over: Node) -> Node {
 }
 
 /// `build: ./dir` is short for its `context`.
-fn build(base: Node, over: Node) -> Node {
-    let long = |node: Node| {
+fn build(base: YamlNode, over: YamlNode) -> YamlNode {
+    let long = |node: YamlNode| {
         if node.as_text().is_none() || node.merge != MergeTag::None {
             return node;
         }
         let at = node.at;
-        let entries = vec![Entry::new("context", node)];
-        Node::new(Value::Mapping(Mapping { entries }), at)
+        let entries = vec![YamlEntry::new("context", node)];
+        YamlNode::new(Value::Mapping(Mapping { entries }), at)
     };
     mapping_with(long(base), long(over), |key, base, over| match key {
         "args" | "labels" => merge(base, over, Rule::Pairs),
@@ -208,24 +212,24 @@ fn build(base: Node, over: Node) -> Node {
 }
 
 /// A test is a command, which is replaced and never appended to.
-fn healthcheck(base: Node, over: Node) -> Node {
+fn healthcheck(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |_, base, over| merge(base, over, Rule::Replace))
 }
 
 /// `[A=1, B]` as `{A: "1", B: null}`.
-pub(crate) fn pairs(node: Node) -> Node {
+pub(crate) fn pairs(node: YamlNode) -> YamlNode {
     as_mapping(node, |text, at| match text.split_once('=') {
-        Some((key, value)) => Entry::new(key, Node::text(value, at)),
-        None => Entry::new(text, Node::null(at)),
+        Some((key, value)) => YamlEntry::new(key, YamlNode::text(value, at)),
+        None => YamlEntry::new(text, YamlNode::null(at)),
     })
 }
 
 /// `[a, b]` as `{a: null, b: null}`.
-fn names(node: Node) -> Node {
-    as_mapping(node, |name, at| Entry::new(name, Node::null(at)))
+fn names(node: YamlNode) -> YamlNode {
+    as_mapping(node, |name, at| YamlEntry::new(name, YamlNode::null(at)))
 }
 
-fn as_mapping(node: Node, entry: impl Fn(&str, At) -> Entry) -> Node {
+fn as_mapping(node: YamlNode, entry: impl Fn(&str, At) -> YamlEntry) -> YamlNode {
     let Value::Sequence(items) = node.value else {
         return node;
     };
@@ -235,49 +239,49 @@ fn as_mapping(node: Node, entry: impl Fn(&str, At) -> Entry) -> Node {
         .map(|(index, item)| match item.as_text() {
             Some(text) => entry(text, item.at),
             // Not text, which decoding will report.
-            None => Entry::new(index.to_string(), item),
+            None => YamlEntry::new(index.to_string(), item),
         });
-    Node::new(Value::Mapping(entries.collect()), node.at)
+    YamlNode::new(Value::Mapping(entries.collect()), node.at)
 }
 
 /// `{a: 1.1.1.1, b: [2.2.2.2]}` as `[a=1.1.1.1, b=2.2.2.2]`.
-fn hosts(node: Node) -> Node {
+fn hosts(node: YamlNode) -> YamlNode {
     let Value::Mapping(mapping) = &node.value else {
         return node;
     };
     let mut items = Vec::new();
-    for Entry { key, value, .. } in &mapping.entries {
+    for YamlEntry { key, value, .. } in &mapping.entries {
         let addresses = value.as_sequence().unwrap_or(std::slice::from_ref(value));
         items.extend(addresses.iter().map(|address| match address.as_text() {
             Some(text) if key.len() <= MAX_HOST_NAME => {
-                Node::text(format!("{key}={text}"), address.at)
+                YamlNode::text(format!("{key}={text}"), address.at)
             }
             // Not a host and an address, which decoding will report.
             _ => address.clone(),
         }));
     }
-    Node::new(Value::Sequence(items), node.at)
+    YamlNode::new(Value::Sequence(items), node.at)
 }
 
 /// One value as a list of itself.
-fn listed(node: Node) -> Node {
+fn listed(node: YamlNode) -> YamlNode {
     match node.value {
         Value::Scalar(_) if !node.is_null() => {
             let at = node.at;
-            Node::new(Value::Sequence(vec![node]), at)
+            YamlNode::new(Value::Sequence(vec![node]), at)
         }
         _ => node,
     }
 }
 
 /// A quoted `1` and a plain one are the same.
-fn whole(node: &Node) -> Option<String> {
+fn whole(node: &YamlNode) -> Option<String> {
     let text = node.as_text().map(str::to_owned);
     text.or_else(|| Some(super::yaml::to_value(node).to_string()))
 }
 
 /// The target of `SOURCE:TARGET[:…]` or of the long form, whose target may be its source.
-pub(crate) fn volume_target(node: &Node) -> Option<String> {
+pub(crate) fn volume_target(node: &YamlNode) -> Option<String> {
     let target = match node.as_text() {
         Some(text) => text.split(':').take(2).last()?.to_owned(),
         None => member(node, "target").or_else(|| member(node, "source"))?,
@@ -286,7 +290,7 @@ pub(crate) fn volume_target(node: &Node) -> Option<String> {
 }
 
 /// `HOST=ADDRESS` and `HOST:ADDRESS` are the same.
-fn host_address(node: &Node) -> Option<String> {
+fn host_address(node: &YamlNode) -> Option<String> {
     let text = node.as_text()?;
     Some(match text.contains('=') {
         true => text.to_owned(),
@@ -294,22 +298,22 @@ fn host_address(node: &Node) -> Option<String> {
     })
 }
 
-fn before_colon(node: &Node) -> Option<String> {
+fn before_colon(node: &YamlNode) -> Option<String> {
     Some(node.as_text()?.split(':').next()?.to_owned())
 }
 
-fn file_target(node: &Node) -> Option<String> {
+fn file_target(node: &YamlNode) -> Option<String> {
     let name = node.as_text().map(str::to_owned);
     name.or_else(|| member(node, "target"))
         .or_else(|| member(node, "source"))
 }
 
-fn env_file_path(node: &Node) -> Option<String> {
+fn env_file_path(node: &YamlNode) -> Option<String> {
     node.as_text()
         .map(str::to_owned)
         .or_else(|| member(node, "path"))
 }
 
-fn member(node: &Node, key: &str) -> Option<String> {
+fn member(node: &YamlNode, key: &str) -> Option<String> {
     node.get(key)?.as_text().map(str::to_owned)
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::classify::KeyUse;
 use super::findings::Notice;
-use super::host_access::{Allowed, Class, Demand, class, demands};
+use super::host_access::{Allowed, Class, HostAccessDemand, class, demands};
 use super::resolve::Resolved;
 use super::spec::DeploymentSpec;
 use crate::error::Violation;
@@ -26,7 +26,7 @@ pub struct ValidateOutput {
 pub struct HostAccess {
     pub service: String,
     pub class: Class,
-    pub demands: Vec<Demand>,
+    pub demands: Vec<HostAccessDemand>,
 }
 
 /// What the services ask of their hosts where the nodes allow nothing by themselves.

@@ -14,7 +14,7 @@ pub(crate) struct At {
 }
 
 /// Something with the name it goes by, and the place to point at.
-pub(crate) struct Placed<T> {
+pub(crate) struct Positioned<T> {
     /// A service's or network's name; a port's number.
     pub(crate) name: String,
     pub(crate) path: String,

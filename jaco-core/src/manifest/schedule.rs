@@ -48,11 +48,20 @@ pub(crate) fn next(cron: &str, timezone: &str, after: Timestamp) -> Option<Times
     u64::try_from(next).ok().map(Timestamp)
 }
 
+/// The reason why a cron expression is rejected.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidCron {
+    #[error("{cron:?} never comes")]
+    NeverDue { cron: String },
+    #[error("{cron:?} is not a schedule of five fields, such as \"30 3 * * *\": {error}")]
+    Syntax {
+        cron: String,
+        error: croner::errors::CronError,
+    },
+}
+
 /// Checks the five fields.
-///
-/// # Errors
-/// What is wrong with `cron`, in words.
-pub(crate) fn check(cron: &str) -> Result<(), String> {
+pub(crate) fn check(cron: &str) -> Result<(), InvalidCron> {
     match parse(cron) {
         // As on February 30.
         Ok(parsed)
@@ -60,12 +69,15 @@ pub(crate) fn check(cron: &str) -> Result<(), String> {
                 .find_next_occurrence(&DateTime::UNIX_EPOCH, false)
                 .is_err() =>
         {
-            Err(format!("{cron:?} never comes"))
+            Err(InvalidCron::NeverDue {
+                cron: cron.to_owned(),
+            })
         }
         Ok(_) => Ok(()),
-        Err(error) => Err(format!(
-            "{cron:?} is not a schedule of five fields, such as \"30 3 * * *\": {error}"
-        )),
+        Err(error) => Err(InvalidCron::Syntax {
+            cron: cron.to_owned(),
+            error,
+        }),
     }
 }
 

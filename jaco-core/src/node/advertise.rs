@@ -18,14 +18,14 @@ pub struct Interface {
     /// As `ip link` shows it.
     pub name: String,
     /// What it is.
-    pub kind: Kind,
+    pub kind: InterfaceKind,
     /// Of both families.
     pub addresses: Vec<IpAddr>,
 }
 
 /// What an interface is, as far as other hosts are concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum InterfaceKind {
     /// A network card or an equivalent: a bond, a VLAN, the end of a veth pair in a namespace.
     Nic,
     /// A WireGuard network that is not JACO's.
@@ -36,7 +36,10 @@ pub enum Kind {
     Internal,
 }
 
-impl Kind {
+/// The former name of [`InterfaceKind`].
+pub use InterfaceKind as Kind;
+
+impl InterfaceKind {
     /// Reads the kernel's word for the kind of a link, which a physical card has not. A port of a
     /// bridge is the host's end of a container's link, or gave its addresses to the bridge.
     pub fn of(word: Option<&str>, is_port: bool) -> Self {
@@ -54,13 +57,13 @@ impl Kind {
 
 /// Which addresses come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
+enum AddressRank {
     Private,
     Overlay,
     Public,
 }
 
-impl fmt::Display for Class {
+impl fmt::Display for AddressRank {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Private => "private",
@@ -89,7 +92,7 @@ pub fn choose_with(
     mesh: MeshPool,
     takes_public: bool,
 ) -> Result<Ipv4Addr, Error> {
-    let mut candidates: Vec<(Class, Ipv4Addr, &str)> = Vec::new();
+    let mut candidates: Vec<(AddressRank, Ipv4Addr, &str)> = Vec::new();
     for interface in interfaces {
         let addresses = interface
             .addresses
@@ -109,7 +112,7 @@ pub fn choose_with(
         return Err(refused(&nothing_to_dial(interfaces), String::new()));
     };
     candidates.retain(|(class, ..)| *class == first);
-    if candidates.len() == 1 && (first != Class::Public || takes_public) {
+    if candidates.len() == 1 && (first != AddressRank::Public || takes_public) {
         return Ok(address);
     }
     let listed = candidates.iter();
@@ -118,7 +121,7 @@ pub fn choose_with(
         .collect();
     let listed = listed.join(", ");
     let problem = match first {
-        Class::Public => format!("this host has public addresses only: {listed}"),
+        AddressRank::Public => format!("this host has public addresses only: {listed}"),
         _ => format!("this host has several {first} addresses: {listed}"),
     };
     Err(refused(&problem, listed))
@@ -128,7 +131,7 @@ pub fn choose_with(
 pub fn outward(interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     let outer = interfaces
         .iter()
-        .filter(|it| it.kind != Kind::Internal && it.name != mesh::INTERFACE);
+        .filter(|it| it.kind != InterfaceKind::Internal && it.name != mesh::INTERFACE);
     let addresses = outer.flat_map(|interface| &interface.addresses).copied();
     addresses.filter(|address| !address.is_loopback()).collect()
 }
@@ -155,7 +158,7 @@ pub fn has(interfaces: &[Interface], address: IpAddr) -> bool {
 }
 
 /// What an address is worth; `None` when no other host could dial it.
-fn class(interface: &Interface, address: Ipv4Addr) -> Option<Class> {
+fn class(interface: &Interface, address: Ipv4Addr) -> Option<AddressRank> {
     if address.is_loopback() || address.is_link_local() || interface.name == mesh::INTERFACE {
         return None;
     }
@@ -163,17 +166,17 @@ fn class(interface: &Interface, address: Ipv4Addr) -> Option<Class> {
     // 100.64.0.0/10, which overlays take their addresses from.
     let is_shared = first == 100 && (64..128).contains(&second);
     match interface.kind {
-        Kind::Internal => None,
-        Kind::WireGuard => Some(Class::Overlay),
-        Kind::Tun | Kind::Nic if is_shared => Some(Class::Overlay),
-        Kind::Tun => None,
-        Kind::Nic if address.is_private() => Some(Class::Private),
-        Kind::Nic => Some(Class::Public),
+        InterfaceKind::Internal => None,
+        InterfaceKind::WireGuard => Some(AddressRank::Overlay),
+        InterfaceKind::Tun | InterfaceKind::Nic if is_shared => Some(AddressRank::Overlay),
+        InterfaceKind::Tun => None,
+        InterfaceKind::Nic if address.is_private() => Some(AddressRank::Private),
+        InterfaceKind::Nic => Some(AddressRank::Public),
     }
 }
 
 fn nothing_to_dial(interfaces: &[Interface]) -> String {
-    let nics = interfaces.iter().filter(|it| it.kind == Kind::Nic);
+    let nics = interfaces.iter().filter(|it| it.kind == InterfaceKind::Nic);
     let is_global = |address: &&IpAddr| match address {
         IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
         IpAddr::V4(_) => false,

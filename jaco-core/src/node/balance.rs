@@ -16,12 +16,15 @@ pub const RETRY_WINDOW: Duration = Duration::from_secs(10);
 
 /// What a node knows of one upstream at this moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct UpstreamLoad {
     /// Requests or connections under way.
     pub in_flight: u32,
     /// A connection failed a moment ago.
     pub ejected: bool,
 }
+
+/// The former name of [`UpstreamLoad`].
+pub use UpstreamLoad as Load;
 
 /// Chooses for a request: draws two upstreams with `random` and takes the less busy one, or the
 /// local one if they are equally busy. `tried` holds positions that must not be chosen again.
@@ -29,7 +32,7 @@ pub fn power_of_two(
     upstreams: &[Upstream],
     tried: &[usize],
     random: u64,
-    load: impl Fn(&Upstream) -> Load,
+    load: impl Fn(&Upstream) -> UpstreamLoad,
 ) -> Option<usize> {
     if tried.is_empty() && upstreams.len() > 1 {
         let (first, second) = two_of(upstreams.len(), random);
@@ -65,7 +68,7 @@ pub fn power_of_two(
 pub fn least_connections(
     upstreams: &[Upstream],
     tried: &[usize],
-    load: impl Fn(&Upstream) -> Load,
+    load: impl Fn(&Upstream) -> UpstreamLoad,
 ) -> Option<usize> {
     untried(upstreams, tried).into_iter().min_by_key(|&at| {
         let load = load(&upstreams[at]);
@@ -80,7 +83,7 @@ fn untried(upstreams: &[Upstream], tried: &[usize]) -> Vec<usize> {
 }
 
 /// The smaller is taken.
-fn rank(upstream: &Upstream, load: Load) -> (u32, bool) {
+fn rank(upstream: &Upstream, load: UpstreamLoad) -> (u32, bool) {
     (load.in_flight, !upstream.local)
 }
 
@@ -94,7 +97,7 @@ fn two_of(count: usize, random: u64) -> (usize, usize) {
 
 /// How an attempt to forward a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct AttemptFailure {
     /// Retries made before this attempt.
     pub retries: u8,
     /// Since the request came.
@@ -109,6 +112,9 @@ pub struct Failure {
     pub pooled: bool,
 }
 
+/// The former name of [`AttemptFailure`].
+pub use AttemptFailure as Failure;
+
 /// What to do about a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryDecision {
@@ -121,7 +127,7 @@ pub enum RetryDecision {
 }
 
 /// Decides on a failed attempt.
-pub fn after(failure: &Failure) -> RetryDecision {
+pub fn after(failure: &AttemptFailure) -> RetryDecision {
     let in_time = failure.retries < RETRIES && failure.elapsed < RETRY_WINDOW;
     let harmless = !failure.sent || failure.idempotent;
     if !(in_time && harmless && failure.replayable) {

@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+pub use super::labels::CLUSTER_LABEL;
+use super::labels::{DEPLOYMENT_LABEL, NETWORK_LABEL, SUBNET_LABEL};
 use crate::cluster::addresses::Scope;
 use crate::cluster::state::ClusterState;
 use crate::hash::sha256_hex;
 use crate::id::NodeName;
-
-/// The label that marks everything of one cluster.
-pub const CLUSTER_LABEL: &str = "jaco.cluster_id";
 
 /// One engine network.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,10 +45,13 @@ pub struct EngineChain {
 
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum BridgeAction {
     Ensure(Bridge),
     Remove(String),
 }
+
+/// The former name of [`BridgeAction`].
+pub use BridgeAction as Action;
 
 /// The name of the engine network of a scope.
 pub fn engine_name(scope: &Scope) -> String {
@@ -91,9 +93,9 @@ fn bridge(
         .map(|network| network.labels.clone())
         .unwrap_or_default();
     labels.insert(CLUSTER_LABEL.to_owned(), cluster.id.to_string());
-    labels.insert("jaco.deployment".to_owned(), scope.deployment.to_string());
-    labels.insert("jaco.network".to_owned(), scope.network.to_string());
-    labels.insert("jaco.subnet".to_owned(), subnet.to_string());
+    labels.insert(DEPLOYMENT_LABEL.to_owned(), scope.deployment.to_string());
+    labels.insert(NETWORK_LABEL.to_owned(), scope.network.to_string());
+    labels.insert(SUBNET_LABEL.to_owned(), subnet.to_string());
     Some(Bridge {
         engine_name: engine_name(scope),
         interface: interfaces.get(scope)?.clone(),
@@ -173,7 +175,7 @@ pub fn missing_chains(reason: &str) -> BTreeSet<EngineChain> {
 }
 
 /// What to do so that the node has exactly the desired networks.
-pub fn diff(desired: &BTreeMap<String, Bridge>, observed: &[ObservedBridge]) -> Vec<Action> {
+pub fn diff(desired: &BTreeMap<String, Bridge>, observed: &[ObservedBridge]) -> Vec<BridgeAction> {
     let mut actions = Vec::new();
     let is_right = |bridge: &Bridge| {
         observed.iter().any(|seen| {
@@ -184,11 +186,11 @@ pub fn diff(desired: &BTreeMap<String, Bridge>, observed: &[ObservedBridge]) -> 
     };
     for seen in observed {
         if !desired.get(&seen.engine_name).is_some_and(is_right) {
-            actions.push(Action::Remove(seen.engine_name.clone()));
+            actions.push(BridgeAction::Remove(seen.engine_name.clone()));
         }
     }
     let missing = desired.values().filter(|bridge| !is_right(bridge));
-    actions.extend(missing.cloned().map(Action::Ensure));
+    actions.extend(missing.cloned().map(BridgeAction::Ensure));
     actions
 }
 

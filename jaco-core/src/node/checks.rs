@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use crate::cluster::addresses::Scope;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
-use crate::node::bridges::{Action, ObservedBridge};
+use crate::node::bridges::{BridgeAction, ObservedBridge};
 use crate::node::firewall::Ruleset;
 use crate::node::mesh::{Peer, PeerAction, RouteAction};
 use crate::node::{bridges, firewall, mesh};
@@ -134,7 +134,7 @@ fn containers(
 pub fn differences(
     state: &ClusterState,
     node: &NodeName,
-    local: &firewall::Local,
+    local: &firewall::LocalFirewallInputs,
     resolve: impl Fn(&str) -> Option<IpAddr>,
     found: &Tables,
 ) -> Vec<String> {
@@ -153,8 +153,8 @@ pub fn differences(
     });
     let bridges = bridges::diff(&bridges::desired(state, node), &found.bridges);
     let bridges = bridges.iter().map(|action| match action {
-        Action::Ensure(bridge) => format!("network {} is missing", bridge.engine_name),
-        Action::Remove(name) => format!("network {name} is stale"),
+        BridgeAction::Ensure(bridge) => format!("network {} is missing", bridge.engine_name),
+        BridgeAction::Remove(name) => format!("network {name} is stale"),
     });
     let rules = firewall::desired(state, local, &resolve).unwrap_or_default();
     let rules = rules.differences(&found.ruleset);

@@ -7,8 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::bridges::{self, CLUSTER_LABEL};
+use super::bridges;
 use super::gates;
+use super::labels::{
+    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
+    SPEC_HASH_LABEL,
+};
+pub use super::labels::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
 use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
@@ -42,18 +47,9 @@ impl Desired {
     }
 }
 
-/// The label with the name of the deployment that a volume or container belongs to.
-pub const DEPLOYMENT_LABEL: &str = "jaco.deployment";
-/// The label with a volume's key in the compose file.
-pub const VOLUME_LABEL: &str = "jaco.volume_key";
-
-/// The label of containers whose data is in volumes that have a name of ours. The engine may remove
-/// the others with the container.
-pub const VOLUMES_LABEL: &str = "jaco.volumes";
-
 /// One thing to do for one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum ContainerAction {
     /// Stop and remove a container: not wanted, outdated, or in its replica's way.
     Remove {
         replica: ReplicaId,
@@ -63,11 +59,14 @@ pub enum Action {
     Start { replica: ReplicaId },
 }
 
-impl Action {
+/// The former name of [`ContainerAction`].
+pub use ContainerAction as Action;
+
+impl ContainerAction {
     /// The replica it is for.
     pub fn replica(&self) -> &ReplicaId {
         match self {
-            Action::Remove { replica, .. } | Action::Start { replica } => replica,
+            ContainerAction::Remove { replica, .. } | ContainerAction::Start { replica } => replica,
         }
     }
 }
@@ -92,7 +91,10 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, Des
 }
 
 /// What to do now. Replicas that still wait for a dependency have no action.
-pub fn diff(desired: &BTreeMap<ReplicaId, Desired>, observed: &[ObservedContainer]) -> Vec<Action> {
+pub fn diff(
+    desired: &BTreeMap<ReplicaId, Desired>,
+    observed: &[ObservedContainer],
+) -> Vec<ContainerAction> {
     let mut actions = BTreeMap::new();
     let mut present = BTreeMap::new();
     for container in observed {
@@ -103,7 +105,7 @@ pub fn diff(desired: &BTreeMap<ReplicaId, Desired>, observed: &[ObservedContaine
         if wanted.filter(stays).is_some() {
             present.insert(&container.replica, container);
         } else {
-            let action = Action::Remove {
+            let action = ContainerAction::Remove {
                 replica: container.replica.clone(),
                 container_id: container.id.clone(),
             };
@@ -122,7 +124,7 @@ pub fn diff(desired: &BTreeMap<ReplicaId, Desired>, observed: &[ObservedContaine
         if startable {
             actions.insert(
                 id.clone(),
-                Action::Start {
+                ContainerAction::Start {
                     replica: id.clone(),
                 },
             );
@@ -265,11 +267,11 @@ fn labels(
     let ours = [
         (CLUSTER_LABEL, cluster.to_string()),
         (DEPLOYMENT_LABEL, replica.deployment.to_string()),
-        ("jaco.service", replica.service.to_string()),
-        ("jaco.replica_id", replica.id.to_string()),
-        ("jaco.replica_index", replica.number.to_string()),
-        ("jaco.spec_hash", replica.spec_hash.to_string()),
-        ("jaco.generation", replica.generation.to_string()),
+        (SERVICE_LABEL, replica.service.to_string()),
+        (REPLICA_LABEL, replica.id.to_string()),
+        (REPLICA_INDEX_LABEL, replica.number.to_string()),
+        (SPEC_HASH_LABEL, replica.spec_hash.to_string()),
+        (GENERATION_LABEL, replica.generation.to_string()),
     ];
     labels.extend(ours.map(|(key, value)| (key.to_owned(), value)));
     labels

@@ -15,7 +15,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-pub use control::Local;
+pub use control::{Local, LocalFirewallInputs};
 use expression::{answers, equal, from, interface, ipv6, one_or_set, payload, prefix, to};
 pub use ruleset::{Ruleset, TABLE};
 
@@ -47,12 +47,12 @@ const BRIDGES: &str = "jaco-*";
 const LONGEST_COMMENT: usize = 120;
 
 /// The set of each scope.
-type Names<'a> = BTreeMap<&'a Scope, String>;
+type SetNames<'a> = BTreeMap<&'a Scope, String>;
 
 /// What this node's table should be. `None` before the cluster exists.
 pub fn desired(
     state: &ClusterState,
-    local: &Local,
+    local: &LocalFirewallInputs,
     resolve: impl Fn(&str) -> Option<IpAddr>,
 ) -> Option<Ruleset> {
     let cluster = state.cluster.as_ref()?;
@@ -91,7 +91,7 @@ pub fn desired(
 impl Ruleset {
     /// Between containers, before the engine's rules: before it can make a container's packet
     /// look like the node's own.
-    fn forward(&mut self, names: &Names<'_>, bridges: &BTreeMap<Scope, String>) {
+    fn forward(&mut self, names: &SetNames<'_>, bridges: &BTreeMap<Scope, String>) {
         self.chain("forward", "filter", "forward", -10);
         self.true_sources("forward", names, bridges);
         let v6 = vec![ipv6(), interface("oifname", "==", BRIDGES)];
@@ -122,7 +122,12 @@ impl Ruleset {
     }
 
     /// From containers to this host. Whatever else the host serves is not ours to close.
-    fn input(&mut self, names: &Names<'_>, bridges: &BTreeMap<Scope, String>, daemons: &[Value]) {
+    fn input(
+        &mut self,
+        names: &SetNames<'_>,
+        bridges: &BTreeMap<Scope, String>,
+        daemons: &[Value],
+    ) {
         self.chain("input", "filter", "input", -10);
         self.true_sources("input", names, bridges);
         let strangers = vec![
@@ -154,7 +159,12 @@ impl Ruleset {
 
     /// Drops packets with forged sources: those from a bridge must have an address of its network,
     /// and those with an address of a network or of the mesh must come from there.
-    fn true_sources(&mut self, chain: &str, names: &Names<'_>, bridges: &BTreeMap<Scope, String>) {
+    fn true_sources(
+        &mut self,
+        chain: &str,
+        names: &SetNames<'_>,
+        bridges: &BTreeMap<Scope, String>,
+    ) {
         let v6 = vec![ipv6(), interface("iifname", "==", BRIDGES)];
         self.rule(chain, "IPv6 of containers", v6, "drop");
         for (scope, name) in names {
@@ -185,7 +195,7 @@ impl Ruleset {
         }
     }
 
-    fn each_scope(&mut self, chain: &str, names: &Names<'_>) {
+    fn each_scope(&mut self, chain: &str, names: &SetNames<'_>) {
         for (scope, name) in names {
             self.rule(
                 chain,
@@ -207,7 +217,7 @@ impl Ruleset {
 
 /// What to do about a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum FirewallStep {
     /// It is as wanted.
     Nothing,
     /// Load it: the state asks for another one, or this daemon has just started.
@@ -216,14 +226,17 @@ pub enum Step {
     Repair(Vec<String>),
 }
 
+/// The former name of [`FirewallStep`].
+pub use FirewallStep as Step;
+
 /// What to do, from what is wanted, what was last verified and what is there.
-pub fn step(wanted: &Ruleset, verified: Option<&Ruleset>, found: &Ruleset) -> Step {
+pub fn step(wanted: &Ruleset, verified: Option<&Ruleset>, found: &Ruleset) -> FirewallStep {
     if wanted == found {
-        Step::Nothing
+        FirewallStep::Nothing
     } else if verified == Some(wanted) {
-        Step::Repair(wanted.differences(found))
+        FirewallStep::Repair(wanted.differences(found))
     } else {
-        Step::Load
+        FirewallStep::Load
     }
 }
 

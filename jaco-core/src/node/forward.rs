@@ -44,7 +44,7 @@ impl Upstreams {
 
 /// What came of asking one upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ForwardOutcome {
     /// No answer in time, no connection, or no DNS.
     Failed,
     /// An answer that did not fit into a datagram.
@@ -52,6 +52,9 @@ pub enum Outcome {
     /// An answer with this response code.
     Answered(u16),
 }
+
+/// The former name of [`ForwardOutcome`].
+pub use ForwardOutcome as Outcome;
 
 /// What to do then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,21 +153,21 @@ pub fn order(failed: &[Option<Duration>]) -> Vec<usize> {
 
 /// What an outcome means. A response code that says "not me" or "not now" moves on; that the
 /// name does not exist is an answer.
-pub fn after(outcome: Outcome) -> Next {
+pub fn after(outcome: ForwardOutcome) -> Next {
     const NO_ERROR: u16 = 0;
     const NX_DOMAIN: u16 = 3;
     match outcome {
-        Outcome::Truncated => Next::OverTcp,
-        Outcome::Answered(NO_ERROR | NX_DOMAIN) => Next::Final,
-        Outcome::Answered(_) | Outcome::Failed => Next::NextUpstream,
+        ForwardOutcome::Truncated => Next::OverTcp,
+        ForwardOutcome::Answered(NO_ERROR | NX_DOMAIN) => Next::Final,
+        ForwardOutcome::Answered(_) | ForwardOutcome::Failed => Next::NextUpstream,
     }
 }
 
 /// True when an upstream that gave this outcome is held back. One that answers, whatever it
 /// says, costs no time and keeps its place: the operator's order may mean that it alone knows
 /// some names.
-pub fn is_dead(outcome: Outcome) -> bool {
-    outcome == Outcome::Failed
+pub fn is_dead(outcome: ForwardOutcome) -> bool {
+    outcome == ForwardOutcome::Failed
 }
 
 /// How long a final answer may be kept, in seconds; zero means not at all. `answers` are the

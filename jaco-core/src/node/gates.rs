@@ -10,7 +10,7 @@ use crate::manifest::spec::{Condition, NetworkMode, Placement, ServiceSpec};
 
 /// One gate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Gate {
+pub struct DependencyGate {
     pub service: ServiceName,
     pub condition: Condition,
     /// What the service's replicas are, e.g. `running, pending`; `none` without any.
@@ -18,8 +18,11 @@ pub struct Gate {
     pub satisfied: bool,
 }
 
+/// The former name of [`DependencyGate`].
+pub use DependencyGate as Gate;
+
 /// The gates of a replica, in service order.
-pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<Gate> {
+pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> {
     let Some(service) = deployment.service_of(replica) else {
         return Vec::new();
     };
@@ -30,7 +33,7 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<Gate> {
         let up = peers
             .into_iter()
             .any(|peer| matches!(peer.state(), ReplicaState::Running | ReplicaState::Degraded));
-        gates.push(Gate {
+        gates.push(DependencyGate {
             service: with.clone(),
             condition: Condition::ServiceStarted,
             state: states(deployment, with),
@@ -41,7 +44,7 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<Gate> {
 }
 
 /// The gates that `depends_on` of a service puts before its next replica, wherever that runs.
-pub fn declared(deployment: &Deployment, service: &ServiceSpec) -> Vec<Gate> {
+pub fn declared(deployment: &Deployment, service: &ServiceSpec) -> Vec<DependencyGate> {
     let declared = service.depends_on.iter().filter(|(name, dependency)| {
         dependency.required || deployment.spec().services.contains_key(*name)
     });
@@ -50,7 +53,7 @@ pub fn declared(deployment: &Deployment, service: &ServiceSpec) -> Vec<Gate> {
         .collect()
 }
 
-fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> Gate {
+fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> DependencyGate {
     use ReplicaState::{Completed, Degraded, Running};
     let is_active = |r: &&Arc<Replica>| r.phase == Phase::Active;
     let active = || deployment.replicas_of(name).filter(is_active);
@@ -60,7 +63,7 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> Ga
         Condition::ServiceHealthy => any(&[Running]),
         Condition::ServiceCompletedSuccessfully => is_complete(deployment, name, active()),
     };
-    Gate {
+    DependencyGate {
         service: name.clone(),
         condition,
         state: states(deployment, name),

@@ -25,18 +25,21 @@ pub const SILENT_PORT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub const PROBES_IN_A_ROW: u32 = 2;
 
 /// Probes of one container's ports.
-pub type Probes = BTreeMap<u16, Probe>;
+pub type Probes = BTreeMap<u16, ProbeHistory>;
 
 /// How a port has answered so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Probe {
+pub struct ProbeHistory {
     /// Answered in a row, up to now.
     pub hits: u32,
     /// Refused in a row, up to now.
     pub misses: u32,
 }
 
-impl Probe {
+/// The former name of [`ProbeHistory`].
+pub use ProbeHistory as Probe;
+
+impl ProbeHistory {
     /// Takes in one more probe.
     pub fn note(&mut self, answered: bool) {
         *self = match answered {

@@ -19,7 +19,7 @@ use crate::id::{DeploymentName, Domain, NodeName, ServiceName};
 use crate::manifest::spec::Protocol;
 use crate::time::Timestamp;
 pub use upstreams::Upstream;
-use upstreams::{Frontend, Upstreams};
+use upstreams::{DeploymentUpstreams, Frontend};
 
 /// The default time for a replica to begin its response.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -163,7 +163,7 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
         .values()
         .filter(|deployment| !deployment.deleting)
     {
-        let upstreams = Upstreams::of(state, node, deployment);
+        let upstreams = DeploymentUpstreams::of(state, node, deployment);
         add_routes(&mut table, deployment, &upstreams);
         add_ports(&mut table, deployment, &upstreams);
     }
@@ -197,7 +197,11 @@ impl RouteTable {
     }
 }
 
-fn add_routes(table: &mut RouteTable, deployment: &Deployment, upstreams: &Upstreams<'_>) {
+fn add_routes(
+    table: &mut RouteTable,
+    deployment: &Deployment,
+    upstreams: &DeploymentUpstreams<'_>,
+) {
     for route in &deployment.spec().routes {
         let frontend = Frontend::Route(&route.domain, &route.path);
         table
@@ -241,7 +245,7 @@ fn add_certificates(table: &mut RouteTable, state: &ClusterState) {
     }
 }
 
-fn add_ports(table: &mut RouteTable, deployment: &Deployment, upstreams: &Upstreams<'_>) {
+fn add_ports(table: &mut RouteTable, deployment: &Deployment, upstreams: &DeploymentUpstreams<'_>) {
     for (name, service) in &deployment.spec().services {
         for port in &service.ports {
             let frontend = Frontend::Port(port.host, port.protocol);

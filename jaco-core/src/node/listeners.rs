@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use crate::backoff::Backoff;
+
 /// Descriptors that neither visitors nor callers of the API take: the log, the engine, the packet
 /// filter and the other members need them.
 pub const CONTROL_PLANE: usize = 512;
@@ -74,10 +76,7 @@ impl ConnectionLimits {
 
 /// How long a listener that failed to open so many times in a row waits: 1 s, 2 s, 4 s, …
 pub fn retry_after(failures: u32) -> Duration {
-    let doubled = 1_u64.checked_shl(failures.saturating_sub(1));
-    doubled.map_or(MAX_RETRY_DELAY, |seconds| {
-        Duration::from_secs(seconds).min(MAX_RETRY_DELAY)
-    })
+    Backoff::new(Duration::from_secs(1), MAX_RETRY_DELAY).delay(failures)
 }
 
 #[cfg(test)]

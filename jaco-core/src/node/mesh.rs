@@ -32,13 +32,16 @@ pub const KEEPALIVE: u16 = 25;
 
 /// What this node's end of the mesh should be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mesh {
+pub struct DesiredMesh {
     /// The node's own /32.
     pub address: Ipv4Addr,
     pub peers: BTreeMap<MeshKey, Peer>,
     /// What is let through the engine's own rules, and what is not.
     pub engine_rules: Vec<EngineRule>,
 }
+
+/// The former name of [`DesiredMesh`].
+pub use DesiredMesh as Mesh;
 
 /// Another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +68,7 @@ pub enum EngineRule {
     },
 }
 
-impl Mesh {
+impl DesiredMesh {
     /// The /32s that are routed into the mesh.
     pub fn routes(&self) -> BTreeSet<Ipv4Addr> {
         let peers = self.peers.values();
@@ -97,7 +100,7 @@ pub fn desired(
     state: &ClusterState,
     node: &NodeName,
     resolve: impl Fn(&str) -> Option<IpAddr>,
-) -> Option<Mesh> {
+) -> Option<DesiredMesh> {
     let me = state.nodes.get(node)?;
     let pools = pools(state)?;
     let mut behind: BTreeMap<&NodeName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
@@ -124,7 +127,7 @@ pub fn desired(
         ))
     });
     let bridges = bridges::desired(state, node);
-    Some(Mesh {
+    Some(DesiredMesh {
         address: me.mesh_address,
         peers: peers.collect(),
         engine_rules: engine_rules(&pools.0, pools.1, bridges.values()),
@@ -220,7 +223,7 @@ fn engine_rules<'a>(
 
 /// What turns the observed peers into the wanted ones; removals first, since an address belongs
 /// to one peer at a time.
-pub fn diff_peers(desired: &Mesh, observed: &[Peer]) -> Vec<PeerAction> {
+pub fn diff_peers(desired: &DesiredMesh, observed: &[Peer]) -> Vec<PeerAction> {
     let gone = observed
         .iter()
         .filter(|seen| !desired.peers.contains_key(&seen.key))
@@ -241,7 +244,7 @@ pub fn diff_peers(desired: &Mesh, observed: &[Peer]) -> Vec<PeerAction> {
 }
 
 /// What turns the observed routes into the wanted ones.
-pub fn diff_routes(desired: &Mesh, observed: &BTreeSet<Ipv4Addr>) -> Vec<RouteAction> {
+pub fn diff_routes(desired: &DesiredMesh, observed: &BTreeSet<Ipv4Addr>) -> Vec<RouteAction> {
     let wanted = desired.routes();
     let stale = observed.difference(&wanted).copied();
     let missing = wanted.difference(observed).copied();

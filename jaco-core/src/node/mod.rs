@@ -22,6 +22,7 @@ pub mod health;
 pub mod host;
 pub mod ingress;
 pub mod intervals;
+pub mod labels;
 pub mod listeners;
 pub mod mesh;
 pub mod protocol;

@@ -35,7 +35,7 @@ pub struct RequestKind {
 
 /// How a request is forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum UpstreamProtocol {
     /// Over HTTP/1.1.
     Http1,
     /// Over HTTP/2 if the replica answers it, otherwise over HTTP/1.1. The first attempt uses a
@@ -43,14 +43,17 @@ pub enum Protocol {
     H2c,
 }
 
+/// The former name of [`UpstreamProtocol`].
+pub use UpstreamProtocol as Protocol;
+
 /// Decides how a request is forwarded to a replica.
-pub fn choose(known: KnownProtocol, request: RequestKind) -> Protocol {
+pub fn choose(known: KnownProtocol, request: RequestKind) -> UpstreamProtocol {
     match known {
-        _ if !request.http2 => Protocol::Http1,
-        KnownProtocol::H2c => Protocol::H2c,
+        _ if !request.http2 => UpstreamProtocol::Http1,
+        KnownProtocol::H2c => UpstreamProtocol::H2c,
         // A server of HTTP/1.1 may react badly to a protocol that it does not know.
-        KnownProtocol::Unknown if request.grpc || request.not_understood => Protocol::H2c,
-        KnownProtocol::Unknown | KnownProtocol::Http1 => Protocol::Http1,
+        KnownProtocol::Unknown if request.grpc || request.not_understood => UpstreamProtocol::H2c,
+        KnownProtocol::Unknown | KnownProtocol::Http1 => UpstreamProtocol::Http1,
     }
 }
 

@@ -4,29 +4,33 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::backoff::Backoff;
 use crate::images::registries::RegistryCredentials;
 use crate::manifest::spec::PullPolicy;
 use crate::time::Timestamp;
 
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 
 /// The failures of pulls on one node, by image.
 #[derive(Clone, Debug, Default)]
 pub struct PullFailures {
-    failures: BTreeMap<String, Failure>,
+    failures: BTreeMap<String, PullFailure>,
     /// What they were pulled with.
     credentials: RegistryCredentials,
 }
 
 /// A pull that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct PullFailure {
     pub attempt: u32,
     pub next_retry_at: Timestamp,
     pub reason: String,
     /// The newest revision that asked; a newer one does not wait.
     pub revision: u64,
 }
+
+/// The former name of [`PullFailure`].
+pub use PullFailure as Failure;
 
 /// What a container's start has to do about its image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +47,7 @@ pub enum Fetch {
 
 /// An image as a replica needs it, and what is known of it on its node.
 #[derive(Clone, Copy, Debug)]
-pub struct Need<'a> {
+pub struct ImageNeed<'a> {
     /// Its reference.
     pub image: &'a str,
     /// When it is pulled.
@@ -56,6 +60,9 @@ pub struct Need<'a> {
     pub is_here: bool,
 }
 
+/// The former name of [`ImageNeed`].
+pub use ImageNeed as Need;
+
 impl PullFailures {
     /// Forgets all failures if credentials have changed: the lack of one may have been the reason.
     pub fn pull_with(&mut self, credentials: &RegistryCredentials) {
@@ -66,7 +73,7 @@ impl PullFailures {
     }
 
     /// What is to be done now. A policy of `always` means once a revision, not once a replica.
-    pub fn fetch(&self, need: Need<'_>, now: Timestamp) -> Fetch {
+    pub fn fetch(&self, need: ImageNeed<'_>, now: Timestamp) -> Fetch {
         // What was pulled may have been removed from the node since.
         let new_enough = need.policy != PullPolicy::Always || need.pulled_for >= need.revision;
         if need.is_here && new_enough {
@@ -83,7 +90,7 @@ impl PullFailures {
     }
 
     /// The failure that holds an image back now, if one does.
-    pub fn held(&self, image: &str, revision: u64, now: Timestamp) -> Option<&Failure> {
+    pub fn held(&self, image: &str, revision: u64, now: Timestamp) -> Option<&PullFailure> {
         let failure = self.failures.get(image)?;
         (failure.revision >= revision && failure.next_retry_at > now).then_some(failure)
     }
@@ -95,9 +102,9 @@ impl PullFailures {
             .get(image)
             .filter(|failure| failure.revision >= revision);
         let attempt = before.map_or(0, |failure| failure.attempt) + 1;
-        let failure = Failure {
+        let failure = PullFailure {
             attempt,
-            next_retry_at: now + backoff(attempt),
+            next_retry_at: now + BACKOFF.delay(attempt),
             reason: reason.to_owned(),
             revision,
         };
@@ -108,11 +115,6 @@ impl PullFailures {
     pub fn succeeded(&mut self, image: &str) {
         self.failures.remove(image);
     }
-}
-
-fn backoff(attempt: u32) -> Duration {
-    let doublings = attempt.saturating_sub(1).min(12);
-    Duration::from_secs(1 << doublings).min(MAX_RETRY_DELAY)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use super::containers::Desired;
 use super::gates;
 use super::health::{self, Probes};
 use super::intervals::RESYNC_INTERVAL;
-use super::pulls::{Failure, PullFailures};
+use super::pulls::{PullFailure, PullFailures};
 use super::replacement;
 use crate::cluster::command::Observed;
 use crate::cluster::deployment::{
@@ -37,7 +37,7 @@ pub enum Work {
 
 /// Everything besides the state that an observation is made from.
 #[derive(Clone, Debug, Default)]
-pub struct Local {
+pub struct LocalReportInputs {
     /// Containers by replica.
     pub containers: BTreeMap<ReplicaId, ObservedContainer>,
     /// Work in progress.
@@ -49,7 +49,7 @@ pub struct Local {
     /// Replicas that are paused while a volume of theirs is copied.
     pub paused: BTreeSet<ReplicaId>,
     /// The last start of each replica that the engine refused.
-    pub refused: BTreeMap<ReplicaId, Refusal>,
+    pub refused: BTreeMap<ReplicaId, StartRefusal>,
     /// Images that were fetched ahead, each with the newest revision that it was fetched for.
     pub fetched: BTreeMap<String, u64>,
     /// Since when no event of the engine was missed; none while it does not answer.
@@ -58,9 +58,12 @@ pub struct Local {
     pub unnamed: BTreeMap<ReplicaId, BTreeSet<String>>,
 }
 
+/// The former name of [`LocalReportInputs`].
+pub use LocalReportInputs as Local;
+
 /// A start that the engine refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct StartRefusal {
     /// One of a deployment that was deleted and comes again has the name and the generation of
     /// the one before it.
     placed_at: Timestamp,
@@ -68,10 +71,13 @@ pub struct Refusal {
     error: RuntimeError,
 }
 
-impl Local {
+/// The former name of [`StartRefusal`].
+pub use StartRefusal as Refusal;
+
+impl LocalReportInputs {
     /// Remembers that the engine refused a replica's start.
     pub fn note_refusal(&mut self, replica: &Replica, error: RuntimeError) {
-        let refusal = Refusal {
+        let refusal = StartRefusal {
             placed_at: replica.placed_at,
             generation: replica.generation,
             error,
@@ -98,7 +104,7 @@ impl Local {
 /// The observations that differ from what the state holds.
 pub fn changes(
     desired: &BTreeMap<ReplicaId, Desired>,
-    local: &Local,
+    local: &LocalReportInputs,
     now: Timestamp,
 ) -> Vec<Observed> {
     let changed = desired.values().filter_map(|wanted| {
@@ -132,7 +138,7 @@ pub fn repeated(desired: &BTreeMap<ReplicaId, Desired>) -> Vec<Observed> {
 }
 
 /// The state of the image of a replica's replacement.
-fn replacement(wanted: &Desired, local: &Local, now: Timestamp) -> Option<Replacement> {
+fn replacement(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Option<Replacement> {
     let next = replacement::next(&wanted.deployment, &wanted.replica)?;
     let (image, revision) = (next.container.reference(), wanted.deployment.current);
     let failure = local.pulls.held(&image, revision, now);
@@ -177,7 +183,7 @@ pub fn never_healthy(wanted: &Desired) -> Option<Observed> {
 }
 
 /// What the node sees of one replica; `None` when there is nothing new to say.
-fn observe(wanted: &Desired, local: &Local, now: Timestamp) -> Option<Observation> {
+fn observe(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Option<Observation> {
     let replica = &wanted.replica;
     let container = local.containers.get(&replica.id);
     let work = local.work.get(&replica.id);
@@ -311,7 +317,7 @@ fn refused(error: &RuntimeError) -> Cause {
     }
 }
 
-fn pull_failed(image: &str, failure: &Failure) -> Cause {
+fn pull_failed(image: &str, failure: &PullFailure) -> Cause {
     Cause {
         code: Some(ErrorCode::ImagePullFailed),
         message: format!(
@@ -348,7 +354,7 @@ fn gated(wanted: &Desired) -> Option<Cause> {
 /// needs it and the revision. Those that failed are left out until they are due.
 pub fn to_fetch<'a>(
     desired: &'a BTreeMap<ReplicaId, Desired>,
-    local: &Local,
+    local: &LocalReportInputs,
     now: Timestamp,
 ) -> BTreeMap<String, (&'a ServiceSpec, u64)> {
     let next = desired.values().filter_map(|wanted| {
@@ -364,7 +370,7 @@ pub fn to_fetch<'a>(
 /// How long the node waits before it checks its containers again, if nothing wakes it.
 pub fn next_check(
     desired: &BTreeMap<ReplicaId, Desired>,
-    local: &Local,
+    local: &LocalReportInputs,
     now: Timestamp,
 ) -> Duration {
     let starts = |wanted: &Desired| wanted.replica.state() == ReplicaState::Starting;
@@ -396,7 +402,7 @@ pub fn next_check(
 
 /// True when nothing local holds a start back: no failed pull that still waits, and no refusal
 /// of this very generation, which only the scheduler may try again.
-pub fn may_start(wanted: &Desired, local: &Local, now: Timestamp) -> bool {
+pub fn may_start(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> bool {
     let replica = &wanted.replica;
     if local.refusal(replica).is_some() {
         return false;

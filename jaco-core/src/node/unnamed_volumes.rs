@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::containers::{self, VOLUMES_LABEL};
+use super::containers;
+use super::labels::VOLUMES_LABEL;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Replica;
 use crate::cluster::state::ClusterState;

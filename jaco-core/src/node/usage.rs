@@ -11,7 +11,7 @@ use super::containers::Desired;
 pub use super::counters::Counters;
 use crate::cluster::Command;
 use crate::cluster::traffic::{Responses, Traffic};
-use crate::cluster::usage::Measured;
+use crate::cluster::usage::MeasuredUsage;
 use crate::id::{NodeName, ReplicaId};
 use crate::time::Timestamp;
 
@@ -54,7 +54,7 @@ pub fn report(
         let replica = &wanted.replica;
         let id = replica.observed.container_id.as_ref()?;
         let (before, now) = (earlier.containers.get(id)?, later.containers.get(id)?);
-        Some(Measured {
+        Some(MeasuredUsage {
             deployment: replica.deployment.clone(),
             replica: replica.id.clone(),
             used: now.since(before, passed)?,

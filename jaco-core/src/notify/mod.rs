@@ -16,7 +16,7 @@ use crate::cluster::command::Command;
 use crate::cluster::incidents::{Receiver, Told};
 use crate::cluster::state::ClusterState;
 use crate::id::ReceiverName;
-use crate::ports::webhook::Reply;
+use crate::ports::webhook::WebhookReply;
 use crate::time::Timestamp;
 
 /// Incidents that are told in one message. Chats cut off long ones.
@@ -83,8 +83,8 @@ fn first_words(reason: &str) -> String {
 /// # Errors
 /// Why not, in words that never hold the address: pages of errors often repeat it, so that only a
 /// single word such as Slack's `channel_is_archived` is passed on.
-pub fn verdict(reply: Result<Reply, String>) -> Result<(), String> {
-    let Reply { status, text } = reply?;
+pub fn verdict(reply: Result<WebhookReply, String>) -> Result<(), String> {
+    let WebhookReply { status, text } = reply?;
     if (200..300).contains(&status) {
         return Ok(());
     }
@@ -106,7 +106,7 @@ mod tests {
     fn a_refusal_is_told_without_the_address_that_a_page_of_errors_repeats() {
         let answers = |status, text: &str| {
             let text = text.to_owned();
-            verdict(Ok(Reply { status, text })).err()
+            verdict(Ok(WebhookReply { status, text })).err()
         };
         assert_eq!(answers(204, ""), None);
         let archived = Some("it answers 410, channel_is_archived".to_owned());

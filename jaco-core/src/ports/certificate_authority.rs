@@ -79,3 +79,16 @@ pub struct Refusal {
     /// The CA does not know the account, or no longer.
     pub unknown_account: bool,
 }
+
+impl Refusal {
+    /// Creates a refusal that is neither a rate limit nor about the account.
+    pub fn new(stage: Stage, reason: impl Into<String>) -> Self {
+        Self {
+            stage,
+            reason: reason.into(),
+            rate_limited: false,
+            retry_at: None,
+            unknown_account: false,
+        }
+    }
+}

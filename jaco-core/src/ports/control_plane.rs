@@ -26,7 +26,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind};
 use crate::secret::Secret;
 use crate::time::Timestamp;
-use crate::view::changes::Applied;
+use crate::view::changes::AppliedRevision;
 use crate::view::check::NetworkCheck;
 use crate::view::image::{ImageList, ImagePush};
 use crate::view::receiver::ReceiverTests;
@@ -175,7 +175,7 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         caller: &Caller,
         bundle: Bundle,
         options: DeployOptions,
-    ) -> Result<Applied, Error>;
+    ) -> Result<AppliedRevision, Error>;
 
     /// The hashes of the parts of images that this node has from earlier pushes.
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error>;

@@ -9,14 +9,17 @@ pub trait Webhook: Send + Sync + 'static {
     ///
     /// # Errors
     /// Why there is no answer, in words without the path: that is often a secret.
-    async fn post(&self, url: &str, json: String) -> Result<Reply, String>;
+    async fn post(&self, url: &str, json: String) -> Result<WebhookReply, String>;
 }
 
 /// The beginning of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reply {
+pub struct WebhookReply {
     /// The HTTP status.
     pub status: u16,
     /// The body, if it is short and text.
     pub text: String,
 }
+
+/// The former name of [`WebhookReply`].
+pub use WebhookReply as Reply;

@@ -8,7 +8,7 @@ use super::package::Package;
 use crate::cluster::addresses::Pool;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::error::Error;
-use crate::node::advertise::{Interface, Kind, choose_with};
+use crate::node::advertise::{Interface, InterfaceKind, choose_with};
 use crate::node::host::{ON_NFTABLES, USE_IPTABLES};
 use crate::release::{Version, architecture};
 use crate::time::Timestamp;
@@ -270,7 +270,7 @@ fn interfaces(json: &str) -> Vec<Interface> {
         let is_port = about["info_slave_kind"] == "bridge";
         Interface {
             name: link["ifname"].as_str().unwrap_or_default().to_owned(),
-            kind: Kind::of(about["info_kind"].as_str(), is_port),
+            kind: InterfaceKind::of(about["info_kind"].as_str(), is_port),
             addresses: addresses
                 .filter_map(|it| it["local"].as_str()?.parse().ok())
                 .collect(),

@@ -60,7 +60,7 @@ pub(super) fn plan(
     if !apart || is_moving(state, &source, now) {
         return Vec::new();
     }
-    let mut best: Option<Candidate<'_>> = None;
+    let mut best: Option<CandidateMove<'_>> = None;
     let mut skips = Vec::new();
     for deployment in state.deployments.values() {
         if unconverged.contains(&deployment.name) {
@@ -166,14 +166,14 @@ struct MoveContext<'a> {
 }
 
 /// A move that passes every gate.
-struct Candidate<'a> {
+struct CandidateMove<'a> {
     deployment: &'a Arc<Deployment>,
     replica: &'a Arc<Replica>,
     to: &'a NodeName,
     load: Load,
 }
 
-impl Candidate<'_> {
+impl CandidateMove<'_> {
     fn score(&self) -> u64 {
         self.load.relief - COST
     }
@@ -184,7 +184,7 @@ impl Candidate<'_> {
 }
 
 impl<'a> MoveContext<'a> {
-    fn candidate(&self, occupancy: &mut Occupancy) -> Result<Candidate<'a>, Skip> {
+    fn candidate(&self, occupancy: &mut Occupancy) -> Result<CandidateMove<'a>, Skip> {
         let services = &self.deployment.spec().services;
         let service = services.get(&self.replica.service).ok_or(Skip::Bound)?;
         if keeps_data(
@@ -216,7 +216,7 @@ impl<'a> MoveContext<'a> {
         footprint: Resources,
         relief: u64,
         occupancy: &mut Occupancy,
-    ) -> Result<Candidate<'a>, Skip> {
+    ) -> Result<CandidateMove<'a>, Skip> {
         let name = &self.replica.service;
         let demand = Demand {
             deployment: self.deployment,
@@ -258,7 +258,7 @@ impl<'a> MoveContext<'a> {
             } else if target_after >= CEILING {
                 reason = Skip::TargetsFull;
             } else {
-                return Ok(Candidate {
+                return Ok(CandidateMove {
                     deployment: self.deployment,
                     replica: self.replica,
                     to: &node.node.name,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::backoff::Backoff;
 use crate::cluster::deployment::{Phase, Replica, ReplicaState};
 use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
 use crate::time::Timestamp;
@@ -44,7 +45,7 @@ pub fn is_exhausted(replica: &Replica, service: &ServiceSpec) -> bool {
 fn wait(consecutive: u32) -> Duration {
     match consecutive {
         0 => Duration::ZERO,
-        n => Duration::from_secs(1 << (n - 1).min(6)),
+        n => Backoff::new(Duration::from_secs(1), Duration::from_secs(64)).delay(n),
     }
 }
 

@@ -22,11 +22,11 @@ const WRONG_AFTER: Duration = Duration::from_secs(3_600);
 pub(super) struct Timetable {
     /// What they were found in.
     spec: Option<Arc<DeploymentSpec>>,
-    runs: BTreeMap<ServiceName, Run>,
+    runs: BTreeMap<ServiceName, ScheduledRun>,
 }
 
 #[derive(Clone, Debug)]
-struct Run {
+struct ScheduledRun {
     /// Until when the runs of its schedule were begun.
     begun: Timestamp,
     next: Option<Timestamp>,
@@ -45,7 +45,7 @@ impl Timetable {
                 None => spec.services.get(service)?.schedule.as_ref()?.next(*begun),
             };
             let begun = *begun;
-            Some((service.clone(), Run { begun, next }))
+            Some((service.clone(), ScheduledRun { begun, next }))
         };
         self.runs = deployment.scheduled.iter().filter_map(run).collect();
         self.spec = Some(Arc::clone(spec));
@@ -57,7 +57,7 @@ impl Timetable {
         deployment: &'a DeploymentName,
         now: Timestamp,
     ) -> impl Iterator<Item = Step> + 'a {
-        let is_due = move |run: &Run| run.at(now).is_some_and(|at| at <= now);
+        let is_due = move |run: &ScheduledRun| run.at(now).is_some_and(|at| at <= now);
         let due = self.runs.iter().filter(move |(_, run)| is_due(run));
         due.map(move |(service, run)| Step::Run {
             deployment: deployment.clone(),
@@ -73,7 +73,7 @@ impl Timetable {
     }
 }
 
-impl Run {
+impl ScheduledRun {
     fn at(&self, now: Timestamp) -> Option<Timestamp> {
         match self.is_wrong(now) {
             true => Some(now),

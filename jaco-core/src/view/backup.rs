@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::backup::schedule::{Attempts, BackupSchedule, Rhythm};
+use crate::cluster::backup::schedule::{BackupAttempts, BackupSchedule, Rhythm};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
 use crate::node::blocks;
@@ -83,7 +83,7 @@ pub fn scheduled(state: &ClusterState) -> ScheduledBackups {
 fn member(
     schedule: &BackupSchedule,
     node: &NodeName,
-    own: Attempts,
+    own: BackupAttempts,
     now: Timestamp,
 ) -> MemberBackup {
     let (last, failure) = (own.last, own.failure);

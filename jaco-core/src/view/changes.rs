@@ -15,7 +15,7 @@ pub struct Change {
     /// `service`, `route` or `port`.
     pub kind: String,
     pub name: String,
-    pub action: Action,
+    pub action: ChangeAction,
     /// For a changed service: which of its keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
@@ -27,15 +27,18 @@ pub struct Change {
 /// What happens to a thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Action {
+pub enum ChangeAction {
     Added,
     Changed,
     Removed,
 }
 
+/// The former name of [`ChangeAction`].
+pub use ChangeAction as Action;
+
 /// The answer to `jaco apply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
+pub struct AppliedRevision {
     pub deployment: crate::id::DeploymentName,
     pub revision: u64,
     pub changed: bool,
@@ -47,7 +50,10 @@ pub struct Applied {
     pub converged: Option<bool>,
 }
 
-impl Applied {
+/// The former name of [`AppliedRevision`].
+pub use AppliedRevision as Applied;
+
+impl AppliedRevision {
     /// What a command that makes a revision is answered with.
     ///
     /// # Errors
@@ -91,19 +97,19 @@ pub fn changes(old: Option<&DeploymentSpec>, new: &DeploymentSpec) -> Vec<Change
     found
 }
 
-type Named = BTreeMap<String, BTreeMap<String, Value>>;
+type ItemsByName = BTreeMap<String, BTreeMap<String, Value>>;
 
-fn compare(kind: &str, old: &Named, new: &Named) -> Vec<Change> {
+fn compare(kind: &str, old: &ItemsByName, new: &ItemsByName) -> Vec<Change> {
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let change = |name: &String| {
         let number = |fields: &BTreeMap<String, Value>| fields.get("replicas")?.as_u64();
         let replicas = old.get(name).zip(new.get(name));
         let replicas = replicas.and_then(|(old, new)| Some([number(old)?, number(new)?]));
         let (action, keys) = match (old.get(name), new.get(name)) {
-            (None, _) => (Action::Added, Vec::new()),
-            (_, None) => (Action::Removed, Vec::new()),
+            (None, _) => (ChangeAction::Added, Vec::new()),
+            (_, None) => (ChangeAction::Removed, Vec::new()),
             (Some(old), Some(new)) if old == new => return None,
-            (Some(old), Some(new)) => (Action::Changed, differing(old, new)),
+            (Some(old), Some(new)) => (ChangeAction::Changed, differing(old, new)),
         };
         Some(Change {
             kind: kind.to_owned(),
@@ -131,7 +137,7 @@ fn fields(value: &impl Serialize) -> BTreeMap<String, Value> {
     }
 }
 
-fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> Named {
+fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> ItemsByName {
     let flat = |service: &ServiceSpec| {
         let mut flat = fields(service);
         flat.extend(fields(&service.container));
@@ -147,7 +153,7 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> N
         .collect()
 }
 
-fn routes(spec: &DeploymentSpec) -> Named {
+fn routes(spec: &DeploymentSpec) -> ItemsByName {
     let named = spec
         .routes
         .iter()
@@ -155,7 +161,7 @@ fn routes(spec: &DeploymentSpec) -> Named {
     named.collect()
 }
 
-fn ports(spec: &DeploymentSpec) -> Named {
+fn ports(spec: &DeploymentSpec) -> ItemsByName {
     let each = spec.services.iter().flat_map(|(name, service)| {
         service.ports.iter().map(move |port| {
             let mut fields = fields(port);

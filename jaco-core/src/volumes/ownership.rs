@@ -10,8 +10,7 @@ use crate::id::{DeploymentName, NodeName, is_dns_label};
 use crate::manifest::host_access::Granted;
 use crate::manifest::is_same_path;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
-use crate::node::bridges::CLUSTER_LABEL;
-use crate::node::containers::{DEPLOYMENT_LABEL, VOLUME_LABEL};
+use crate::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 use crate::ports::volume_store::LocalVolume;
 
 /// Returns true if a deployment may use the existing volume with these labels as `volume`.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::certs::{Action, awaited_index, plan, wake};
+use jaco_core::certs::{CertAction, awaited_index, plan, wake};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{CertState, Environment, Stage, backoff};
@@ -37,12 +37,12 @@ fn regression_endless_promoting_is_one_promotion_in_a_thousand_ticks_of_a_slow_c
     let settings = settings();
     let (mut promotions, mut changes) = (0, vec![state(&cluster)]);
     // Every answer of the CA takes forty ticks of ten seconds.
-    let mut pending: Option<(usize, Action)> = None;
+    let mut pending: Option<(usize, CertAction)> = None;
     for tick in 0..1_000 {
         cluster.now = cluster.now + Duration::from_secs(10);
         let busy: BTreeSet<Domain> = pending.iter().map(|_| domain()).collect();
         for action in plan(&cluster.state, &settings, &busy, cluster.now) {
-            if let Action::Order {
+            if let CertAction::Order {
                 environment: Environment::Prod,
                 ..
             } = action
@@ -81,7 +81,7 @@ fn regression_an_outage_of_production_is_met_with_backoff_across_leaders() {
     let mut attempts = Vec::new();
     while cluster.now < begin + MINUTE * 360 {
         for action in planned(&cluster, &settings) {
-            let Action::Order {
+            let CertAction::Order {
                 after,
                 environment: Environment::Prod,
                 ..
@@ -145,7 +145,7 @@ fn regression_a_ca_is_told_only_once_every_live_node_has_the_challenge() {
     }
     let planned = planned(&cluster, &settings());
     assert!(
-        matches!(planned[..], [Action::Complete { .. }]),
+        matches!(planned[..], [CertAction::Complete { .. }]),
         "{planned:?}"
     );
 }
@@ -167,7 +167,7 @@ fn a_node_that_is_not_heard_of_is_not_waited_for_and_one_that_is_only_for_a_whil
     assert_eq!(planned(&cluster, &settings()), []);
     let mut late = cluster.clone();
     late.now = late.now + MINUTE * 5;
-    let Action::Commit(command) = planned(&late, &settings()).remove(0) else {
+    let CertAction::Commit(command) = planned(&late, &settings()).remove(0) else {
         panic!("the order is given up");
     };
     late.must(command);
@@ -225,15 +225,16 @@ proptest! {
             acknowledge(&mut cluster);
             for action in planned(&cluster, &settings) {
                 let environment = match &action {
-                    Action::Order { environment, .. } => {
+                    CertAction::Order { environment, .. } => {
                         prop_assert!(cluster.now >= not_before);
                         *environment
                     }
-                    Action::Complete { order, .. } => order.environment,
+                    CertAction::Complete { order, .. } => order.environment,
                     _ => Environment::Prod,
                 };
                 let after = certificate(&cluster).steps;
-                let renews = matches!(action, Action::AskRenewal { .. } | Action::Commit(_));
+                let renews =
+                    matches!(action, CertAction::AskRenewal { .. } | CertAction::Commit(_));
                 match kind {
                     0 | 1 if !renews => {
                         in_a_row += 1;
@@ -243,7 +244,7 @@ proptest! {
                         step(&mut cluster, after, failed(environment, retry));
                     }
                     _ => {
-                        let completes = matches!(action, Action::Complete { .. });
+                        let completes = matches!(action, CertAction::Complete { .. });
                         let command = answer(&cluster, &action).unwrap();
                         cluster.must(command);
                         if completes {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jaco_core::certs::{
-    Action, Leaf, PRODUCTION, Probed, STAGING, Settings, check, expiring, is_conclusive, plan,
-    probe_answer, retry_after, verdict, wake,
+    CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, check, expiring, is_conclusive,
+    plan, probe_answer, retry_after, verdict, wake,
 };
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
@@ -52,7 +52,7 @@ fn a_certificate_is_renewed_at_two_thirds_of_its_life_or_in_the_cas_window() {
 fn renews(cluster: &Cluster) -> Option<Environment> {
     let mut planned = planned(cluster, &settings()).into_iter();
     planned.find_map(|action| match action {
-        Action::Order { environment, .. } => Some(environment),
+        CertAction::Order { environment, .. } => Some(environment),
         _ => None,
     })
 }
@@ -100,11 +100,11 @@ fn an_expired_certificate_is_served_until_it_is_replaced() {
     let mut cluster = shop();
     issue(&mut cluster, &settings());
     cluster.now = certificate(&cluster).served.clone().unwrap().not_after;
-    let off = Settings {
+    let off = CertSettings {
         enabled: false,
         ..settings()
     };
-    let Action::Commit(command) = planned(&cluster, &off).remove(0) else {
+    let CertAction::Commit(command) = planned(&cluster, &off).remove(0) else {
         panic!("it expires");
     };
     let newest = certificate(&cluster).served.clone();
@@ -128,7 +128,7 @@ fn an_expired_certificate_is_served_until_it_is_replaced() {
 
 #[test]
 fn nothing_is_asked_when_acme_is_switched_off() {
-    let off = Settings::new(false, "", "", false);
+    let off = CertSettings::new(false, "", "", false);
     assert_eq!(planned(&shop(), &off), []);
 }
 
@@ -150,9 +150,9 @@ fn only_lets_encrypt_is_staged_and_not_when_it_is_skipped() {
         ("", true, false),
         ("https://ca.test/dir", false, false),
     ] {
-        let settings = Settings::new(true, ca, "", skip);
+        let settings = CertSettings::new(true, ca, "", skip);
         assert_eq!(settings.staging.is_some(), staged, "{ca} {skip}");
-        let Action::Order {
+        let CertAction::Order {
             environment,
             account,
             preflight,
@@ -176,7 +176,7 @@ fn each_contact_of_each_directory_has_one_account_of_its_own() {
     cluster.deploy(own).unwrap();
     let first = planned(&cluster, &settings());
     let contacts = first.iter().map(|action| {
-        let Action::Register { account, .. } = action else {
+        let CertAction::Register { account, .. } = action else {
             panic!("an account");
         };
         account.contact.clone().unwrap()
@@ -184,14 +184,20 @@ fn each_contact_of_each_directory_has_one_account_of_its_own() {
     let contacts: Vec<String> = contacts.collect();
     assert_eq!(contacts, ["ops@example.com", "b@example.com"]);
     // While one is being made nobody else asks for it.
-    let busy: BTreeSet<Domain> = first.iter().filter_map(Action::domain).cloned().collect();
+    let busy: BTreeSet<Domain> = first
+        .iter()
+        .filter_map(CertAction::domain)
+        .cloned()
+        .collect();
     assert_eq!(plan(&cluster.state, &settings(), &busy, cluster.now), []);
     for action in first {
         let command = answer(&cluster, &action).unwrap();
         cluster.must(command);
     }
     let second = planned(&cluster, &settings());
-    let orders = second.iter().filter(|a| matches!(a, Action::Order { .. }));
+    let orders = second
+        .iter()
+        .filter(|a| matches!(a, CertAction::Order { .. }));
     assert_eq!(orders.count(), 3);
 }
 
@@ -223,7 +229,7 @@ fn an_account_that_the_ca_lost_is_made_anew() {
             credentials_sealed: credentials.to_owned(),
         });
         let first = planned(&cluster, &settings()).remove(0);
-        assert_eq!(matches!(first, Action::Register { .. }), gone);
+        assert_eq!(matches!(first, CertAction::Register { .. }), gone);
     }
 }
 
@@ -275,7 +281,11 @@ fn only_so_many_domains_are_worked_on_at_once() {
     cluster.deploy(spec("many", &names)).unwrap();
     let first = planned(&cluster, &settings());
     assert_eq!(first.len(), 8);
-    let busy: BTreeSet<Domain> = first.iter().filter_map(Action::domain).cloned().collect();
+    let busy: BTreeSet<Domain> = first
+        .iter()
+        .filter_map(CertAction::domain)
+        .cloned()
+        .collect();
     assert_eq!(plan(&cluster.state, &settings(), &busy, cluster.now), []);
 }
 

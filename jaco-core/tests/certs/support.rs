@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::certs::{Action, PRODUCTION, RenewalAdvice, STAGING, Settings, plan, renewal};
+use jaco_core::certs::{
+    CertAction, CertSettings, PRODUCTION, RenewalAdvice, STAGING, plan, renewal,
+};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::certs::{
@@ -19,8 +21,8 @@ pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 
-pub(crate) fn settings() -> Settings {
-    Settings::new(true, "", "ops@example.com", false)
+pub(crate) fn settings() -> CertSettings {
+    CertSettings::new(true, "", "ops@example.com", false)
 }
 
 pub(crate) fn spec(name: &str, domains: &[&str]) -> DeploymentSpec {
@@ -73,7 +75,7 @@ pub(crate) fn state(cluster: &Cluster) -> CertState {
 }
 
 /// The plan of a leader that does nothing else.
-pub(crate) fn planned(cluster: &Cluster, settings: &Settings) -> Vec<Action> {
+pub(crate) fn planned(cluster: &Cluster, settings: &CertSettings) -> Vec<CertAction> {
     plan(&cluster.state, settings, &BTreeSet::new(), cluster.now)
 }
 
@@ -118,15 +120,15 @@ pub(crate) fn failed(environment: Environment, retry_at: Option<Timestamp>) -> C
 }
 
 /// A CA that never fails: what it makes of an action, as the driver would report it.
-pub(crate) fn answer(cluster: &Cluster, action: &Action) -> Option<Command> {
+pub(crate) fn answer(cluster: &Cluster, action: &CertAction) -> Option<Command> {
     let (domain, after, step) = match action {
-        Action::Register { account, .. } => {
+        CertAction::Register { account, .. } => {
             return Some(Command::AcmeAccount {
                 account: account.clone(),
                 credentials_sealed: "sealed".to_owned(),
             });
         }
-        Action::Order {
+        CertAction::Order {
             domain,
             after,
             environment,
@@ -146,14 +148,14 @@ pub(crate) fn answer(cluster: &Cluster, action: &Action) -> Option<Command> {
             };
             (domain, after, step)
         }
-        Action::Complete { domain, after, .. } => {
+        CertAction::Complete { domain, after, .. } => {
             (domain, after, issued(cluster.now, &format!("{after}")))
         }
-        Action::AskRenewal { domain, after, .. } => {
+        CertAction::AskRenewal { domain, after, .. } => {
             let none = renewal(&Renewal::default(), Some(RenewalAdvice::None), cluster.now);
             (domain, after, CertStep::Renewal(none))
         }
-        Action::Commit(command) => return Some(command.clone()),
+        CertAction::Commit(command) => return Some(command.clone()),
     };
     Some(Command::Certificate {
         domain: domain.clone(),
@@ -163,7 +165,7 @@ pub(crate) fn answer(cluster: &Cluster, action: &Action) -> Option<Command> {
 }
 
 /// Carries everything out until nothing is planned.
-pub(crate) fn issue(cluster: &mut Cluster, settings: &Settings) {
+pub(crate) fn issue(cluster: &mut Cluster, settings: &CertSettings) {
     for _ in 0..20 {
         for action in planned(cluster, settings) {
             let command = answer(cluster, &action).unwrap();

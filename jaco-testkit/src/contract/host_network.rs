@@ -126,8 +126,8 @@ fn ruleset(nodes: usize) -> Ruleset {
     firewall::desired(&cluster.state, &local(), somewhere).expect("there is a cluster")
 }
 
-fn local() -> firewall::Local {
-    firewall::Local {
+fn local() -> firewall::LocalFirewallInputs {
+    firewall::LocalFirewallInputs {
         deny: Block::read("169.254.169.254").into_iter().collect(),
         control_ports: vec![7_000, 7_001],
         allow: Block::read("2001:db8::/32").into_iter().collect(),

@@ -6,8 +6,8 @@ use jaco_core::cluster::deployment::Phase;
 use jaco_core::cluster::{ClusterState, volumes};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::ServiceKind;
-use jaco_core::node::containers::{Action, Desired};
-use jaco_core::node::report::{self, Local, Work};
+use jaco_core::node::containers::{ContainerAction, Desired};
+use jaco_core::node::report::{self, LocalReportInputs, Work};
 use jaco_core::node::unnamed_volumes::{self, UnnamedVolumes};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer, PullProgress};
@@ -82,7 +82,7 @@ const LONG_JOB: usize = 80;
 /// What the daemon of a node knows and keeps when its engine works for it.
 pub struct Host<'a> {
     pub state: &'a ClusterState,
-    pub local: &'a mut Local,
+    pub local: &'a mut LocalReportInputs,
     pub unnamed: &'a mut UnnamedVolumes,
 }
 
@@ -132,16 +132,16 @@ impl Engine {
     /// Begins an action unless its replica has work already, as the daemon's driver does.
     pub fn begin(
         &mut self,
-        action: Action,
+        action: ContainerAction,
         desired: &BTreeMap<ReplicaId, Desired>,
-        local: &mut Local,
+        local: &mut LocalReportInputs,
         moment: &mut Moment<'_>,
     ) {
         if local.work.contains_key(action.replica()) || self.tasks.contains_key(action.replica()) {
             return;
         }
         match action {
-            Action::Remove {
+            ContainerAction::Remove {
                 replica,
                 container_id,
             } => {
@@ -150,7 +150,7 @@ impl Engine {
                 local.work.insert(replica.clone(), Work::Removing);
                 self.tasks.insert(replica, Task { until, job });
             }
-            Action::Start { replica } => {
+            ContainerAction::Start { replica } => {
                 let wanted = &desired[&replica];
                 if report::may_start(wanted, local, moment.now) {
                     let (until, job) = (
@@ -180,7 +180,7 @@ impl Engine {
     pub fn fetch_ahead(
         &mut self,
         desired: &BTreeMap<ReplicaId, Desired>,
-        local: &mut Local,
+        local: &mut LocalReportInputs,
         moment: &mut Moment<'_>,
     ) {
         for (image, (service, revision)) in report::to_fetch(desired, local, moment.now) {

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::members::{self, Action, CaughtUp};
+use jaco_core::cluster::members::{self, CaughtUp, MembershipAction};
 use jaco_core::id::MemberId;
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 
@@ -261,7 +261,7 @@ impl Simulation {
             now,
         );
         let conditions = actions.into_iter().filter_map(|action| match action {
-            Action::SetCondition { node, condition } => {
+            MembershipAction::SetCondition { node, condition } => {
                 Some(Command::NodeCondition { node, condition })
             }
             _ => None,

@@ -8,7 +8,7 @@ use jaco_core::cluster::{ClusterState, Command, Entry, Proposal, apply};
 use jaco_core::id::{Identity, NodeName};
 use jaco_core::node::containers;
 use jaco_core::node::contents::StoredContent;
-use jaco_core::node::report::{self, Local};
+use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::node::unnamed_volumes::UnnamedVolumes;
 use jaco_core::scheduler::{Planner, barrier, decide};
 use jaco_core::time::Timestamp;
@@ -78,7 +78,7 @@ pub struct SimNode {
     pub checked: usize,
     number: usize,
     planner: Planner,
-    local: Local,
+    local: LocalReportInputs,
     reported_at: u64,
     beat_at: u64,
 }
@@ -100,7 +100,7 @@ impl SimNode {
             unnamed: UnnamedVolumes::default(),
             checked: 0,
             planner: Planner::default(),
-            local: Local::default(),
+            local: LocalReportInputs::default(),
             reported_at: 0,
             beat_at: 0,
         }
@@ -258,7 +258,7 @@ impl SimNode {
         self.up = false;
         self.raft = std::mem::take(&mut self.raft).restarted(self.number - 1);
         self.planner = Planner::default();
-        self.local = Local::default();
+        self.local = LocalReportInputs::default();
         self.engine.abandoned(random);
     }
 
@@ -267,7 +267,7 @@ impl SimNode {
         self.up = true;
         self.clock.restart(step);
         self.raft.heard = (0..members).map(|other| (other, step)).collect();
-        self.local = Local::default();
+        self.local = LocalReportInputs::default();
         self.state = ledger.start.clone();
         self.checked = ledger.forgotten();
     }

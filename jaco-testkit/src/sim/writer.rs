@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jaco_core::certs::{self, Action, Settings};
+use jaco_core::certs::{self, CertAction, CertSettings};
 use jaco_core::cluster::certs::{CertStep, Stage};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::contents::{is_safe, plan};
@@ -108,14 +108,14 @@ impl Simulation {
 /// What a leader writes about certificates, of which the CA refuses every one: the domain waits
 /// longer and longer for its next attempt.
 pub(super) fn ask_ca(state: &ClusterState, now: Timestamp) -> Vec<Command> {
-    let settings = Settings::new(true, "https://ca.test/directory", "", true);
+    let settings = CertSettings::new(true, "https://ca.test/directory", "", true);
     let actions = certs::plan(state, &settings, &BTreeSet::new(), now);
     let answer = |action| match action {
-        Action::Register { account, .. } => Some(Command::AcmeAccount {
+        CertAction::Register { account, .. } => Some(Command::AcmeAccount {
             account,
             credentials_sealed: String::new(),
         }),
-        Action::Order {
+        CertAction::Order {
             domain,
             after,
             environment,

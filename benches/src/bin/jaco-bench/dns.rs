@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_adapters::dns::{HickoryDns, Settings};
+use jaco_adapters::dns::{DnsSettings, HickoryDns};
 use jaco_adapters::metrics::Metrics;
 use jaco_benches::peer::{Running, free_port, install, setting, start};
 use jaco_benches::{Row, median};
@@ -86,7 +86,7 @@ fn published(cluster: &Cluster) -> Zones {
 }
 
 pub(crate) fn serve(port: u16) -> Result<()> {
-    let responder = HickoryDns::start(Settings {
+    let responder = HickoryDns::start(DnsSettings {
         meter: Arc::new(Metrics::new()),
         port,
         upstreams: Vec::new(),

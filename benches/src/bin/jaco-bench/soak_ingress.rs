@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use jaco_adapters::ingress::{HyperIngress, Limits};
+use jaco_adapters::ingress::{HyperIngress, IngressLimits};
 use jaco_benches::front::{Ours, PLAIN, backend, one_worker, start_here, start_with};
 use jaco_benches::peer::{install, setting};
 use jaco_core::id::Domain;
@@ -288,9 +288,9 @@ fn hostile_clients(backend: u16) -> Result<u64> {
     const SLOW: usize = 500;
     const LARGE: usize = 200;
     let ours = Ours::new(backend)?;
-    let limits = Limits {
+    let limits = IngressLimits {
         header_read: Duration::from_secs(1),
-        ..Limits::default()
+        ..IngressLimits::default()
     };
     let ingress: HyperIngress = start_with(&ours, limits)?;
     ingress.publish(Arc::new(ours.table()?));

@@ -15,7 +15,7 @@ use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::use_cases::{PlanQuery, UseCases, decode_bundle};
 use jaco_core::view;
 use jaco_core::view::cert::CertList;
-use jaco_core::view::changes::Applied;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::network::NetworkDetail;
@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
-use super::streams::Documents;
+use super::streams::JsonStream;
 use super::turns::{MANIFEST_TURNS, ManifestExecutor};
 use super::{Api, backlog, given, refuse};
 use crate::api::archive::Received;
@@ -39,7 +39,7 @@ use crate::transport::proto::v1::deploy_server::Deploy;
 
 #[async_trait]
 impl Deploy for Api {
-    async fn apply(&self, request: Request<proto::ApplyRequest>) -> JsonReply<Applied> {
+    async fn apply(&self, request: Request<proto::ApplyRequest>) -> JsonReply<AppliedRevision> {
         let _active = backlog::activate(request.extensions()).await?;
         let (caller, request) = self.open(request)?;
         let options = DeployOptions {
@@ -94,7 +94,7 @@ impl Deploy for Api {
         }))
     }
 
-    type PushImageStream = Documents<ImagePush>;
+    type PushImageStream = JsonStream<ImagePush>;
 
     async fn push_image(
         &self,
@@ -154,7 +154,10 @@ impl Deploy for Api {
         })
     }
 
-    async fn rollback(&self, request: Request<proto::RollbackRequest>) -> JsonReply<Applied> {
+    async fn rollback(
+        &self,
+        request: Request<proto::RollbackRequest>,
+    ) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let applied = self
@@ -163,7 +166,7 @@ impl Deploy for Api {
         answer(&applied.await.map_err(refuse)?)
     }
 
-    async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<Applied> {
+    async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = ServiceName::new(request.service);
@@ -173,7 +176,7 @@ impl Deploy for Api {
         answer(&applied.await.map_err(refuse)?)
     }
 
-    async fn restart(&self, request: Request<proto::RestartRequest>) -> JsonReply<Applied> {
+    async fn restart(&self, request: Request<proto::RestartRequest>) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.open(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = given(request.service);

@@ -32,14 +32,14 @@ const MAX_JOIN_REQUEST: usize = 64 << 10;
 
 /// Checks every request on a listener before it reaches a service.
 #[derive(Clone)]
-pub struct Gate {
+pub struct ApiGate {
     control_plane: Arc<dyn ControlPlane>,
     entrance: Authentication,
     logins: Arc<Mutex<Logins>>,
     backlog: Arc<Backlog>,
 }
 
-impl Gate {
+impl ApiGate {
     /// For one listener.
     pub fn new(control_plane: Arc<dyn ControlPlane>, entrance: Authentication) -> Self {
         Self {
@@ -179,7 +179,7 @@ fn write_id(request: &Parts) -> Option<Secret> {
     is_id.then(|| id.to_owned().into())
 }
 
-impl gate::Gate for Gate {
+impl gate::Gate for ApiGate {
     async fn admit(&self, request: http::Request<Body>) -> Result<http::Request<Body>, Status> {
         let (mut head, mut body) = request.into_parts();
         match self.caller(&head).await.map_err(|it| to_status(&it))? {

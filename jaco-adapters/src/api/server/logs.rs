@@ -20,8 +20,8 @@ use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::logs_server::Logs;
 
-type Lines = ReceiverStream<Result<proto::LogsLine, Status>>;
-type Sender = mpsc::Sender<Result<proto::LogsLine, Status>>;
+type LogStream = ReceiverStream<Result<proto::LogsLine, Status>>;
+type LogSender = mpsc::Sender<Result<proto::LogsLine, Status>>;
 
 const BUFFERED_LINES: usize = 256;
 /// How long a followed log that broke off waits before it is opened again.
@@ -29,9 +29,9 @@ const REOPEN_AFTER: Duration = Duration::from_millis(500);
 
 #[async_trait]
 impl Logs for Api {
-    type StreamStream = Lines;
+    type StreamStream = LogStream;
 
-    async fn stream(&self, request: Request<proto::LogsRequest>) -> Reply<Lines> {
+    async fn stream(&self, request: Request<proto::LogsRequest>) -> Reply<LogStream> {
         let (caller, request) = self.open(request)?;
         let options = options(&request)?;
         let (name, service) = (&request.deployment, &request.service);
@@ -82,7 +82,7 @@ struct ReaderLeft;
 async fn send_runs(
     runs: &[Arc<FailedRun>],
     options: &LogOptions,
-    sender: &Sender,
+    sender: &LogSender,
 ) -> Result<(), ReaderLeft> {
     for run in runs {
         let lines = run.lines.iter();
@@ -109,7 +109,7 @@ async fn send_runs(
 impl Api {
     /// Sends one replica's lines, each in its own order; opens a followed log again when its
     /// container is replaced. Reports once that a log cannot be read.
-    async fn pump(&self, replica: &Replica, mut options: LogOptions, sender: &Sender) {
+    async fn pump(&self, replica: &Replica, mut options: LogOptions, sender: &LogSender) {
         let id = &replica.id;
         let of_replica = || proto::LogsLine {
             replica: id.to_string(),

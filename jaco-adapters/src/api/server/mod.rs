@@ -26,7 +26,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tonic::service::Routes;
 use tonic::{Request, Status};
 
-pub use gate::Gate;
+pub use gate::ApiGate;
 pub use traced::Traced;
 pub use turns::{MANIFEST_TURNS, Turns};
 
@@ -68,7 +68,7 @@ const MAX_UPLOADS: usize = 4;
 /// Images that are given to nodes at once.
 const MAX_PUSHES: usize = 2;
 
-/// Everything that a listener serves behind a [`Gate`].
+/// Everything that a listener serves behind a [`ApiGate`].
 pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
     let uploads = Arc::new(Semaphore::new(MAX_UPLOADS));
     let api = Api {

@@ -20,14 +20,14 @@ use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::audit_server::Audit;
 use crate::transport::proto::v1::watch_server::Watch;
 
-pub(super) type Documents<T> = ReceiverStream<Result<Json<T>, Status>>;
+pub(super) type JsonStream<T> = ReceiverStream<Result<Json<T>, Status>>;
 
 /// Documents that wait for a slow reader before the next state is looked at.
 const BUFFERED_MESSAGES: usize = 4;
 
 #[async_trait]
 impl Watch for Api {
-    type StatusStream = Documents<view::status::Status>;
+    type StatusStream = JsonStream<view::status::Status>;
 
     async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<Self::StatusStream> {
         let (caller, request) = self.open(request)?;
@@ -59,7 +59,7 @@ impl Watch for Api {
 
 #[async_trait]
 impl Audit for Api {
-    type FollowStream = Documents<Event>;
+    type FollowStream = JsonStream<Event>;
 
     async fn list(&self, request: Request<proto::AuditRequest>) -> JsonReply<AuditLog> {
         let (caller, request) = self.open(request)?;

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
 use super::archives::Messages;
-use super::streams::Documents;
+use super::streams::JsonStream;
 use super::{Api, given, refuse};
 use crate::api::archive::Received;
 use crate::api::convert::{JsonReply, answer, document};
@@ -34,7 +34,7 @@ fn wanted(request: proto::VolumeRequest) -> Wanted {
 #[async_trait]
 impl Volume for Api {
     type BackupStream = Messages<proto::VolumePiece>;
-    type RestoreStream = Documents<VolumeRow>;
+    type RestoreStream = JsonStream<VolumeRow>;
 
     async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<VolumeList> {
         let (caller, _) = self.open(request)?;

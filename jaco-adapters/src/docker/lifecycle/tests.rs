@@ -50,7 +50,7 @@ impl Drop for Stub {
 fn lifecycle(socket: &Path, folder: &Path) -> Lifecycle {
     Lifecycle {
         attached: Attached::default(),
-        engine: Arc::new(Engine::new(&format!("unix://{}", socket.display()))),
+        engine: Arc::new(DockerEngine::new(&format!("unix://{}", socket.display()))),
         files: FileStore::new(folder.join("files")),
     }
 }

@@ -13,7 +13,7 @@ use jaco_core::node::ingress::PortRoute;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 
-use crate::ingress::context::Context;
+use crate::ingress::context::WorkerContext;
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::proxy_protocol;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
@@ -25,7 +25,7 @@ const COPY_BUFFER: usize = 32 * 1024;
 
 /// Serves one connection until both sides have ended. The table may change meanwhile.
 pub(crate) async fn serve(
-    context: Rc<Context>,
+    context: Rc<WorkerContext>,
     client: LimitedStream<TcpStream>,
     peer: SocketAddr,
     port: u16,
@@ -83,7 +83,7 @@ async fn copy(
 
 /// Tries the upstreams one after the other, least busy first.
 async fn connect(
-    context: &Context,
+    context: &WorkerContext,
     table: &Table,
     route: &PortRoute,
 ) -> Option<(TcpStream, UpstreamUse)> {

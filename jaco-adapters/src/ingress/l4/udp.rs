@@ -26,7 +26,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use crate::ingress::context::Context;
+use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
 
 /// Datagrams that are read from one socket before others get their turn.
@@ -34,7 +34,7 @@ const BATCH: usize = 64;
 
 /// One published port on one worker.
 struct Port {
-    context: Rc<Context>,
+    context: Rc<WorkerContext>,
     /// Of all published ports of this worker together.
     room: ConnectionLimits,
     socket: UdpSocket,
@@ -71,7 +71,7 @@ impl Drop for Flow {
 
 /// Forwards until the port is closed; its flows end with it.
 pub(crate) async fn serve(
-    context: Rc<Context>,
+    context: Rc<WorkerContext>,
     room: ConnectionLimits,
     socket: StdUdpSocket,
     number: u16,
@@ -270,7 +270,7 @@ fn is_unanswered(flows: &HashMap<Ends, Flow>, (ends, began): &(Ends, Instant)) -
 impl Flow {
     /// False if the replica does not listen, as an earlier datagram has shown. Other errors are
     /// ignored.
-    fn send(&self, datagram: &[u8], context: &Context) -> bool {
+    fn send(&self, datagram: &[u8], context: &WorkerContext) -> bool {
         self.used.set(Instant::now());
         // If the kernel has no room the datagram is lost: waiting would delay every other flow.
         let sent = send(self.socket.as_raw_fd(), datagram, MsgFlags::MSG_DONTWAIT);

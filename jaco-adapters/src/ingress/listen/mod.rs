@@ -22,7 +22,7 @@ use purpose::Purpose;
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A listener on its way to its worker. It is closed when `open` becomes false.
-pub(super) struct Opened {
+pub(super) struct OpenedListener {
     pub(super) purpose: Purpose,
     pub(super) socket: Socket,
     pub(super) open: watch::Receiver<bool>,
@@ -30,12 +30,12 @@ pub(super) struct Opened {
 
 /// Accepts until the listener is closed. Its connections live on.
 pub(super) async fn accept(
-    opened: Opened,
+    opened: OpenedListener,
     in_flight: &InFlight,
     fd_store: &FdStore,
     serve: impl Fn(TcpStream, SocketAddr),
 ) {
-    let Opened {
+    let OpenedListener {
         purpose,
         socket,
         mut open,

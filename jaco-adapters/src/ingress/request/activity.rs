@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Instant;
 
-use crate::ingress::limits::Limits;
+use crate::ingress::limits::IngressLimits;
 
 /// The state of one client connection.
 pub(crate) struct Activity {
@@ -61,7 +61,7 @@ impl Activity {
     }
 
     /// When the client will have been too slow; none while it waits for a response.
-    pub(crate) fn due(&self, limits: &Limits) -> Option<Instant> {
+    pub(crate) fn due(&self, limits: &IngressLimits) -> Option<Instant> {
         let (since, limit) = match (self.stalled_since.get(), self.head_since.get()) {
             (Some(stalled), _) => (stalled, limits.idle),
             _ if self.awaits_response() => return None,

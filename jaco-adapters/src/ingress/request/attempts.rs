@@ -1,6 +1,7 @@
 //! Sends one request to replicas until one answers, or the retry rules say to stop.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hyper::body::Incoming;
@@ -9,27 +10,29 @@ use hyper::header::{CONNECTION, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING}
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Scheme};
 use hyper::{Method, Request, Response, Uri};
-use jaco_core::node::balance::{self, Failure, RetryDecision};
+use jaco_core::node::balance::{self, AttemptFailure, RetryDecision};
 use jaco_core::node::ingress::Upstream;
-use jaco_core::node::protocol::{self, Protocol, RequestKind};
+use jaco_core::node::protocol::{self, RequestKind, UpstreamProtocol};
 
-use super::client::Client;
+use super::client::ClientConnection;
 use super::error::ProxyError;
-use crate::ingress::context::Context;
+use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
-use crate::ingress::upstream::h2c::{ConnectError, Stream};
+use crate::ingress::telemetry::access_log::AccessLogEntry;
+use crate::ingress::upstream::h2c::{ConnectError, H2cStream};
 use crate::ingress::upstream::http1::Http1;
 use crate::ingress::upstream::pool::UpstreamConnection;
 use crate::ingress::upstream::request_body::{RequestBody, Upload};
+use crate::transport::web::innermost;
 
 /// The head of a request, which each attempt copies.
-pub(super) struct Message {
+pub(super) struct RequestHead {
     method: Method,
     uri: Uri,
     headers: HeaderMap<HeaderValue>,
 }
 
-impl Message {
+impl RequestHead {
     pub(super) fn new(head: Parts) -> Self {
         Self {
             method: head.method,
@@ -66,9 +69,9 @@ impl Message {
 }
 
 /// A request with everything that its attempts need.
-pub(super) struct Attempts<'a> {
-    pub(super) context: &'a Context,
-    pub(super) client: &'a Client,
+pub(super) struct RequestAttempts<'a> {
+    pub(super) context: &'a WorkerContext,
+    pub(super) client: &'a ClientConnection,
     pub(super) table: &'a Table,
     pub(super) upstreams: &'a [Upstream],
     pub(super) began: Instant,
@@ -79,20 +82,31 @@ pub(super) struct Attempts<'a> {
     pub(super) may_reuse: bool,
     pub(super) kind: RequestKind,
     pub(super) upload: Option<Rc<Upload>>,
-    pub(super) message: Message,
+    pub(super) message: RequestHead,
 }
 
 /// The head of a response, and the connection that its body comes over.
-pub(super) struct Answered {
+pub(super) struct UpstreamResponse {
     pub(super) response: Response<Incoming>,
     pub(super) connection: UpstreamConnection,
     pub(super) upstream: Upstream,
     pub(super) upstream_use: UpstreamUse,
 }
 
+/// The reason why a replica did not respond.
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    #[error("failed to connect: {0}")]
+    Connect(std::io::Error),
+    #[error("failed to get a response: {}", innermost(.0))]
+    Exchange(hyper::Error),
+    #[error("timed out waiting for the response")]
+    Timeout,
+}
+
 /// An attempt without a response.
-struct Failed {
-    error: ProxyError,
+struct FailedAttempt {
+    error: AttemptError,
     /// The replica may have received the request.
     was_sent: bool,
     /// On a connection that had been used before.
@@ -101,10 +115,10 @@ struct Failed {
     not_understood: bool,
 }
 
-impl Failed {
-    fn unreachable() -> Self {
+impl FailedAttempt {
+    fn unreachable(error: std::io::Error) -> Self {
         Self {
-            error: ProxyError::Unreachable,
+            error: AttemptError::Connect(error),
             was_sent: false,
             was_reused: false,
             not_understood: false,
@@ -114,47 +128,66 @@ impl Failed {
     /// A replica that is slow with one request would be slow with it again.
     fn timeout() -> Self {
         Self {
-            error: ProxyError::Timeout,
+            error: AttemptError::Timeout,
             was_sent: true,
             was_reused: false,
             not_understood: false,
         }
     }
 
-    fn broken(upstream: &Upstream, error: &TrySendError<Request<RequestBody>>) -> Self {
-        let (was_sent, error) = (error.message().is_none(), error.error());
+    fn broken(upstream: &Upstream, error: TrySendError<Request<RequestBody>>) -> Self {
+        let (was_sent, error) = (error.message().is_none(), error.into_error());
         tracing::debug!(address = %upstream.address, %error, was_sent, "connection lost");
         Self {
-            error: ProxyError::Unreachable,
             was_sent,
             was_reused: false,
             not_understood: error.is_parse(),
+            error: AttemptError::Exchange(error),
         }
     }
 }
 
-impl Attempts<'_> {
-    pub(super) async fn run(mut self) -> Result<Answered, ProxyError> {
+impl RequestAttempts<'_> {
+    /// Returns the first response. Without one, writes the last failure to the log `entry`.
+    pub(super) async fn run(
+        mut self,
+        entry: Option<&mut AccessLogEntry>,
+    ) -> Result<UpstreamResponse, ProxyError> {
         let mut tried = Vec::new();
         let mut fresh = !self.may_reuse;
-        let mut error = ProxyError::NoUpstream;
+        let mut last_failure = None;
         let mut again = None;
         for retries in 0.. {
             let Some(at) = again.take().or_else(|| self.choose(&tried)) else {
                 break;
             };
+            if retries > 0 {
+                self.context
+                    .telemetry
+                    .counts
+                    .retries
+                    .fetch_add(1, Ordering::Relaxed);
+            }
             let failed = match self.attempt(&self.upstreams[at], fresh).await {
                 Ok(answered) => return Ok(answered),
                 Err(failed) => failed,
             };
-            error = failed.error;
-            match self.after(&failed, retries) {
+            let decision = self.after(&failed, retries);
+            last_failure = Some((self.upstreams[at].address, failed.error));
+            match decision {
                 RetryDecision::GiveUp => break,
                 RetryDecision::SameReplica => (again, fresh) = (Some(at), true),
                 RetryDecision::OtherReplica => tried.push(at),
             }
         }
-        Err(error)
+        let (address, error) = last_failure.ok_or(ProxyError::NoUpstream)?;
+        if let Some(entry) = entry {
+            entry.error = Some(format!("{address}: {error}").into());
+        }
+        Err(match error {
+            AttemptError::Connect(_) | AttemptError::Exchange(_) => ProxyError::Unreachable,
+            AttemptError::Timeout => ProxyError::Timeout,
+        })
     }
 
     fn choose(&self, tried: &[usize]) -> Option<usize> {
@@ -164,10 +197,10 @@ impl Attempts<'_> {
 
     /// What to do after a failed attempt. A replica has not carried out what it did not
     /// understand, and may understand it over HTTP/2.
-    fn after(&mut self, failed: &Failed, retries: u8) -> RetryDecision {
+    fn after(&mut self, failed: &FailedAttempt, retries: u8) -> RetryDecision {
         let not_understood = failed.not_understood && self.kind.http2;
         self.kind.not_understood |= not_understood;
-        balance::after(&Failure {
+        balance::after(&AttemptFailure {
             retries,
             elapsed: self.began.elapsed(),
             idempotent: self.is_idempotent,
@@ -181,9 +214,13 @@ impl Attempts<'_> {
     }
 
     /// Sends the request to one replica.
-    async fn attempt(&self, upstream: &Upstream, fresh: bool) -> Result<Answered, Failed> {
+    async fn attempt(
+        &self,
+        upstream: &Upstream,
+        fresh: bool,
+    ) -> Result<UpstreamResponse, FailedAttempt> {
         let upstream_use = self.table.begin(upstream, UseKind::Request);
-        if protocol::choose(upstream_use.protocol(), self.kind) == Protocol::H2c {
+        if protocol::choose(upstream_use.protocol(), self.kind) == UpstreamProtocol::H2c {
             let (h2c, limits) = (&self.context.h2c, &self.context.limits);
             // On the heap, like all that most requests do without: every request's future has room
             // for the largest of its steps.
@@ -194,7 +231,7 @@ impl Attempts<'_> {
                 }
                 Err(ConnectError::NotHttp2) => upstream_use.set_http2(false),
                 Err(ConnectError::Unreachable(kind)) => {
-                    return Err(self.eject(upstream, &upstream_use, &kind.into()));
+                    return Err(self.eject(upstream, &upstream_use, kind.into()));
                 }
             }
         }
@@ -206,7 +243,7 @@ impl Attempts<'_> {
         upstream: &Upstream,
         upstream_use: UpstreamUse,
         fresh: bool,
-    ) -> Result<Answered, Failed> {
+    ) -> Result<UpstreamResponse, FailedAttempt> {
         let limits = &self.context.limits;
         let idle = match fresh {
             true => None,
@@ -217,7 +254,7 @@ impl Attempts<'_> {
             Some(connection) => connection,
             None => {
                 let connected = Box::pin(Http1::connect(upstream.address, limits)).await;
-                connected.map_err(|error| self.eject(upstream, &upstream_use, &error))?
+                connected.map_err(|error| self.eject(upstream, &upstream_use, error))?
             }
         };
         let request = self.request(|body| self.message.for_http1(body));
@@ -226,20 +263,20 @@ impl Attempts<'_> {
             timer.poll(cx, self.response_due(), self.response_timeout)
         });
         match response.await {
-            Some(Ok(response)) => Ok(Answered {
+            Some(Ok(response)) => Ok(UpstreamResponse {
                 response,
                 connection: UpstreamConnection::Http1(connection),
                 upstream: upstream.clone(),
                 upstream_use,
             }),
             Some(Err(error)) => {
-                let mut failed = Failed::broken(upstream, &error);
+                let mut failed = FailedAttempt::broken(upstream, error);
                 failed.was_reused = was_reused;
                 // A new connection that takes no request was closed, or the replica spoke first.
                 failed.not_understood |= !was_reused && !failed.was_sent;
                 Err(failed)
             }
-            None => Err(Failed::timeout()),
+            None => Err(FailedAttempt::timeout()),
         }
     }
 
@@ -247,8 +284,8 @@ impl Attempts<'_> {
         &self,
         upstream: &Upstream,
         upstream_use: UpstreamUse,
-        stream: Stream,
-    ) -> Result<Answered, Failed> {
+        stream: H2cStream,
+    ) -> Result<UpstreamResponse, FailedAttempt> {
         let limits = &self.context.limits;
         let request = self.request(|body| self.message.for_http2(body));
         let response = stream.send(request, |cx| {
@@ -256,18 +293,18 @@ impl Attempts<'_> {
             timer.poll(cx, self.response_due(), self.response_timeout)
         });
         match response.await {
-            Some(Ok(response)) => Ok(Answered {
+            Some(Ok(response)) => Ok(UpstreamResponse {
                 response,
                 connection: UpstreamConnection::H2c { _stream: stream },
                 upstream: upstream.clone(),
                 upstream_use,
             }),
             // The connection may just have been closed; another one will show.
-            Some(Err(error)) => Err(Failed {
+            Some(Err(error)) => Err(FailedAttempt {
                 was_reused: true,
-                ..Failed::broken(upstream, &error)
+                ..FailedAttempt::broken(upstream, error)
             }),
-            None => Err(Failed::timeout()),
+            None => Err(FailedAttempt::timeout()),
         }
     }
 
@@ -284,10 +321,15 @@ impl Attempts<'_> {
     }
 
     /// Leaves out a replica that could not be reached for a while.
-    fn eject(&self, upstream: &Upstream, used: &UpstreamUse, error: &std::io::Error) -> Failed {
+    fn eject(
+        &self,
+        upstream: &Upstream,
+        used: &UpstreamUse,
+        error: std::io::Error,
+    ) -> FailedAttempt {
         tracing::debug!(address = %upstream.address, %error, "upstream unreachable");
         used.eject(self.context.limits.ejection);
-        Failed::unreachable()
+        FailedAttempt::unreachable(error)
     }
 
     /// When the response must have begun, counted from the end of the request. None while a gRPC

@@ -9,39 +9,39 @@ use hyper::header::HeaderValue;
 
 use super::activity::Activity;
 use super::headers;
-use super::upgrade::Tunnel;
+use super::upgrade::UpgradeTunnel;
 use crate::ingress::deadline::DeadlineTimer;
-use crate::ingress::limits::Limits;
+use crate::ingress::limits::IngressLimits;
 use crate::ingress::shutdown::{Began, InFlight};
 
 /// Who is at the other end of a connection.
 #[derive(Clone, Copy)]
-pub(crate) struct Peer {
+pub(crate) struct ClientPeer {
     pub(crate) address: SocketAddr,
     /// A load balancer whose `X-Forwarded-*` headers are kept.
     pub(crate) is_trusted: bool,
 }
 
 /// What the requests of one connection share.
-pub(crate) struct Client {
+pub(crate) struct ClientConnection {
     /// The address for `X-Forwarded-For`.
     pub(super) address: HeaderValue,
-    /// See [`Peer::is_trusted`].
+    /// See [`ClientPeer::is_trusted`].
     pub(super) is_trusted: bool,
     pub(super) is_tls: bool,
     pub(crate) activity: Rc<Activity>,
     in_flight: Arc<InFlight>,
     /// Set by a request whose upstream switched to another protocol.
-    pub(crate) tunnel: RefCell<Option<Tunnel>>,
+    pub(crate) tunnel: RefCell<Option<UpgradeTunnel>>,
     /// For responses of upstreams; made by the first request.
     response_timer: RefCell<Option<DeadlineTimer>>,
 }
 
 /// A request whose response has not ended.
-pub(crate) struct RequestInProgress(Rc<Client>, Began);
+pub(crate) struct RequestInProgress(Rc<ClientConnection>, Began);
 
-impl Client {
-    pub(crate) fn new(in_flight: Arc<InFlight>, peer: Peer, is_tls: bool) -> Self {
+impl ClientConnection {
+    pub(crate) fn new(in_flight: Arc<InFlight>, peer: ClientPeer, is_tls: bool) -> Self {
         Self {
             address: headers::value(format_args!("{}", peer.address.ip().to_canonical()), 45),
             is_trusted: peer.is_trusted,
@@ -67,7 +67,7 @@ impl Client {
     }
 
     /// The timer for responses, which consecutive requests share.
-    pub(super) fn response_timer(&self, limits: &Limits) -> RefMut<'_, DeadlineTimer> {
+    pub(super) fn response_timer(&self, limits: &IngressLimits) -> RefMut<'_, DeadlineTimer> {
         RefMut::map(self.response_timer.borrow_mut(), |timer| {
             timer.get_or_insert_with(|| DeadlineTimer::new(limits.response_header))
         })
@@ -75,7 +75,7 @@ impl Client {
 }
 
 impl RequestInProgress {
-    pub(super) fn new(client: &Rc<Client>) -> Self {
+    pub(super) fn new(client: &Rc<ClientConnection>) -> Self {
         client.activity.request_began();
         Self(Rc::clone(client), client.in_flight.begin())
     }

@@ -25,23 +25,23 @@ use jaco_core::node::balance;
 use jaco_core::node::ingress::Route;
 use jaco_core::node::protocol::{self, RequestKind};
 
-use super::context::Context;
+use super::context::WorkerContext;
 use super::table::{Table, UseKind};
-use super::telemetry::Record;
+use super::telemetry::RequestRecord;
 use super::upstream::pool::{Lease, UpstreamConnection};
 use super::upstream::request_body::Upload;
-use attempts::{Answered, Attempts, Message};
-use client::{Client, RequestInProgress};
+use attempts::{RequestAttempts, RequestHead, UpstreamResponse};
+use client::{ClientConnection, RequestInProgress};
 use error::ProxyError;
 use headers::Forwarded;
 use response_body::IdleLimit;
 pub(super) use response_body::ResponseBody;
-use upgrade::Tunnel;
+use upgrade::UpgradeTunnel;
 
 /// Answers a request with a replica's response, or with one that says what went wrong.
 pub(super) async fn handle(
-    context: Rc<Context>,
-    client: Rc<Client>,
+    context: Rc<WorkerContext>,
+    client: Rc<ClientConnection>,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
     let (head, body) = request.into_parts();
@@ -50,6 +50,11 @@ pub(super) async fn handle(
     let mut record = context.telemetry.record(&head, &client.address);
     let body = upload.clone();
     let forwarded = forward(&context, &client, head, body, kind, record.as_deref_mut()).await;
+    if let Err(error @ ProxyError::NoUpstream) = &forwarded
+        && let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut())
+    {
+        entry.error = Some(error.text().trim_end().into());
+    }
     let mut response = forwarded.unwrap_or_else(|error| match kind.grpc {
         true => responses::grpc_error(error),
         false => responses::error(error),
@@ -85,12 +90,12 @@ fn upload(head: &Parts, body: Incoming) -> Option<Rc<Upload>> {
 }
 
 async fn forward(
-    context: &Rc<Context>,
-    client: &Rc<Client>,
+    context: &Rc<WorkerContext>,
+    client: &Rc<ClientConnection>,
     mut head: Parts,
     upload: Option<Rc<Upload>>,
     kind: RequestKind,
-    mut record: Option<&mut Record>,
+    mut record: Option<&mut RequestRecord>,
 ) -> Result<Response<ResponseBody>, ProxyError> {
     let in_progress = RequestInProgress::new(client);
     let table = context.table();
@@ -118,7 +123,7 @@ async fn forward(
         head.headers.remove(EXPECT);
     }
     let request_body = upload.as_ref().map(Rc::downgrade).unwrap_or_default();
-    let attempts = Attempts {
+    let attempts = RequestAttempts {
         context,
         client,
         table: &table,
@@ -131,20 +136,25 @@ async fn forward(
         may_reuse: upgrade.is_none(),
         kind,
         upload,
-        message: Message::new(head),
+        message: RequestHead::new(head),
     };
     context.pacing.admit().await;
-    let answered = attempts.run().await?;
-    if let Some(entry) = record.and_then(|record| record.entry.as_mut()) {
-        entry.upstream = Some(answered.upstream.address);
+    let mut entry = record.and_then(|record| record.entry.as_mut());
+    let answered = attempts.run(entry.as_deref_mut()).await?;
+    let address = answered.upstream.address;
+    if let Some(entry) = &mut entry {
+        entry.upstream = Some(address);
     }
     if answered.response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        return match upgrade {
-            Some(_) => Box::pin(switch(client, answered))
-                .await
-                .ok_or(ProxyError::Unreachable),
-            None => Err(ProxyError::Unreachable),
-        };
+        if upgrade.is_some()
+            && let Some(response) = Box::pin(switch(client, answered)).await
+        {
+            return Ok(response);
+        }
+        if let Some(entry) = entry {
+            entry.error = Some(format!("{address}: failed to switch protocols").into());
+        }
+        return Err(ProxyError::Unreachable);
     }
     Ok(respond(
         context,
@@ -168,7 +178,7 @@ fn find_route<'a>(
 
 /// The redirect to the same URL with TLS, unless the route is served without it.
 fn tls_redirect(
-    context: &Context,
+    context: &WorkerContext,
     table: &Table,
     route: &Route,
     host: &str,
@@ -181,8 +191,8 @@ fn tls_redirect(
 /// What the upstream learns about the client. `head` must still have the target that the client
 /// sent, which may name the host.
 fn describe_client<'a>(
-    context: &Context,
-    client: &'a Client,
+    context: &WorkerContext,
+    client: &'a ClientConnection,
     head: &Parts,
     was_tls: bool,
 ) -> Forwarded<'a> {
@@ -223,12 +233,12 @@ fn convert_headers(
 
 /// The response for the client. Its body holds the upstream's connection until it has ended.
 fn respond(
-    context: &Context,
-    answered: Answered,
+    context: &WorkerContext,
+    answered: UpstreamResponse,
     idle: IdleLimit,
     in_progress: RequestInProgress,
 ) -> Response<ResponseBody> {
-    let Answered {
+    let UpstreamResponse {
         response,
         connection,
         upstream,
@@ -254,8 +264,11 @@ fn challenge<'a>(table: &'a Table, path: &str) -> Option<&'a str> {
 }
 
 /// Leaves the upstream's stream with the client's connection, and has the client switch protocols.
-async fn switch(client: &Client, answered: Answered) -> Option<Response<ResponseBody>> {
-    let Answered {
+async fn switch(
+    client: &ClientConnection,
+    answered: UpstreamResponse,
+) -> Option<Response<ResponseBody>> {
+    let UpstreamResponse {
         response,
         connection: UpstreamConnection::Http1(connection),
         mut upstream_use,
@@ -273,7 +286,7 @@ async fn switch(client: &Client, answered: Answered) -> Option<Response<Response
     }
     let (upstream, early) = connection.into_stream().await?;
     upstream_use.turn_into(UseKind::Lasting);
-    client.tunnel.replace(Some(Tunnel {
+    client.tunnel.replace(Some(UpgradeTunnel {
         upstream,
         early,
         upstream_use,

@@ -11,7 +11,7 @@ use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 
 use super::client::RequestInProgress;
 use crate::ingress::deadline::DeadlineTimer;
-use crate::ingress::telemetry::Record;
+use crate::ingress::telemetry::RequestRecord;
 use crate::ingress::upstream::pool::Lease;
 use crate::ingress::upstream::request_body::Upload;
 
@@ -19,11 +19,11 @@ type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The body of a response, with the record of its request.
 pub(crate) struct ResponseBody {
-    source: Source,
-    record: Option<Box<Record>>,
+    source: BodySource,
+    record: Option<Box<RequestRecord>>,
 }
 
-enum Source {
+enum BodySource {
     /// The ingress's own response; none once it was sent.
     Text(Option<Bytes>),
     Upstream(Download),
@@ -71,11 +71,11 @@ impl IdleLimit {
 
 impl ResponseBody {
     pub(super) fn text(text: Bytes) -> Self {
-        Source::Text(Some(text)).into()
+        BodySource::Text(Some(text)).into()
     }
 
     pub(super) fn empty() -> Self {
-        Source::Text(None).into()
+        BodySource::Text(None).into()
     }
 
     pub(super) fn download(
@@ -91,18 +91,18 @@ impl ResponseBody {
             idle,
             _request: request,
         };
-        Source::Upstream(download).into()
+        BodySource::Upstream(download).into()
     }
 
     /// Completes the record when the body ends.
-    pub(super) fn with_record(mut self, record: Box<Record>) -> Self {
+    pub(super) fn with_record(mut self, record: Box<RequestRecord>) -> Self {
         self.record = Some(record);
         self
     }
 }
 
-impl From<Source> for ResponseBody {
-    fn from(source: Source) -> Self {
+impl From<BodySource> for ResponseBody {
+    fn from(source: BodySource) -> Self {
         Self {
             source,
             record: None,
@@ -144,8 +144,8 @@ impl HttpBody for ResponseBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let frame = match &mut self.source {
-            Source::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Source::Upstream(download) => download.poll_frame(cx),
+            BodySource::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
+            BodySource::Upstream(download) => download.poll_frame(cx),
         };
         if let (Some(record), Poll::Ready(Some(Ok(frame)))) = (&mut self.record, &frame)
             && let Some(data) = frame.data_ref()
@@ -157,17 +157,17 @@ impl HttpBody for ResponseBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
-            Source::Text(text) => text.is_none(),
-            Source::Upstream(download) => download.incoming.is_end_stream(),
+            BodySource::Text(text) => text.is_none(),
+            BodySource::Upstream(download) => download.incoming.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
-            Source::Text(text) => {
+            BodySource::Text(text) => {
                 SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64))
             }
-            Source::Upstream(download) => download.incoming.size_hint(),
+            BodySource::Upstream(download) => download.incoming.size_hint(),
         }
     }
 }

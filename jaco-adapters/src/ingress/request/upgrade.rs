@@ -16,14 +16,14 @@ use crate::ingress::io::Io;
 use crate::ingress::table::UpstreamUse;
 
 /// The upstream's side of a tunnel, which begins when the client has received `101`.
-pub(crate) struct Tunnel {
+pub(crate) struct UpgradeTunnel {
     pub(super) upstream: TcpStream,
     /// What the upstream has sent already in the new protocol.
     pub(super) early: Bytes,
     pub(super) upstream_use: UpstreamUse,
 }
 
-impl Tunnel {
+impl UpgradeTunnel {
     /// Copies bytes both ways until both sides have ended, or there were none for `idle_timeout`.
     /// `early` is what the client has sent already.
     pub(crate) async fn run(

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::balance::Load;
+use jaco_core::node::balance::UpstreamLoad;
 use jaco_core::node::ingress::{InFlight, Route, RouteTable, Upstream};
 use jaco_core::ports::Sealer;
 use rustls::sign::CertifiedKey;
 
-use super::telemetry::counts::{Counts, RouteCounts};
-use certificate::Certificate;
+use super::telemetry::counts::{IngressCounts, RouteCounts};
+use certificate::ServedCertificate;
 use upstream::UpstreamState;
 pub(super) use upstream::{UpstreamUse, UseKind};
 
@@ -24,7 +24,7 @@ pub(super) use upstream::{UpstreamUse, UseKind};
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) routes: Arc<RouteTable>,
-    certificates: HashMap<Domain, Arc<Certificate>>,
+    certificates: HashMap<Domain, Arc<ServedCertificate>>,
     upstreams: HashMap<SocketAddrV4, Arc<UpstreamState>>,
     /// Upstreams of earlier tables that may still be in use.
     withdrawn: Vec<Arc<UpstreamState>>,
@@ -41,7 +41,7 @@ impl Table {
         routes: Arc<RouteTable>,
         previous: &Table,
         sealer: &dyn Sealer,
-        counts: Option<&Counts>,
+        counts: Option<&IngressCounts>,
     ) -> Self {
         let http = routes.domains.values().flatten().map(|r| &r.upstreams);
         let ports = routes.ports.values().map(|route| &route.upstreams);
@@ -57,11 +57,11 @@ impl Table {
         let certificates = routes.certificates.iter().filter_map(|(domain, issued)| {
             let certificate = previous.opened(domain, issued).or_else(|| {
                 let opened = certificate::open(domain, issued, sealer);
-                let log = |reason: &String| {
+                let log = |reason: &certificate::UnusableCertificate| {
                     tracing::error!(
                         subsystem = "ingress",
                         %domain,
-                        reason,
+                        %reason,
                         "certificate not served"
                     );
                 };
@@ -114,7 +114,7 @@ impl Table {
     }
 
     /// A certificate that this table has opened already.
-    fn opened(&self, domain: &Domain, issued: &Issued) -> Option<Arc<Certificate>> {
+    fn opened(&self, domain: &Domain, issued: &Issued) -> Option<Arc<ServedCertificate>> {
         let certificate = self.certificates.get(domain)?;
         (certificate.serial == issued.serial).then(|| Arc::clone(certificate))
     }
@@ -147,7 +147,7 @@ impl Table {
         self.upstreams.contains_key(address)
     }
 
-    pub(super) fn load(&self, upstream: &Upstream) -> Load {
+    pub(super) fn load(&self, upstream: &Upstream) -> UpstreamLoad {
         let state = self.upstreams.get(&upstream.address);
         state.map(|state| state.load()).unwrap_or_default()
     }

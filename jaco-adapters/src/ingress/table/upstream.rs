@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jaco_core::id::ReplicaId;
-use jaco_core::node::balance::Load;
+use jaco_core::node::balance::UpstreamLoad;
 use jaco_core::node::ingress::{InFlight, Upstream};
 use jaco_core::node::protocol::{HTTP2_RETRY_AFTER, KnownProtocol};
 
@@ -66,12 +66,12 @@ impl UpstreamState {
         }
     }
 
-    pub(super) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> UpstreamLoad {
         let until = self.ejected_until.load(Ordering::Relaxed);
         let uses = self.uses.load(Ordering::Relaxed);
         let kinds = [UseKind::Request, UseKind::Connection, UseKind::Lasting];
         let in_flight: u64 = kinds.iter().map(|kind| kind.count(uses)).sum();
-        Load {
+        UpstreamLoad {
             in_flight: u32::try_from(in_flight).unwrap_or(u32::MAX),
             ejected: until != 0 && self.age() < until,
         }

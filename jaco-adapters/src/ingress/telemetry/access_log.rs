@@ -15,7 +15,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode, Uri};
 use parking_lot::Mutex;
 
-use super::counts::Counts;
+use super::counts::IngressCounts;
 
 /// How often the buffers are emptied.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -31,10 +31,10 @@ pub(super) fn is_on() -> bool {
 
 /// The lines of one worker that have not been written.
 #[derive(Default)]
-pub(crate) struct Buffer(Mutex<Lines>);
+pub(crate) struct Buffer(Mutex<AccessLogLines>);
 
 #[derive(Default)]
-struct Lines {
+struct AccessLogLines {
     lines: Vec<Line>,
     /// The texts of all lines, one after the other.
     text: String,
@@ -47,20 +47,23 @@ struct Line {
     bytes: u64,
     duration: Duration,
     upstream: Option<SocketAddrV4>,
+    error: Option<Box<str>>,
     lengths: [usize; 4],
 }
 
 /// What is logged about a request before its response is known.
-pub(crate) struct Entry {
+pub(crate) struct AccessLogEntry {
     method: Method,
     uri: Uri,
     host: Option<HeaderValue>,
     client: HeaderValue,
     pub(crate) request_id: Option<HeaderValue>,
     pub(crate) upstream: Option<SocketAddrV4>,
+    /// The cause of a 502 or 504 that the ingress itself sent.
+    pub(crate) error: Option<Box<str>>,
 }
 
-impl Entry {
+impl AccessLogEntry {
     pub(super) fn new(head: &Parts, client: HeaderValue) -> Self {
         Self {
             method: head.method.clone(),
@@ -69,6 +72,7 @@ impl Entry {
             client,
             request_id: None,
             upstream: None,
+            error: None,
         }
     }
 }
@@ -77,7 +81,7 @@ impl Buffer {
     /// False if there is no room.
     pub(super) fn add(
         &self,
-        entry: &Entry,
+        entry: &AccessLogEntry,
         status: StatusCode,
         bytes: u64,
         duration: Duration,
@@ -105,13 +109,14 @@ impl Buffer {
             bytes,
             duration,
             upstream: entry.upstream,
+            error: entry.error.clone(),
             lengths: texts.map(str::len),
         });
         true
     }
 
     /// Takes all lines, and leaves the empty buffer that was given.
-    fn swap(&self, other: &mut Lines) {
+    fn swap(&self, other: &mut AccessLogLines) {
         let mut buffer = self.0.lock();
         std::mem::swap(&mut *buffer, other);
     }
@@ -121,10 +126,10 @@ impl Buffer {
 ///
 /// # Errors
 /// When the thread cannot be started.
-pub(crate) fn start(buffers: Vec<Weak<Buffer>>, counts: Arc<Counts>) -> std::io::Result<()> {
+pub(crate) fn start(buffers: Vec<Weak<Buffer>>, counts: Arc<IngressCounts>) -> std::io::Result<()> {
     let name = "ingress-log".to_owned();
     let mut dropped = 0;
-    let mut lines = Lines::default();
+    let mut lines = AccessLogLines::default();
     thread::Builder::new().name(name).spawn(move || {
         loop {
             thread::sleep(WRITE_INTERVAL);
@@ -155,7 +160,7 @@ fn report_dropped(count: &AtomicU64, reported: &mut u64) {
     }
 }
 
-impl Lines {
+impl AccessLogLines {
     /// Writes all lines and removes them.
     fn write(&mut self) {
         let mut rest = self.text.as_str();
@@ -177,6 +182,7 @@ impl Lines {
                 upstream,
                 client,
                 request_id = id,
+                error = line.error.as_deref(),
                 "request"
             );
         }

@@ -21,13 +21,13 @@ use prometheus_client::metrics::MetricType;
 use crate::transport::histogram::{Histogram, encode_counters};
 
 /// Statuses of one class.
-type Class = [AtomicU64; 100];
+type StatusClassCounts = [AtomicU64; 100];
 
 /// The counts of one route.
 #[derive(Debug, Default)]
 pub(crate) struct RouteCounts {
     /// From 1xx to 5xx. A class that never occurs takes no room.
-    classes: [OnceLock<Box<Class>>; 5],
+    classes: [OnceLock<Box<StatusClassCounts>>; 5],
     durations: Histogram,
 }
 
@@ -63,7 +63,7 @@ impl RouteCounts {
 
 /// The counts of all workers.
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct IngressCounts {
     /// By name, for as long as a table has the route.
     routes: Mutex<HashMap<String, Weak<RouteCounts>>>,
     /// Requests that match no route.
@@ -72,9 +72,11 @@ pub(crate) struct Counts {
     pub(crate) invalid_proxy_headers: AtomicU64,
     /// Requests that the access log had no room for.
     pub(super) unlogged: AtomicU64,
+    /// Attempts after the first one of a request.
+    pub(crate) retries: AtomicU64,
 }
 
-impl Counts {
+impl IngressCounts {
     /// The counts of a route, which go on from one table to the next.
     pub(crate) fn of(&self, domain: &Domain, route: &Route) -> Arc<RouteCounts> {
         let name = format!("{domain}{}", route.path);
@@ -114,13 +116,13 @@ impl Counts {
     }
 }
 
-impl fmt::Debug for Counts {
+impl fmt::Debug for IngressCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Counts")
     }
 }
 
-impl Collector for Counts {
+impl Collector for IngressCounts {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let all = self.all();
         let help = "Responses to visitors";
@@ -153,6 +155,11 @@ impl Collector for Counts {
                     "jaco_ingress_unlogged_requests",
                     "Requests that the access log had no room for",
                     &self.unlogged,
+                ),
+                (
+                    "jaco_ingress_retries",
+                    "Attempts after the first one of a request",
+                    &self.retries,
                 ),
             ],
         )

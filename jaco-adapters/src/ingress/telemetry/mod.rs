@@ -13,8 +13,8 @@ use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
 
-use access_log::{Buffer, Entry};
-use counts::{Counts, RouteCounts};
+use access_log::{AccessLogEntry, Buffer};
+use counts::{IngressCounts, RouteCounts};
 
 /// The status of a request whose client disconnected before it was answered, as in nginx.
 const CLIENT_CLOSED_REQUEST: StatusCode = match StatusCode::from_u16(499) {
@@ -24,7 +24,7 @@ const CLIENT_CLOSED_REQUEST: StatusCode = match StatusCode::from_u16(499) {
 
 /// Where one worker records its requests.
 pub(super) struct Telemetry {
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<IngressCounts>,
     pub(super) is_counting: bool,
     pub(super) log: Arc<Buffer>,
 }
@@ -35,10 +35,10 @@ impl Telemetry {
         self: &Rc<Self>,
         head: &Parts,
         client: &HeaderValue,
-    ) -> Option<Box<Record>> {
-        let entry = access_log::is_on().then(|| Entry::new(head, client.clone()));
+    ) -> Option<Box<RequestRecord>> {
+        let entry = access_log::is_on().then(|| AccessLogEntry::new(head, client.clone()));
         (entry.is_some() || self.is_counting).then(|| {
-            Box::new(Record {
+            Box::new(RequestRecord {
                 telemetry: Rc::clone(self),
                 began: Instant::now(),
                 status: CLIENT_CLOSED_REQUEST,
@@ -51,7 +51,7 @@ impl Telemetry {
 }
 
 /// One request. It is counted and logged when its response ends, which drops this.
-pub(super) struct Record {
+pub(super) struct RequestRecord {
     telemetry: Rc<Telemetry>,
     began: Instant,
     pub(super) status: StatusCode,
@@ -60,10 +60,10 @@ pub(super) struct Record {
     /// None until the route is known.
     pub(super) route: Option<Arc<RouteCounts>>,
     /// None if requests are not logged.
-    pub(super) entry: Option<Entry>,
+    pub(super) entry: Option<AccessLogEntry>,
 }
 
-impl Drop for Record {
+impl Drop for RequestRecord {
     fn drop(&mut self) {
         let duration = self.began.elapsed();
         let counts = &self.telemetry.counts;

@@ -27,22 +27,22 @@ use super::request_body::RequestBody;
 use crate::ingress::http2::{
     CONNECTION_WINDOW, LocalExecutor, PING_TIMEOUT, SEND_BUFFER, STREAM_WINDOW,
 };
-use crate::ingress::limits::Limits;
+use crate::ingress::limits::IngressLimits;
 use crate::ingress::table::Table;
 
 /// Requests at once on one connection, if the upstream allows as many.
 const MAX_STREAMS: usize = 250;
 
-type Driver = Connection<PrefaceCheck, RequestBody, LocalExecutor>;
+type H2cDriver = Connection<PrefaceCheck, RequestBody, LocalExecutor>;
 
 /// The HTTP/2 connections of one worker, by upstream.
 #[derive(Default)]
 pub(crate) struct H2cConnections {
-    upstreams: RefCell<HashMap<SocketAddrV4, Rc<Upstream>>>,
+    upstreams: RefCell<HashMap<SocketAddrV4, Rc<H2cUpstream>>>,
 }
 
 #[derive(Default)]
-struct Upstream {
+struct H2cUpstream {
     connections: RefCell<Vec<Rc<H2c>>>,
     /// Held while a connection is opened: whoever waits for it may find room on it.
     connecting: Mutex<()>,
@@ -60,7 +60,7 @@ struct H2c {
 }
 
 /// The place of one request on a connection.
-pub(crate) struct Stream(Rc<H2c>);
+pub(crate) struct H2cStream(Rc<H2c>);
 
 /// Why there is no connection.
 #[derive(Clone, Copy, Debug)]
@@ -75,8 +75,8 @@ impl H2cConnections {
     pub(crate) async fn take(
         &self,
         address: SocketAddrV4,
-        limits: &Limits,
-    ) -> Result<Stream, ConnectError> {
+        limits: &IngressLimits,
+    ) -> Result<H2cStream, ConnectError> {
         let upstream = {
             let mut upstreams = self.upstreams.borrow_mut();
             Rc::clone(upstreams.entry(address).or_default())
@@ -98,7 +98,7 @@ impl H2cConnections {
         let connection = Rc::new(connected.inspect_err(|error| {
             upstream.failed.set(Some((Instant::now(), *error)));
         })?);
-        let stream = Stream::on(&connection);
+        let stream = H2cStream::on(&connection);
         upstream.connections.borrow_mut().push(connection);
         Ok(stream)
     }
@@ -117,19 +117,19 @@ impl H2cConnections {
     }
 }
 
-impl Upstream {
+impl H2cUpstream {
     /// A stream on the first connection with room, so that the later ones become idle when few
     /// are needed.
-    fn free_stream(&self) -> Option<Stream> {
+    fn free_stream(&self) -> Option<H2cStream> {
         let mut connections = self.connections.borrow_mut();
         connections.retain(|connection| !connection.sender.borrow().is_closed());
         let has_room = |it: &&Rc<H2c>| it.streams.get() < it.max_streams.get().min(MAX_STREAMS);
-        connections.iter().find(has_room).map(Stream::on)
+        connections.iter().find(has_room).map(H2cStream::on)
     }
 }
 
 /// Connects, and waits until the upstream has shown which protocol it speaks.
-async fn connect(address: SocketAddrV4, limits: &Limits) -> Result<H2c, ConnectError> {
+async fn connect(address: SocketAddrV4, limits: &IngressLimits) -> Result<H2c, ConnectError> {
     let stream = dial(address, limits.connect).await;
     let stream = stream.map_err(|error| ConnectError::Unreachable(error.kind()))?;
     let (confirm, confirmed) = oneshot::channel();
@@ -159,7 +159,7 @@ async fn connect(address: SocketAddrV4, limits: &Limits) -> Result<H2c, ConnectE
     }
 }
 
-async fn drive(mut driver: Driver, max_streams: Rc<Cell<usize>>, address: SocketAddrV4) {
+async fn drive(mut driver: H2cDriver, max_streams: Rc<Cell<usize>>, address: SocketAddrV4) {
     let ended = poll_fn(|cx| {
         let ended = Pin::new(&mut driver).poll(cx);
         max_streams.set(driver.current_max_send_streams());
@@ -170,7 +170,7 @@ async fn drive(mut driver: Driver, max_streams: Rc<Cell<usize>>, address: Socket
     }
 }
 
-impl Stream {
+impl H2cStream {
     fn on(connection: &Rc<H2c>) -> Self {
         connection.streams.set(connection.streams.get() + 1);
         Self(Rc::clone(connection))
@@ -193,7 +193,7 @@ impl Stream {
     }
 }
 
-impl Drop for Stream {
+impl Drop for H2cStream {
     fn drop(&mut self) {
         self.0.streams.set(self.0.streams.get() - 1);
         self.0.last_used.set(Instant::now());

@@ -20,16 +20,16 @@ use super::dial;
 use super::request_body::RequestBody;
 use super::stream::UpstreamStream;
 use super::waker::ConnectionWaker;
-use crate::ingress::limits::{Limits, MAX_HEADERS};
+use crate::ingress::limits::{IngressLimits, MAX_HEADERS};
 
 pub(crate) struct Http1 {
     sender: SendRequest<RequestBody>,
-    driver: Driver,
+    driver: Http1Driver,
     waker: ConnectionWaker,
 }
 
 /// hyper's future that reads and writes.
-enum Driver {
+enum Http1Driver {
     Running(Connection<UpstreamStream, RequestBody>),
     /// Finished. The stream is left, for a tunnel.
     Ended(Connection<UpstreamStream, RequestBody>),
@@ -37,7 +37,10 @@ enum Driver {
 }
 
 impl Http1 {
-    pub(crate) async fn connect(address: SocketAddrV4, limits: &Limits) -> io::Result<Box<Self>> {
+    pub(crate) async fn connect(
+        address: SocketAddrV4,
+        limits: &IngressLimits,
+    ) -> io::Result<Box<Self>> {
         let stream = UpstreamStream::new(dial(address, limits.connect).await?);
         let handshake = Builder::new()
             .max_header_size(limits.header_size)
@@ -49,7 +52,7 @@ impl Http1 {
         let (sender, connection) = handshake.map_err(io::Error::other)?;
         Ok(Box::new(Self {
             sender,
-            driver: Driver::Running(connection),
+            driver: Http1Driver::Running(connection),
             waker: ConnectionWaker::new(),
         }))
     }
@@ -66,7 +69,7 @@ impl Http1 {
             // The last frame was read; now the connection can notice that the exchange is over.
             self.driver.poll(cx);
         }
-        matches!(self.driver, Driver::Running(_)) && self.sender.is_ready()
+        matches!(self.driver, Http1Driver::Running(_)) && self.sender.is_ready()
     }
 
     /// Sends a request and waits for the head of the response. None if `is_overdue` is ready
@@ -83,9 +86,9 @@ impl Http1 {
             // The response comes while the connection is driven, so it need not wake the task.
             let mut noop = Context::from_waker(Waker::noop());
             let mut polled = response.as_mut().poll(&mut noop);
-            if polled.is_pending() && matches!(self.driver, Driver::Ended(_)) {
+            if polled.is_pending() && matches!(self.driver, Http1Driver::Ended(_)) {
                 // Closed before it took the request, which comes back when the driver is gone.
-                self.driver = Driver::Gone;
+                self.driver = Http1Driver::Gone;
                 polled = response.as_mut().poll(&mut noop);
             }
             match polled {
@@ -116,12 +119,12 @@ impl Http1 {
         poll_fn(|cx| {
             self.drive(cx);
             match self.driver {
-                Driver::Running(_) => Poll::Pending,
+                Http1Driver::Running(_) => Poll::Pending,
                 _ => Poll::Ready(()),
             }
         })
         .await;
-        let Driver::Ended(connection) = self.driver else {
+        let Http1Driver::Ended(connection) = self.driver else {
             return None;
         };
         let parts = connection.into_parts();
@@ -129,7 +132,7 @@ impl Http1 {
     }
 }
 
-impl Driver {
+impl Http1Driver {
     fn poll(&mut self, mut cx: Context<'_>) {
         let Self::Running(connection) = self else {
             return;

@@ -22,7 +22,7 @@ const MAX_IDLE_PER_UPSTREAM: usize = 1024;
 
 /// Idle connections by upstream, the latest used last.
 #[derive(Default)]
-pub(crate) struct Pool {
+pub(crate) struct ConnectionPool {
     idle: RefCell<HashMap<SocketAddrV4, Vec<Idle>>>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) enum UpstreamConnection {
     Http1(Box<Http1>),
     /// One stream of a connection; held here only to keep its place.
     H2c {
-        _stream: h2c::Stream,
+        _stream: h2c::H2cStream,
     },
 }
 
@@ -44,12 +44,12 @@ pub(crate) enum UpstreamConnection {
 /// connection to the pool; dropped before, it closes it.
 pub(crate) struct Lease {
     connection: Option<UpstreamConnection>,
-    pool: Rc<Pool>,
+    pool: Rc<ConnectionPool>,
     address: SocketAddrV4,
     _use: UpstreamUse,
 }
 
-impl Pool {
+impl ConnectionPool {
     /// Takes the latest used connection. If the upstream has closed it meanwhile, that shows
     /// before anything is sent.
     pub(crate) fn take(&self, address: SocketAddrV4) -> Option<Box<Http1>> {
@@ -79,7 +79,7 @@ impl Pool {
 impl Lease {
     pub(crate) fn new(
         connection: UpstreamConnection,
-        pool: Rc<Pool>,
+        pool: Rc<ConnectionPool>,
         address: SocketAddrV4,
         upstream_use: UpstreamUse,
     ) -> Self {

@@ -12,19 +12,19 @@ use futures::task::AtomicWaker;
 
 /// Forwards wakes to the task that drives the connection at the time.
 pub(super) struct ConnectionWaker {
-    shared: Arc<Shared>,
+    shared: Arc<WakerState>,
     waker: Waker,
 }
 
 #[derive(Default)]
-struct Shared {
+struct WakerState {
     task: AtomicWaker,
     muted: AtomicBool,
 }
 
 impl ConnectionWaker {
     pub(super) fn new() -> Self {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(WakerState::default());
         let waker = Waker::from(Arc::clone(&shared));
         Self { shared, waker }
     }
@@ -50,7 +50,7 @@ impl ConnectionWaker {
     }
 }
 
-impl Wake for Shared {
+impl Wake for WakerState {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

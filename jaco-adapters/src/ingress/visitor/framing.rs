@@ -18,7 +18,7 @@ const MAX_LINE: usize = 64;
 /// Follows the requests on one connection.
 #[derive(Default)]
 pub(crate) struct Framing {
-    at: At,
+    at: FramingState,
     /// The beginning of a line whose end has not come yet.
     line: Vec<u8>,
     head: Head,
@@ -27,7 +27,7 @@ pub(crate) struct Framing {
 
 /// What the next byte belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum At {
+enum FramingState {
     /// No request; empty lines are skipped.
     #[default]
     Between,
@@ -60,7 +60,7 @@ impl Framing {
         let mut at = 0;
         let mut began = 0;
         while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
-            if self.at == At::Between {
+            if self.at == FramingState::Between {
                 let blank = rest
                     .iter()
                     .take_while(|&byte| matches!(byte, b'\r' | b'\n'))
@@ -69,17 +69,17 @@ impl Framing {
                 if blank < rest.len() {
                     began = at;
                     self.head = Head::default();
-                    self.at = At::Head;
+                    self.at = FramingState::Head;
                     self.queries.begin();
                 }
                 continue;
             }
-            if self.at == At::Head {
+            if self.at == FramingState::Head {
                 self.queries.follow(rest, at);
             }
             at += match self.at {
-                At::Body(left) | At::Chunk(left) => self.skip(left, rest.len()),
-                _ => self.line(rest).map_err(|Refused| Ambiguous(began))?,
+                FramingState::Body(left) | FramingState::Chunk(left) => self.skip(left, rest.len()),
+                _ => self.line(rest).map_err(|FramingError| Ambiguous(began))?,
             };
         }
         Ok(())
@@ -87,12 +87,12 @@ impl Framing {
 
     /// A request's head has begun and not ended.
     pub(crate) fn in_head(&self) -> bool {
-        self.at == At::Head
+        self.at == FramingState::Head
     }
 
     /// A request's body has not ended.
     pub(crate) fn in_body(&self) -> bool {
-        !matches!(self.at, At::Between | At::Head)
+        !matches!(self.at, FramingState::Between | FramingState::Head)
     }
 
     /// Passes over the data of a body or a chunk with `left` bytes to come.
@@ -100,16 +100,16 @@ impl Framing {
         let passed = usize::try_from(left).map_or(available, |left| left.min(available));
         let left = left - passed as u64;
         self.at = match (self.at, left) {
-            (At::Chunk(_), 0) => At::ChunkEnd,
-            (At::Chunk(_), left) => At::Chunk(left),
-            (_, 0) => At::Between,
-            (_, left) => At::Body(left),
+            (FramingState::Chunk(_), 0) => FramingState::ChunkEnd,
+            (FramingState::Chunk(_), left) => FramingState::Chunk(left),
+            (_, 0) => FramingState::Between,
+            (_, left) => FramingState::Body(left),
         };
         passed
     }
 
     /// Takes one line, or what there is of it.
-    fn line(&mut self, rest: &[u8]) -> Result<usize, Refused> {
+    fn line(&mut self, rest: &[u8]) -> Result<usize, FramingError> {
         let Some(end) = memchr(b'\n', rest) else {
             keep(&mut self.line, rest);
             return Ok(rest.len());
@@ -127,27 +127,27 @@ impl Framing {
         Ok(end + 1)
     }
 
-    fn ended(&mut self, line: &[u8]) -> Result<(), Refused> {
+    fn ended(&mut self, line: &[u8]) -> Result<(), FramingError> {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         self.at = match self.at {
-            At::Head if line.is_empty() => self.head.body()?,
-            At::Head => {
+            FramingState::Head if line.is_empty() => self.head.body()?,
+            FramingState::Head => {
                 self.head.read(line);
-                At::Head
+                FramingState::Head
             }
-            At::ChunkSize => match chunk_size(line) {
-                0 => At::Trailers,
-                size => At::Chunk(size),
+            FramingState::ChunkSize => match chunk_size(line) {
+                0 => FramingState::Trailers,
+                size => FramingState::Chunk(size),
             },
-            At::ChunkEnd => At::ChunkSize,
-            At::Trailers if line.is_empty() => At::Between,
+            FramingState::ChunkEnd => FramingState::ChunkSize,
+            FramingState::Trailers if line.is_empty() => FramingState::Between,
             at => at,
         };
         Ok(())
     }
 }
 
-struct Refused;
+struct FramingError;
 
 impl Head {
     fn read(&mut self, line: &[u8]) {
@@ -169,13 +169,13 @@ impl Head {
     }
 
     /// Where the end of the head leads.
-    fn body(self) -> Result<At, Refused> {
+    fn body(self) -> Result<FramingState, FramingError> {
         match (self.chunked, self.length) {
-            _ if self.ambiguous => Err(Refused),
-            (true, Some(_)) => Err(Refused),
-            (true, None) => Ok(At::ChunkSize),
-            (false, Some(1..)) => Ok(At::Body(self.length.unwrap_or_default())),
-            (false, _) => Ok(At::Between),
+            _ if self.ambiguous => Err(FramingError),
+            (true, Some(_)) => Err(FramingError),
+            (true, None) => Ok(FramingState::ChunkSize),
+            (false, Some(1..)) => Ok(FramingState::Body(self.length.unwrap_or_default())),
+            (false, _) => Ok(FramingState::Between),
         }
     }
 }
@@ -227,7 +227,11 @@ mod tests {
     #[test]
     fn a_request_ends_where_its_lengths_say() {
         for request in [GET, POST, CHUNKED, "\r\n\r\nGET / HTTP/1.0\n\n"] {
-            assert_eq!(scan(&[request]).unwrap().at, At::Between, "{request}");
+            assert_eq!(
+                scan(&[request]).unwrap().at,
+                FramingState::Between,
+                "{request}"
+            );
             assert!(scan(&[request, "GET"]).unwrap().in_head(), "{request}");
         }
         assert!(scan(&[&POST[..POST.len() - 1]]).unwrap().in_body());
@@ -264,7 +268,7 @@ mod tests {
                 rest = after;
             }
             prop_assert_eq!(refused, last);
-            prop_assert!(refused || framing.at == At::Between);
+            prop_assert!(refused || framing.at == FramingState::Between);
         }
 
         #[test]

@@ -12,16 +12,21 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 
 use super::stream::ClientStream;
-use crate::ingress::context::Context;
+use crate::ingress::context::WorkerContext;
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::io::Io;
 use crate::ingress::limits::MAX_HEADERS;
 use crate::ingress::request;
-use crate::ingress::request::client::{Client, Peer};
+use crate::ingress::request::client::{ClientConnection, ClientPeer};
 
-pub(super) async fn serve(context: Rc<Context>, stream: impl Io, peer: Peer, is_tls: bool) {
+pub(super) async fn serve(
+    context: Rc<WorkerContext>,
+    stream: impl Io,
+    peer: ClientPeer,
+    is_tls: bool,
+) {
     let in_flight = Arc::clone(&context.in_flight);
-    let client = Rc::new(Client::new(in_flight, peer, is_tls));
+    let client = Rc::new(ClientConnection::new(in_flight, peer, is_tls));
     let limits = context.limits;
     let service = {
         let (context, client) = (Rc::clone(&context), Rc::clone(&client));

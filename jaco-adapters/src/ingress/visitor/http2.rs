@@ -12,21 +12,25 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 
 use super::stall::{StreamExecutor, WatchedBody};
-use crate::ingress::context::Context;
+use crate::ingress::context::WorkerContext;
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::http2::{CONNECTION_WINDOW, PING_TIMEOUT, SEND_BUFFER, STREAM_WINDOW};
 use crate::ingress::io::Io;
 use crate::ingress::request;
-use crate::ingress::request::client::{Client, Peer};
+use crate::ingress::request::client::{ClientConnection, ClientPeer};
 
 /// Requests of one connection at once.
 const MAX_STREAMS: u32 = 256;
 
-pub(super) async fn serve(context: Rc<Context>, stream: impl Io, peer: Peer) {
+pub(super) async fn serve(context: Rc<WorkerContext>, stream: impl Io, peer: ClientPeer) {
     let limits = context.limits;
     let mut stage = context.stage.clone();
     stage.mark_unchanged();
-    let client = Rc::new(Client::new(Arc::clone(&context.in_flight), peer, true));
+    let client = Rc::new(ClientConnection::new(
+        Arc::clone(&context.in_flight),
+        peer,
+        true,
+    ));
     let service = {
         let client = Rc::clone(&client);
         service_fn(move |request| {

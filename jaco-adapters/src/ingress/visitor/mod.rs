@@ -13,22 +13,22 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 use tokio_rustls::TlsAcceptor;
 
-use super::context::Context;
+use super::context::WorkerContext;
 use super::http2::ALPN;
 use super::io::Io;
-use super::request::client::Peer;
+use super::request::client::ClientPeer;
 
 /// Serves a connection without TLS.
-pub(super) async fn serve(context: Rc<Context>, stream: impl Io, peer: Peer) {
+pub(super) async fn serve(context: Rc<WorkerContext>, stream: impl Io, peer: ClientPeer) {
     http1::serve(context, stream, peer, false).await;
 }
 
 /// Serves a connection that begins with a TLS handshake.
 pub(super) async fn serve_tls(
-    context: Rc<Context>,
+    context: Rc<WorkerContext>,
     tls: Arc<ServerConfig>,
     stream: impl Io,
-    peer: Peer,
+    peer: ClientPeer,
 ) {
     let handshake = TlsAcceptor::from(tls).accept(stream);
     let stream = match tokio::time::timeout(context.limits.header_read, handshake).await {

@@ -7,14 +7,14 @@ use memchr::{memchr, memchr3};
 /// Follows the request line of each request, and remembers what must be encoded.
 #[derive(Default)]
 pub(super) struct Queries {
-    part: Part,
+    part: RequestLinePart,
     /// Positions in the bytes last scanned.
     found: Vec<usize>,
 }
 
 /// A part of a request line.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Part {
+enum RequestLinePart {
     #[default]
     Method,
     /// The first byte of the target.
@@ -28,12 +28,12 @@ enum Part {
 impl Queries {
     /// A request line begins with the next byte.
     pub(super) fn begin(&mut self) {
-        self.part = Part::Method;
+        self.part = RequestLinePart::Method;
     }
 
     /// Follows bytes of a head that stand at `position`.
     pub(super) fn follow(&mut self, bytes: &[u8], position: usize) {
-        if self.part == Part::Rest {
+        if self.part == RequestLinePart::Rest {
             return;
         }
         let end = memchr(b'\n', bytes);
@@ -45,22 +45,22 @@ impl Queries {
             }
         }
         if end.is_some() {
-            self.part = Part::Rest;
+            self.part = RequestLinePart::Rest;
         }
     }
 
     fn step(&mut self, byte: u8, position: usize) {
         self.part = match (self.part, byte) {
-            (Part::Method, b'A'..=b'Z') => Part::Method,
-            (Part::Method, b' ') => Part::Target,
-            (Part::Target, b'/' | b'h') => Part::Path,
-            (Part::Path, b'?') => Part::Query,
-            (Part::Path | Part::Query, b' ') => Part::Rest,
-            (Part::Path, _) => Part::Path,
-            (Part::Query, _) => Part::Query,
-            _ => Part::Rest,
+            (RequestLinePart::Method, b'A'..=b'Z') => RequestLinePart::Method,
+            (RequestLinePart::Method, b' ') => RequestLinePart::Target,
+            (RequestLinePart::Target, b'/' | b'h') => RequestLinePart::Path,
+            (RequestLinePart::Path, b'?') => RequestLinePart::Query,
+            (RequestLinePart::Path | RequestLinePart::Query, b' ') => RequestLinePart::Rest,
+            (RequestLinePart::Path, _) => RequestLinePart::Path,
+            (RequestLinePart::Query, _) => RequestLinePart::Query,
+            _ => RequestLinePart::Rest,
         };
-        if self.part == Part::Query && matches!(byte, b'"' | b'<' | b'>') {
+        if self.part == RequestLinePart::Query && matches!(byte, b'"' | b'<' | b'>') {
             self.found.push(position);
         }
     }

@@ -25,12 +25,12 @@ const PIECE: usize = 16 * 1024;
 
 thread_local! {
     /// The stream whose task is running; hyper calls the service within it.
-    static RUNNING: RefCell<Option<Rc<Stream>>> = const { RefCell::new(None) };
+    static RUNNING: RefCell<Option<Rc<StreamState>>> = const { RefCell::new(None) };
 }
 
 /// What the task of a stream and its response's body share.
 #[derive(Default)]
-struct Stream {
+struct StreamState {
     /// Since when a frame has waited for room.
     waiting_since: Cell<Option<Instant>>,
 }
@@ -44,7 +44,7 @@ pub(super) struct StreamExecutor {
 
 impl<F: Future + 'static> Executor<F> for StreamExecutor {
     fn execute(&self, future: F) {
-        tokio::task::spawn_local(Task {
+        tokio::task::spawn_local(StreamTask {
             future: Box::pin(future),
             stream: Rc::default(),
             stall_timeout: self.stall_timeout,
@@ -54,15 +54,15 @@ impl<F: Future + 'static> Executor<F> for StreamExecutor {
 }
 
 /// The task of one stream. Dropping its future resets the stream.
-struct Task<F> {
+struct StreamTask<F> {
     future: Pin<Box<F>>,
-    stream: Rc<Stream>,
+    stream: Rc<StreamState>,
     stall_timeout: Duration,
     /// Made by the first wait for room.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl<F: Future> Future for Task<F> {
+impl<F: Future> Future for StreamTask<F> {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -96,7 +96,7 @@ pub(super) struct WatchedBody {
     body: ResponseBody,
     /// What is left of the body's last frame.
     rest: Bytes,
-    stream: Option<Rc<Stream>>,
+    stream: Option<Rc<StreamState>>,
 }
 
 impl WatchedBody {

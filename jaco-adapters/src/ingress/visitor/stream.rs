@@ -12,7 +12,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use tokio::io::{AsyncReadExt, ReadBuf};
 
 use super::framing::{Ambiguous, Framing};
-use crate::ingress::context::Context;
+use crate::ingress::context::WorkerContext;
 use crate::ingress::io::{Io, write_slices};
 use crate::ingress::request::activity::Activity;
 
@@ -32,12 +32,12 @@ pub(super) struct ClientStream<S> {
     checked: Bytes,
     /// What was read while checking whether the client is still there.
     ahead: Bytes,
-    context: Rc<Context>,
+    context: Rc<WorkerContext>,
     activity: Rc<Activity>,
 }
 
 impl<S: Io> ClientStream<S> {
-    pub(super) fn new(stream: S, context: Rc<Context>, activity: Rc<Activity>) -> Self {
+    pub(super) fn new(stream: S, context: Rc<WorkerContext>, activity: Rc<Activity>) -> Self {
         Self {
             stream,
             framing: Framing::default(),

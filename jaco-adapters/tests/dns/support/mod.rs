@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
-use jaco_adapters::dns::{HickoryDns, Settings};
+use jaco_adapters::dns::{DnsSettings, HickoryDns};
 use jaco_adapters::metrics::Metrics;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::deployment::Replica;
@@ -38,8 +38,8 @@ pub(crate) fn free_port() -> u16 {
     any.local_addr().unwrap().port()
 }
 
-pub(crate) fn settings(port: u16, upstreams: &[SocketAddr]) -> Settings {
-    Settings {
+pub(crate) fn settings(port: u16, upstreams: &[SocketAddr]) -> DnsSettings {
+    DnsSettings {
         meter: Arc::new(Metrics::new()),
         port,
         upstreams: upstreams.to_vec(),

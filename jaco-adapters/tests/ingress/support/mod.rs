@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use jaco_adapters::ingress::{HyperIngress, Limits, Settings};
+use jaco_adapters::ingress::{HyperIngress, IngressLimits, IngressSettings};
 use jaco_adapters::seal::AesSealer;
 use jaco_core::id::{DeploymentName, Domain, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::Protocol;
@@ -33,24 +33,24 @@ pub(crate) struct Rig {
 
 impl Rig {
     pub(crate) fn new() -> Self {
-        Self::with_limits(Limits::default())
+        Self::with_limits(IngressLimits::default())
     }
 
-    pub(crate) fn with_limits(limits: Limits) -> Self {
+    pub(crate) fn with_limits(limits: IngressLimits) -> Self {
         Self::on(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1, limits)
     }
 
-    pub(crate) fn on(http: SocketAddr, workers: usize, limits: Limits) -> Self {
+    pub(crate) fn on(http: SocketAddr, workers: usize, limits: IngressLimits) -> Self {
         let https = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let sealer = Arc::new(sealer());
-        Self::start(Settings {
+        Self::start(IngressSettings {
             workers,
             limits,
-            ..Settings::new(http, https, sealer)
+            ..IngressSettings::new(http, https, sealer)
         })
     }
 
-    pub(crate) fn start(settings: Settings) -> Self {
+    pub(crate) fn start(settings: IngressSettings) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()

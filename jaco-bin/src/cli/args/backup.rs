@@ -8,7 +8,7 @@ use super::values::seconds;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub(in crate::cli) struct Backup {
+pub(in crate::cli) struct BackupArgs {
     /// File for the archive, encrypted with the state key (- for standard output)
     #[arg(long, value_name = "FILE", required = true)]
     pub(in crate::cli) output: Option<PathBuf>,
@@ -19,12 +19,12 @@ pub(in crate::cli) struct Backup {
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BackupCommand {
     /// Have the cluster back itself up regularly, or show its latest backups
-    Schedule(BackupSchedule),
+    Schedule(BackupScheduleArgs),
 }
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(in crate::cli) struct BackupSchedule {
+pub(in crate::cli) struct BackupScheduleArgs {
     /// Directory in which every node keeps its backups, or s3://<bucket>/<folder> for one copy in
     /// an S3-compatible store (default: show the schedule)
     pub(in crate::cli) destination: Option<String>,
@@ -76,7 +76,7 @@ pub(in crate::cli) enum BackupScheduleCommand {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Restore {
+pub(in crate::cli) struct RestoreArgs {
     /// Archive that `jaco backup` made
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) input: PathBuf,

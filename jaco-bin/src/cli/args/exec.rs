@@ -20,7 +20,7 @@ pub(in crate::cli) struct Exec {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Run {
+pub(in crate::cli) struct RunArgs {
     /// <deployment>/<service>
     pub(in crate::cli) target: String,
     /// Begin a run of a service that has a schedule, and return at once

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use jaco_core::context::Remote;
 
+use super::values::InvalidArgument;
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Up {
     /// Hosts as `ssh` takes them: [user@]host or ssh://[user@]host[:port]
@@ -48,13 +50,13 @@ pub(in crate::cli) struct Down {
 }
 
 /// Nothing that `ssh` could take for an option. Returns the URL.
-pub(super) fn host(text: &str) -> Result<String, String> {
+pub(super) fn host(text: &str) -> Result<String, InvalidArgument> {
     let url = match text.contains("://") {
         true => text.to_owned(),
         false => format!("ssh://{text}"),
     };
     match Remote::parse(&url) {
         Ok(Remote::Ssh(urls)) if urls.len() == 1 => Ok(url),
-        _ => Err("expected [user@]host or ssh://[user@]host[:port]".to_owned()),
+        _ => Err(InvalidArgument::Host),
     }
 }

@@ -3,6 +3,25 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
+/// An argument that does not have the expected form.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::cli) enum InvalidArgument {
+    #[error("\"{0}\" is neither <key>=<value> nor <key>-")]
+    Label(String),
+    #[error("\"{0}\" is not <deployment>/<service>=<replicas>")]
+    Scaling(String),
+    #[error("\"{0}\" is not a duration like 90s, 10m or 24h")]
+    Duration(String),
+    #[error("\"{0}\" is not a domain name like shop.example.com")]
+    Domain(String),
+    #[error("expected a port such as 5432, or 15432:5432")]
+    Ports,
+    #[error("expected [user@]host or ssh://[user@]host[:port]")]
+    Host,
+    #[error("\"{0}\" is not <deployment>/<volume>")]
+    Volume(String),
+}
+
 /// `<key>=<value>`, or `<key>-` without a value.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct LabelChange {
@@ -10,13 +29,13 @@ pub(in crate::cli) struct LabelChange {
     pub(in crate::cli) value: Option<String>,
 }
 
-pub(super) fn labelling(text: &str) -> Result<LabelChange, String> {
+pub(super) fn labelling(text: &str) -> Result<LabelChange, InvalidArgument> {
     let (key, value) = match text.split_once('=') {
         Some((key, value)) => (key, Some(value.to_owned())),
         None => (text.strip_suffix('-').unwrap_or_default(), None),
     };
     if key.is_empty() {
-        return Err(format!("\"{text}\" is neither <key>=<value> nor <key>-"));
+        return Err(InvalidArgument::Label(text.to_owned()));
     }
     let key = key.to_owned();
     Ok(LabelChange { key, value })
@@ -30,8 +49,8 @@ pub(in crate::cli) struct Scaling {
     pub(in crate::cli) replicas: u32,
 }
 
-pub(super) fn scaling(text: &str) -> Result<Scaling, String> {
-    let shape = || format!("\"{text}\" is not <deployment>/<service>=<replicas>");
+pub(super) fn scaling(text: &str) -> Result<Scaling, InvalidArgument> {
+    let shape = || InvalidArgument::Scaling(text.to_owned());
     let (target, replicas) = text.split_once('=').ok_or_else(shape)?;
     let (deployment, service) = target.split_once('/').ok_or_else(shape)?;
     let replicas = replicas.parse().map_err(|_| shape())?;
@@ -43,8 +62,8 @@ pub(super) fn scaling(text: &str) -> Result<Scaling, String> {
 }
 
 /// A length of time like `90s`, `10m`, `24h` or `7d`, in seconds.
-pub(in crate::cli) fn seconds(text: &str) -> Result<u64, String> {
-    let shape = || format!("\"{text}\" is not a duration like 90s, 10m or 24h");
+pub(in crate::cli) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
+    let shape = || InvalidArgument::Duration(text.to_owned());
     let unit = text.chars().last().ok_or_else(shape)?;
     let factor = match unit {
         's' => 1,
@@ -58,8 +77,8 @@ pub(in crate::cli) fn seconds(text: &str) -> Result<u64, String> {
 }
 
 /// A domain that a route can have.
-pub(in crate::cli) fn domain(text: &str) -> Result<String, String> {
-    let wrong = || format!("\"{text}\" is not a domain name like shop.example.com");
+pub(in crate::cli) fn domain(text: &str) -> Result<String, InvalidArgument> {
+    let wrong = || InvalidArgument::Domain(text.to_owned());
     jaco_core::manifest::is_domain(text)
         .then(|| text.to_owned())
         .ok_or_else(wrong)
@@ -71,10 +90,10 @@ pub(super) fn absolute(path: &str) -> Result<PathBuf, Infallible> {
 }
 
 /// `<port>`, or `<local port>:<port>`. Returns both.
-pub(super) fn ports(text: &str) -> Result<(u16, u16), String> {
+pub(super) fn ports(text: &str) -> Result<(u16, u16), InvalidArgument> {
     let (local, port) = text.split_once(':').unwrap_or((text, text));
     let parsed = local.parse().ok().zip(port.parse().ok());
     parsed
         .filter(|(_, port)| *port != 0)
-        .ok_or_else(|| "expected a port such as 5432, or 15432:5432".to_owned())
+        .ok_or(InvalidArgument::Ports)
 }

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::values::InvalidArgument;
+
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum VolumeCommand {
     /// List the volumes on every node
@@ -59,11 +61,11 @@ pub(in crate::cli) struct VolumeName {
     pub(in crate::cli) node: Option<String>,
 }
 
-fn named(text: &str) -> Result<(String, String), String> {
+fn named(text: &str) -> Result<(String, String), InvalidArgument> {
     match text.split_once('/') {
         Some((deployment, volume)) if !deployment.is_empty() && !volume.is_empty() => {
             Ok((deployment.to_owned(), volume.to_owned()))
         }
-        _ => Err(format!("\"{text}\" is not <deployment>/<volume>")),
+        _ => Err(InvalidArgument::Volume(text.to_owned())),
     }
 }

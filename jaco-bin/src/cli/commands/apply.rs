@@ -10,7 +10,7 @@ use jaco_core::error::Error;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::view::brief::brief;
-use jaco_core::view::changes::{Action, Applied, Change};
+use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::{Status, WaitOutcome, first_obstacle, verdict};
 
@@ -27,7 +27,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &Apply) -> Result<(), F
 }
 
 /// Shows what it does, and returns what the cluster has done.
-pub(super) async fn apply(context: &Context, args: &Apply) -> Result<Applied, Failure> {
+pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
     let images = match args.build {
         true => build::images(context, args).await?,
         false => BTreeMap::new(),
@@ -45,7 +45,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<Applied, Fa
         dry_run,
         pull: args.pull,
     };
-    let planned: Applied = with_retries(|| client.apply(request(true))).await?;
+    let planned: AppliedRevision = with_retries(|| client.apply(request(true))).await?;
     for change in &planned.changes {
         context.printer.note(&describe(change));
     }
@@ -61,7 +61,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<Applied, Fa
     }
     let name = planned.deployment.as_str();
     // Together: the node that is asked next lacks what was sent to the last one.
-    let mut applied: Applied = with_retries(|| async {
+    let mut applied: AppliedRevision = with_retries(|| async {
         client.send_contents(name, &contents).await?;
         client.apply(request(false)).await
     })
@@ -86,12 +86,12 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<Applied, Fa
         context.printer.document(&applied, |_| String::new())?;
     }
     match converged {
-        Some(Err(reason)) => Err(Failure::NotConverged(brief(&reason))),
+        Some(Err(reason)) => Err(Failure::NotConverged(brief(&reason.to_string()))),
         _ => Ok(applied),
     }
 }
 
-fn revision_line(applied: &Applied) -> String {
+fn revision_line(applied: &AppliedRevision) -> String {
     match applied.changed {
         true => format!("Applied revision: {}\n", applied.revision),
         false => format!("Applied revision: {} (unchanged)\n", applied.revision),
@@ -127,9 +127,9 @@ pub(super) fn tell(context: &Context, notices: &[String]) {
 /// A change in a line.
 pub(super) fn describe(change: &Change) -> String {
     let sign = match change.action {
-        Action::Added => '+',
-        Action::Changed => '~',
-        Action::Removed => '-',
+        ChangeAction::Added => '+',
+        ChangeAction::Changed => '~',
+        ChangeAction::Removed => '-',
     };
     let key = |key: &String| match change.replicas {
         Some([old, new]) if key == "replicas" => format!("replicas {old} -> {new}"),
@@ -143,38 +143,50 @@ pub(super) fn describe(change: &Change) -> String {
     format!("{sign} {} {}{keys}", change.kind, change.name)
 }
 
+/// The reason why a revision did not become steady.
+#[derive(Debug, thiserror::Error)]
+enum NotConverged {
+    #[error("timed out after {timeout} s")]
+    TimedOut { timeout: u64 },
+    #[error("timed out after {timeout} s: {obstacle}")]
+    Blocked { timeout: u64, obstacle: String },
+    #[error("{0}")]
+    Superseded(String),
+    #[error("{0}")]
+    Stuck(String),
+}
+
 /// Follows the deployment until it is steady, stuck, or the time is over. The inner error is
 /// the reason why it did not converge.
 async fn converge(
     context: &Context,
-    applied: &Applied,
+    applied: &AppliedRevision,
     timeout: u64,
-) -> Result<Result<Status, String>, Failure> {
+) -> Result<Result<Status, NotConverged>, Failure> {
     let mut last = Status::default();
     let follow = follow(context, applied, &mut last);
     match tokio::time::timeout(Duration::from_secs(timeout), follow).await {
         Ok(outcome) => outcome,
-        Err(_) => {
-            let reason = first_obstacle(&last).map(|words| format!(": {words}"));
-            let reason = reason.unwrap_or_default();
-            Ok(Err(format!("timed out after {timeout} s{reason}")))
-        }
+        Err(_) => Ok(Err(match first_obstacle(&last) {
+            Some(obstacle) => NotConverged::Blocked { timeout, obstacle },
+            None => NotConverged::TimedOut { timeout },
+        })),
     }
 }
 
 /// Keeps the last status that it saw in `last`.
 async fn follow(
     context: &Context,
-    applied: &Applied,
+    applied: &AppliedRevision,
     last: &mut Status,
-) -> Result<Result<Status, String>, Failure> {
+) -> Result<Result<Status, NotConverged>, Failure> {
     let client = client(&context.global)?;
     let request = messages::StatusRequest {
         deployment: applied.deployment.to_string(),
         service: String::new(),
         consistent: false,
     };
-    let mut shown = Progress::new(context.printer);
+    let mut shown = ProgressDisplay::new(context.printer);
     loop {
         let mut stream = Box::pin(with_retries(|| client.watch_status(request.clone())).await?);
         while let Some(Ok(status)) = stream.next().await {
@@ -185,14 +197,14 @@ async fn follow(
             }
             shown.update(&status);
             if seen > Some(applied.revision) {
-                return Ok(Err(overtaken(&status)));
+                return Ok(Err(NotConverged::Superseded(overtaken(&status))));
             }
             match verdict(&status) {
                 WaitOutcome::Steady => {
                     tell_notices(context.printer, &status);
                     return Ok(Ok(status));
                 }
-                WaitOutcome::Stuck(reason) => return Ok(Err(reason)),
+                WaitOutcome::Stuck(reason) => return Ok(Err(NotConverged::Stuck(reason))),
                 WaitOutcome::Moving => *last = status,
             }
         }
@@ -213,7 +225,7 @@ fn tell_notices(printer: Printer, status: &Status) {
 /// Names the volumes that new services have without their manifests saying so.
 fn tell_volumes(context: &Context, changes: &[Change], status: &Status) {
     let is_new = |row: &&ReplicaRow| {
-        let mut added = changes.iter().filter(|it| it.action == Action::Added);
+        let mut added = changes.iter().filter(|it| it.action == ChangeAction::Added);
         added.any(|it| it.kind == "service" && it.name == row.service.as_str())
     };
     let mut told = BTreeSet::new();
@@ -242,13 +254,13 @@ fn overtaken(status: &Status) -> String {
 }
 
 /// A line per service: redrawn in place on a terminal, appended when it changes elsewhere.
-struct Progress {
+struct ProgressDisplay {
     printer: Printer,
     in_place: bool,
     lines: Vec<String>,
 }
 
-impl Progress {
+impl ProgressDisplay {
     fn new(printer: Printer) -> Self {
         Self {
             printer,

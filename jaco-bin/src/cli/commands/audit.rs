@@ -12,12 +12,12 @@ use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-use super::target::moment;
+use super::target::since_argument;
 
 pub(in crate::cli) async fn run(context: &Context, args: &Audit) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let mut request = messages::AuditRequest {
-        since: moment(args.since.as_deref())?,
+        since: since_argument(args.since.as_deref())?,
         types: args.types.clone(),
         consistent: context.global.consistent,
     };

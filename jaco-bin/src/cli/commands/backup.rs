@@ -10,12 +10,12 @@ use serde_json::json;
 
 use super::file;
 use crate::cli::archive::{Saved, size};
-use crate::cli::args::{self, BackupCommand, BackupSchedule, BackupScheduleCommand};
+use crate::cli::args::{self, BackupCommand, BackupScheduleArgs, BackupScheduleCommand};
 use crate::cli::printer::{plain, row, table};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
 
-pub(in crate::cli) async fn run(context: &Context, args: args::Backup) -> Result<(), Failure> {
+pub(in crate::cli) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
     match (args.command, args.output) {
         (Some(BackupCommand::Schedule(args)), _) => schedule(context, args).await,
         // Without a command, the file is required.
@@ -23,7 +23,7 @@ pub(in crate::cli) async fn run(context: &Context, args: args::Backup) -> Result
     }
 }
 
-async fn schedule(context: &Context, args: BackupSchedule) -> Result<(), Failure> {
+async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
     if let Some(BackupScheduleCommand::Remove) = args.command {
         let done = with_retries(|| client.end_backup_schedule(messages::Empty::default())).await?;

@@ -27,8 +27,8 @@ use crate::cli::args::Global;
 use crate::cli::wiring::{self, Client, client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-use gate::Gate;
-use page::Body;
+use gate::ConsoleGate;
+use page::PageBody;
 use usage::Recorder;
 
 /// A browser sends its request at once.
@@ -41,7 +41,7 @@ struct Console {
     global: Global,
     /// For reads. Each action has its own: equal calls of one client are one write.
     client: Client,
-    gate: Gate,
+    gate: ConsoleGate,
     usage: Mutex<Recorder>,
 }
 
@@ -61,7 +61,7 @@ pub(in crate::cli) async fn run(context: &Context, port: Option<u16>) -> Result<
     let console = Arc::new(Console {
         global: context.global.clone(),
         client,
-        gate: Gate::new(address.port(), &secret),
+        gate: ConsoleGate::new(address.port(), &secret),
         usage: Mutex::default(),
     });
     let document = json!({ "url": url, "name": own.name });
@@ -112,7 +112,7 @@ async fn serve(console: Arc<Console>, stream: TcpStream) {
 }
 
 impl Console {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn answer(&self, request: Request<Incoming>) -> Response<PageBody> {
         let (head, body) = request.into_parts();
         let path = match self
             .gate

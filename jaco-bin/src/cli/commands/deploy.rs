@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::view::changes::Applied;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::status::Status;
 
 use super::{apply, init};
-use crate::cli::args::{Apply, ComposeFiles, Deploy};
+use crate::cli::args::{Apply, ComposeFiles, DeployArgs};
 use crate::cli::files::{self, JACO};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, exit};
@@ -15,7 +15,7 @@ use crate::cli::{Context, Failure, exit};
 /// How long the deployment may take to become ready, in seconds.
 const READY_TIMEOUT: u64 = 600;
 
-pub(in crate::cli) async fn run(context: &Context, args: Deploy) -> Result<(), Failure> {
+pub(in crate::cli) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
     let directory = &args.directory;
     std::env::set_current_dir(directory).map_err(|error| exit::file("open", directory, &error))?;
     match (Path::new(JACO).exists(), args.domain) {
@@ -67,7 +67,7 @@ async fn begin(
 }
 
 /// Where the deployment is, and what to type next.
-async fn tell_next(context: &Context, applied: &Applied) -> Result<(), Failure> {
+async fn tell_next(context: &Context, applied: &AppliedRevision) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let name = applied.deployment.as_str();
     let request = messages::StatusRequest {

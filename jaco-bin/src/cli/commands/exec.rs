@@ -9,7 +9,7 @@ use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
 use tokio::sync::mpsc;
 
-use crate::cli::args::{Exec, Run};
+use crate::cli::args::{Exec, RunArgs};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 use crate::platform;
@@ -53,7 +53,7 @@ pub(in crate::cli) async fn exec(context: &Context, args: Exec) -> Result<(), Fa
     attach(context, start, args.stdin).await
 }
 
-pub(in crate::cli) async fn run(context: &Context, args: Run) -> Result<(), Failure> {
+pub(in crate::cli) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure> {
     if args.now {
         return run_now(context, &args.target).await;
     }

@@ -59,7 +59,7 @@ async fn carry(
     stream: TcpStream,
 ) -> Result<(), Failure> {
     let (input, mut output) = stream.into_split();
-    let mut answers = Box::pin(client.exec(start, Box::new(Received(input))).await?);
+    let mut answers = Box::pin(client.exec(start, Box::new(SocketInput(input))).await?);
     while let Some(answer) = answers.next().await {
         let answer = answer?;
         if answer.exit_code.is_some() || output.write_all(&answer.data).await.is_err() {
@@ -78,10 +78,10 @@ impl ExecInputs for Nothing {
     }
 }
 
-struct Received(OwnedReadHalf);
+struct SocketInput(OwnedReadHalf);
 
 #[async_trait]
-impl ExecInputs for Received {
+impl ExecInputs for SocketInput {
     async fn next(&mut self) -> Option<ExecInput> {
         let mut piece = vec![0; PIECE_BYTES];
         let count = self

@@ -72,7 +72,7 @@ pub(super) fn ask(starter: &Starter, otherwise: &str) -> Result<Option<String>, 
     read.map_err(|error| exit::file("read", Path::new("-"), &error))?;
     let domain = Some(domain.trim()).filter(|domain| !domain.is_empty());
     let checked = domain.map(args::domain).transpose();
-    Ok(checked.map_err(|message| Error::new(ErrorCode::ValidationFailed, message))?)
+    Ok(checked.map_err(|error| Error::new(ErrorCode::ValidationFailed, error.to_string()))?)
 }
 
 /// A domain that leads to a node of the cluster without any DNS record.

@@ -13,7 +13,7 @@ use crate::cli::printer::plain;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
 
-use super::target::{moment, target};
+use super::target::{since_argument, target};
 
 /// The time that `apply` has to read the logs of failed replicas.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
         deployment,
         service,
         follow: args.follow,
-        since: moment(args.since.as_deref().or(default_since))?,
+        since: since_argument(args.since.as_deref().or(default_since))?,
         tail: args.tail,
         failed_revision: None,
     };

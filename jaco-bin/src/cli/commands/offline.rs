@@ -49,7 +49,7 @@ pub(super) async fn recover(context: &Context, config: Option<&Path>) -> Result<
 
 pub(in crate::cli) async fn restore(
     context: &Context,
-    args: &args::Restore,
+    args: &args::RestoreArgs,
 ) -> Result<(), Failure> {
     let wanted = restore::Restore {
         input: &args.input,

@@ -8,14 +8,14 @@ use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::view::replica::ReplicaDetail;
 
-use crate::cli::args::Plan;
+use crate::cli::args::PlanArgs;
 use crate::cli::printer::upper;
 use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
 use super::apply;
 
-pub(in crate::cli) async fn run(context: &Context, args: &Plan) -> Result<(), Failure> {
+pub(in crate::cli) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failure> {
     let here = || args.lose.is_none().then_some(Path::new("jaco.yaml"));
     let jaco = args.jaco.as_deref().or_else(here);
     let bundle = match jaco {

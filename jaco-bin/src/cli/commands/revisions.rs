@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use jaco_core::view::changes::Applied;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 
 use crate::cli::args::Scaling;
@@ -36,7 +36,7 @@ pub(in crate::cli) async fn rollback(
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let request = messages::RollbackRequest { deployment, to };
-    let applied: Applied = with_retries(|| client.rollback(request.clone())).await?;
+    let applied: AppliedRevision = with_retries(|| client.rollback(request.clone())).await?;
     context.printer.document(&applied, |applied| {
         let go = format!("Rolled back to revision: {}\n", applied.revision);
         go_output::either(revision(applied), go)
@@ -68,7 +68,7 @@ pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<
         service: target.service,
         replicas: target.replicas,
     };
-    let applied: Applied = with_retries(|| client.scale(request.clone())).await?;
+    let applied: AppliedRevision = with_retries(|| client.scale(request.clone())).await?;
     context.printer.document(&applied, revision)
 }
 
@@ -106,11 +106,11 @@ pub(in crate::cli) async fn restart(context: &Context, target: &str) -> Result<(
         deployment: deployment.to_owned(),
         service: service.to_owned(),
     };
-    let applied: Applied = with_retries(|| client.restart(request.clone())).await?;
+    let applied: AppliedRevision = with_retries(|| client.restart(request.clone())).await?;
     context.printer.document(&applied, revision)
 }
 
-fn revision(applied: &Applied) -> String {
+fn revision(applied: &AppliedRevision) -> String {
     format!("Applied revision: {}\n", applied.revision)
 }
 

@@ -72,7 +72,9 @@ async fn replace(
     let kept = |reason| failed(format!("{reason}; {installed} was not replaced"));
     let unwritten = |error| kept(format!("cannot write the new programs: {error}"));
     let daemon = programs.stage(unpacked).map_err(unwritten)?;
-    starts(&daemon, version).await.map_err(kept)?;
+    starts(&daemon, version)
+        .await
+        .map_err(|error| kept(error.to_string()))?;
     let was_started = systemd::is_started();
     programs.swap().map_err(unwritten)?;
     if was_started && !restart(context, programs).await {
@@ -127,8 +129,16 @@ async fn download(context: &Context, release: &Release) -> Result<Unpacked, Erro
     unpacked.map_err(|error| unverified(format!("{file} is damaged: {error}")))
 }
 
+/// A daemon that does not print the expected version.
+#[derive(Debug, thiserror::Error)]
+#[error("`jacod --version` of {expected} gives \"{output}\"")]
+struct WrongVersion {
+    expected: Version,
+    output: String,
+}
+
 /// Whether a daemon can run on this host, and is the one that it should be.
-async fn starts(daemon: &Path, version: Version) -> Result<(), String> {
+async fn starts(daemon: &Path, version: Version) -> Result<(), WrongVersion> {
     let mut command = Command::new(daemon);
     let told = timeout(
         VERSION_TIMEOUT,
@@ -144,10 +154,10 @@ async fn starts(daemon: &Path, version: Version) -> Result<(), String> {
     };
     match told.lines().next() == Some(&*format!("jacod {version}")) {
         true => Ok(()),
-        false => Err(format!(
-            "`jacod --version` of {version} gives \"{}\"",
-            told.trim()
-        )),
+        false => Err(WrongVersion {
+            expected: version,
+            output: told.trim().to_owned(),
+        }),
     }
 }
 

@@ -10,7 +10,7 @@ use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
 use jaco_core::view::status::{DeploymentRow, Status as StatusView};
 
-use crate::cli::args::Status;
+use crate::cli::args::StatusArgs;
 use crate::cli::printer::{out, row, table, upper};
 use crate::cli::wiring::{client, messages, now, with_retries};
 use crate::cli::{Context, Failure};
@@ -18,7 +18,7 @@ use crate::cli::{Context, Failure};
 use super::cert;
 use super::target::target;
 
-pub(in crate::cli) async fn run(context: &Context, args: &Status) -> Result<(), Failure> {
+pub(in crate::cli) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let (deployment, service) = target(args.target.as_deref());
     let consistent = context.global.consistent;

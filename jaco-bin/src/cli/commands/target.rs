@@ -14,7 +14,7 @@ pub(super) fn target(text: Option<&str>) -> (String, String) {
 
 /// A moment as RFC 3339, from RFC 3339, a date (its beginning, UTC) or an age like `10m`; empty for
 /// none.
-pub(super) fn moment(text: Option<&str>) -> Result<String, Failure> {
+pub(super) fn since_argument(text: Option<&str>) -> Result<String, Failure> {
     let Some(text) = text else {
         return Ok(String::new());
     };

@@ -15,8 +15,8 @@ use super::cluster as members;
 use crate::cli::args::Up;
 use crate::cli::{Context, Failure};
 
-use cluster::{Candidate, Goal};
-use package::{Package, PackageSource};
+use cluster::{CandidateHost, Goal};
+use package::{PackageFile, PackageSource};
 use steps::{all, check, confirm, hosts, say, unless_interrupted, visit};
 
 pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failure> {
@@ -29,13 +29,14 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
     let candidate = |(host, visit)| {
         let facts = Visit::facts(visit)?;
         let is_member = visit.cluster().is_some();
-        Some(Candidate {
+        Some(CandidateHost {
             host,
             facts,
             is_member,
         })
     };
-    let candidates: Vec<Candidate<'_>> = hosts.iter().zip(&visits).filter_map(candidate).collect();
+    let candidates: Vec<CandidateHost<'_>> =
+        hosts.iter().zip(&visits).filter_map(candidate).collect();
 
     let goal = Goal::choose(context, &candidates, args.name).await?;
     let plan: Vec<String> = candidates.iter().filter_map(|it| it.plan(&goal)).collect();
@@ -51,7 +52,7 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
     }
     // All downloads are verified before any host changes.
     let mut packages = Vec::new();
-    for Candidate { facts, .. } in &candidates {
+    for CandidateHost { facts, .. } in &candidates {
         packages.push(match source.as_mut().filter(|_| facts.jaco.is_none()) {
             Some(source) => Some(source.for_host(context.printer, facts).await?),
             None => None,
@@ -69,7 +70,7 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
     cluster::leave_context(context, &hosts, &status).await
 }
 
-impl Candidate<'_> {
+impl CandidateHost<'_> {
     /// What is about to be done there.
     fn plan(&self, goal: &Goal) -> Option<String> {
         let installs = [
@@ -99,7 +100,7 @@ impl Candidate<'_> {
     async fn prepare(
         &self,
         context: &Context,
-        package: Option<&Package>,
+        package: Option<&PackageFile>,
         takes_public: bool,
     ) -> Result<(), Finding> {
         let say = |text: &str| say(context, self.host, text);

@@ -277,8 +277,8 @@ fn held(stored: &StoredKeys) -> HeldKeys {
 }
 
 /// The node's certificate and key, for TLS.
-pub(super) fn tls_identity(identity: &Identity) -> pki::Identity {
-    pki::Identity {
+pub(super) fn tls_identity(identity: &Identity) -> pki::TlsIdentity {
+    pki::TlsIdentity {
         chain: identity.chain.clone(),
         key: identity.key.to_string(),
     }

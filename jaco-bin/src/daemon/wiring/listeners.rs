@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use jaco_adapters::api::server::{self, Authentication, Gate, Traced};
+use jaco_adapters::api::server::{self, ApiGate, Authentication, Traced};
 use jaco_adapters::api::{node, volumes};
 use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming;
@@ -52,7 +52,7 @@ pub(in crate::daemon) async fn serve_local(
         None => (open_socket(path)?, Some(path.clone())),
     };
     let serve = Server::builder()
-        .layer(Gated(Gate::new(
+        .layer(Gated(ApiGate::new(
             Arc::clone(&control_plane),
             Authentication::Local,
         )))
@@ -117,7 +117,7 @@ pub(in crate::daemon) async fn serve_remote(
         .timeout(REQUEST_TIMEOUT)
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
-        .layer(Gated(Gate::new(
+        .layer(Gated(ApiGate::new(
             Arc::clone(&control_plane),
             Authentication::Remote,
         )))

@@ -115,12 +115,12 @@ pub(in crate::daemon) fn member(
 }
 
 fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> {
-    let settings = ingress::Settings {
+    let settings = ingress::IngressSettings {
         trusted: config.trusted_proxies.clone(),
         room: room(),
         metered: true,
         fd_store: Arc::clone(&FD_STORE),
-        ..ingress::Settings::new(config.http, config.https, Arc::clone(&link.sealer) as _)
+        ..ingress::IngressSettings::new(config.http, config.https, Arc::clone(&link.sealer) as _)
     };
     let ingress = HyperIngress::start(settings).context("start the ingress")?;
     link.metrics.add(ingress.collector());
@@ -164,7 +164,7 @@ impl WebProbe for PageFetcher {
 }
 
 fn responder(config: &Config, link: &ClusterLink) -> anyhow::Result<HickoryDns> {
-    let settings = dns::Settings {
+    let settings = dns::DnsSettings {
         port: forward::DNS_PORT,
         upstreams: config.dns_upstreams.servers.clone(),
         timeout: config.dns_timeout,

@@ -9,7 +9,7 @@ use super::events::record;
 use super::records::{prune_revisions, release_unused_subnets};
 use super::{addresses, certs, rollouts};
 use crate::access::Rights;
-use crate::access::entry::Caller;
+use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -36,7 +36,7 @@ pub(super) use rules::{may_enter, may_run};
 /// # Errors
 /// The error that applying it would return.
 pub fn admits(state: &ClusterState, spec: &DeploymentSpec, rights: &Rights) -> Result<(), Error> {
-    let caller = Caller::with(rights);
+    let caller = EntryCaller::with(rights);
     check(state, spec, &caller)?;
     may_use_files(state, &caller, spec)?;
     bind(&state.files, &Arc::new(spec.clone())).map(drop)
@@ -44,7 +44,7 @@ pub fn admits(state: &ClusterState, spec: &DeploymentSpec, rights: &Rights) -> R
 
 pub(super) fn apply(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
 ) -> Applied {
@@ -104,7 +104,7 @@ fn no_previous_revision(deployment: &Deployment, message: String) -> Error {
 
 pub(super) fn rollback(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     name: &DeploymentName,
     to: Option<u64>,
 ) -> Applied {
@@ -156,7 +156,7 @@ pub(super) fn revert_failed_rollout(
         return;
     };
     let from = rollout.from;
-    let scheduler = Caller::scheduler();
+    let scheduler = EntryCaller::scheduler();
     let mut tried = state.clone();
     if let Some(failed) = rollouts::moving(&mut tried, name, service, started_at) {
         failed.cause = Some(cause.clone());
@@ -183,7 +183,7 @@ pub(super) fn revert_failed_rollout(
 
 pub(super) fn scale(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     name: &DeploymentName,
     service: &ServiceName,
     replicas: u32,
@@ -219,7 +219,7 @@ pub(super) fn scale(
 
 pub(super) fn restart(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     name: &DeploymentName,
     service: Option<&ServiceName>,
 ) -> Applied {
@@ -247,7 +247,7 @@ pub(super) fn restart(
 /// Makes a revision with the newest versions of the cluster's secrets and configs.
 pub(super) fn renew(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     name: &DeploymentName,
     cause: &str,
 ) -> Applied {
@@ -305,7 +305,7 @@ pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error 
 /// Makes a new revision current.
 fn revise(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     (event, cause): (EventType, &str),
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,

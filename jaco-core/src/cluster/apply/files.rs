@@ -2,7 +2,7 @@
 
 use super::deploy;
 use super::events::record;
-use crate::access::entry::Caller;
+use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, key, used, word};
@@ -32,7 +32,7 @@ pub(crate) fn users(state: &ClusterState, kind: FileKind, name: &str) -> Vec<Dep
 /// `validation_failed` for a name that cannot be one.
 pub(super) fn set(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     (kind, name): (FileKind, &str),
     hash: &str,
     size: u64,
@@ -98,7 +98,7 @@ fn check_room(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
 /// `validation_failed` for an unknown one, or while deployments use it, which it names.
 pub(super) fn remove(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     kind: FileKind,
     name: &str,
 ) -> Applied {

@@ -38,7 +38,7 @@ use super::command::{Applied, Command, Entry, Observed, Outcome};
 use super::deployment::Observation;
 use super::state::{ClusterState, Written};
 use crate::access::Author;
-use crate::access::entry::{Caller, authorize};
+use crate::access::entry::{EntryCaller, authorize};
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName};
 
@@ -116,7 +116,7 @@ fn name_user(state: &mut ClusterState, uid: u32, user: &str) {
     }
 }
 
-fn run(state: &mut ClusterState, caller: &Caller, command: &Command) -> Applied {
+fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> Applied {
     let identity = &caller.identity;
     match command {
         Command::ClusterInit(init) => membership::init(state, identity, init),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::deploy::{live, may_run, service_not_found};
 use super::events::record;
-use crate::access::entry::Caller;
+use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::Deployment;
@@ -22,17 +22,12 @@ use crate::time::Timestamp;
 /// deployment has too many.
 pub(super) fn begin(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     (name, service): (&DeploymentName, &ServiceName),
     wanted: &OneOffRequest,
     attendant: &NodeName,
 ) -> Applied {
-    let mut deployment = Arc::clone(live(state, name)?);
-    let spec = deployment.spec();
-    if !spec.services.contains_key(service) {
-        return Err(service_not_found(spec, service));
-    }
-    may_run(state, spec, service, &caller.rights)?;
+    let mut deployment = runnable(state, caller, name, service)?;
     let attended = deployment.one_offs.values();
     let attended = attended.filter(|one_off| one_off.attendant.is_some());
     if attended.count() >= MAX_ONE_OFFS {
@@ -42,10 +37,7 @@ pub(super) fn begin(
     let changed = Arc::make_mut(&mut deployment);
     changed.ground = state.index;
     let replica = add(changed, service, wanted, Some(attendant.clone()))?;
-    state.deployments.insert(name.clone(), deployment);
-    let payload: &[(&str, &dyn std::fmt::Display)] = &[("deployment", name), ("replica", &replica)];
-    record(state, &caller.identity, EventType::Run, payload);
-    Ok(Outcome::OneOff { replica })
+    Ok(store_run(state, caller, deployment, replica))
 }
 
 /// Begins a run of a service that has a schedule.
@@ -55,23 +47,46 @@ pub(super) fn begin(
 /// has no schedule, or when its runs may not overlap and one has not ended.
 pub(super) fn run_now(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     name: &DeploymentName,
     service: &ServiceName,
 ) -> Applied {
-    let mut deployment = Arc::clone(live(state, name)?);
+    let mut deployment = runnable(state, caller, name, service)?;
+    let changed = Arc::make_mut(&mut deployment);
+    changed.ground = state.index;
+    let replica = add_run(state, changed, service)?;
+    Ok(store_run(state, caller, deployment, replica))
+}
+
+/// Returns the deployment if the caller may start a container of this service.
+fn runnable(
+    state: &ClusterState,
+    caller: &EntryCaller,
+    name: &DeploymentName,
+    service: &ServiceName,
+) -> Result<Arc<Deployment>, Error> {
+    let deployment = Arc::clone(live(state, name)?);
     let spec = deployment.spec();
     if !spec.services.contains_key(service) {
         return Err(service_not_found(spec, service));
     }
     may_run(state, spec, service, &caller.rights)?;
-    let changed = Arc::make_mut(&mut deployment);
-    changed.ground = state.index;
-    let replica = add_run(state, changed, service)?;
+    Ok(deployment)
+}
+
+/// Stores a deployment with its new one-off container, and records the audit event.
+fn store_run(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    deployment: Arc<Deployment>,
+    replica: ReplicaId,
+) -> Outcome {
+    let name = deployment.name.clone();
     state.deployments.insert(name.clone(), deployment);
-    let payload: &[(&str, &dyn std::fmt::Display)] = &[("deployment", name), ("replica", &replica)];
+    let payload: &[(&str, &dyn std::fmt::Display)] =
+        &[("deployment", &name), ("replica", &replica)];
     record(state, &caller.identity, EventType::Run, payload);
-    Ok(Outcome::OneOff { replica })
+    Outcome::OneOff { replica }
 }
 
 /// Begins the run of a service that is due, unless an earlier one is in its way.

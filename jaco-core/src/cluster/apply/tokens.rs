@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::events::record;
-use crate::access::entry::Caller;
+use crate::access::entry::EntryCaller;
 use crate::access::{Rights, Role};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -23,7 +23,7 @@ const MAX_DEPLOYMENTS: usize = 1_000;
 
 pub(super) fn issue(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     hash: &str,
     name: &Identity,
     rights: &Rights,
@@ -113,7 +113,7 @@ fn forget_ended(state: &mut ClusterState) {
 
 pub(super) fn revoke(
     state: &mut ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     name: &Identity,
     force: bool,
 ) -> Applied {
@@ -159,7 +159,7 @@ pub(crate) fn revoke_all(state: &mut ClusterState) {
 }
 
 /// Whether nobody but the unix sockets would run the cluster without this token.
-fn is_last(state: &ClusterState, caller: &Caller, hash: &str) -> bool {
+fn is_last(state: &ClusterState, caller: &EntryCaller, hash: &str) -> bool {
     let counts = |token: &OperatorToken| {
         // Before there were roles it was the last token of all that counted.
         let runs_the_cluster = token.rights.role == Role::Admin || !caller.is_named;

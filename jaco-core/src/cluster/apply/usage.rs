@@ -11,7 +11,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::Traffic;
-use crate::cluster::usage::{Measured, NodeUsage, TRIGGER, blend, share};
+use crate::cluster::usage::{MeasuredUsage, NodeUsage, TRIGGER, blend, share};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId};
 use crate::manifest::spec::Resources;
 
@@ -21,7 +21,7 @@ pub(super) fn report(
     name: &NodeName,
     used: Resources,
     interval: Duration,
-    replicas: &[Measured],
+    replicas: &[MeasuredUsage],
 ) -> Applied {
     let now = state.clock;
     let before = state.node(name)?.usage.filter(|usage| usage.counts(now));

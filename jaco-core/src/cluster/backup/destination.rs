@@ -43,12 +43,26 @@ pub struct Bucket {
 /// The name that the secret key of a store is sealed under.
 pub const SECRET_KEY: &str = "backup-store";
 
+/// The reason why a destination cannot hold backups.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidDestination {
+    #[error("the store is named as s3://<bucket>/<folder>")]
+    Bucket,
+    #[error("the region is a word such as eu-central-1")]
+    Region,
+    #[error("the endpoint is a URL such as https://s3.example.com")]
+    Endpoint,
+    #[error("a store needs an access key: --access-key")]
+    AccessKey,
+    #[error("{path:?} is no absolute path such as /var/backups/jaco")]
+    Path { path: String },
+    #[error("backups in {top} would not last")]
+    Volatile { top: &'static str },
+}
+
 impl Destination {
-    /// Refuses what can be none.
-    ///
-    /// # Errors
-    /// Why, in words.
-    pub(super) fn check(&self) -> Result<(), String> {
+    /// Checks the form of the path or bucket.
+    pub(super) fn check(&self) -> Result<(), InvalidDestination> {
         match self {
             Self::Directory(path) => check_path(path),
             Self::Bucket(bucket) => bucket.check(),
@@ -89,7 +103,7 @@ impl Bucket {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), InvalidDestination> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
         let is_word = |text: &str| !text.is_empty() && text.chars().all(is_plain);
         let mut folders = self.folder.split('/');
@@ -107,41 +121,32 @@ impl Bucket {
                 .chars()
                 .all(|c| c.is_ascii_graphic() && c != '/');
         let checks = [
-            (
-                is_word(&self.name) && is_folder,
-                "the store is named as s3://<bucket>/<folder>",
-            ),
-            (
-                is_word(&self.region),
-                "the region is a word such as eu-central-1",
-            ),
-            (
-                is_url,
-                "the endpoint is a URL such as https://s3.example.com",
-            ),
-            (is_key, "a store needs an access key: --access-key"),
+            (is_word(&self.name) && is_folder, InvalidDestination::Bucket),
+            (is_word(&self.region), InvalidDestination::Region),
+            (is_url, InvalidDestination::Endpoint),
+            (is_key, InvalidDestination::AccessKey),
         ];
         let wrong = checks.into_iter().find(|(is_right, _)| !is_right);
-        wrong.map_or(Ok(()), |(_, message)| Err(message.to_owned()))
+        wrong.map_or(Ok(()), |(_, error)| Err(error))
     }
 }
 
-fn check_path(path: &str) -> Result<(), String> {
+fn check_path(path: &str) -> Result<(), InvalidDestination> {
     let mut parts = path.strip_prefix('/').map(|rest| rest.split('/'));
     let is_plain = |part| !matches!(part, "" | "." | "..");
     let is_absolute = parts.as_mut().is_some_and(|parts| parts.all(is_plain));
     let is_text = !path.chars().any(char::is_control) && path.len() <= MAX_PATH;
     if !is_absolute || !is_text {
-        return Err(format!(
-            "{path:?} is no absolute path such as /var/backups/jaco"
-        ));
+        return Err(InvalidDestination::Path {
+            path: path.to_owned(),
+        });
     }
     let is_below = |top: &&str| {
         path.strip_prefix(*top)
             .is_some_and(|it| it.starts_with('/'))
     };
     match VOLATILE.into_iter().find(is_below) {
-        Some(top) => Err(format!("backups in {top} would not last")),
+        Some(top) => Err(InvalidDestination::Volatile { top }),
         None => Ok(()),
     }
 }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::destination::Destination;
-use super::schedule::{Attempts, BackupStep, MAX_RETRY_AFTER, SavedBackup};
+use super::schedule::{BackupAttempts, BackupStep, MAX_RETRY_AFTER, SavedBackup};
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
@@ -49,9 +49,9 @@ pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> 
         true => schedule
             .members
             .values()
-            .filter_map(Attempts::taken_at)
+            .filter_map(BackupAttempts::taken_at)
             .max(),
-        false => own.and_then(Attempts::taken_at),
+        false => own.and_then(BackupAttempts::taken_at),
     };
     let failure = own.and_then(|own| own.failure.as_ref());
     let is_waiting = failure.is_some_and(|failure| {

@@ -10,6 +10,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::destination::Destination;
+use crate::backoff::Backoff;
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName};
 use crate::manifest::schedule;
@@ -23,8 +24,7 @@ const HASTY_WITHIN: usize = 150;
 const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
 /// Backups that are kept at most.
 const MAX_KEPT: u32 = 1_000;
-/// After the first failure. The wait doubles each time.
-const RETRY_AFTER: Duration = Duration::from_secs(20);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(20), MAX_RETRY_AFTER);
 /// The longest wait.
 pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 /// A record that is further ahead of the clock is from a leader whose clock was wrong.
@@ -57,12 +57,12 @@ pub struct BackupSchedule {
     pub by: Identity,
     /// What the members did last.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub members: OrdMap<NodeName, Attempts>,
+    pub members: OrdMap<NodeName, BackupAttempts>,
 }
 
 /// What a member did last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempts {
+pub struct BackupAttempts {
     /// Its newest backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<SavedBackup>,
@@ -70,6 +70,9 @@ pub struct Attempts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<BackupFailure>,
 }
+
+/// The former name of [`BackupAttempts`].
+pub use BackupAttempts as Attempts;
 
 /// A backup that was read back and restored for a test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,8 +130,8 @@ impl BackupPlan {
                 }
             }
             Rhythm::Cron(cron) => {
-                if let Err(message) = schedule::check(cron) {
-                    return refused("cron", message);
+                if let Err(error) = schedule::check(cron) {
+                    return refused("cron", error.to_string());
                 }
                 if is_hasty(cron) {
                     let message = format!("{cron:?} comes more often than every 10 minutes");
@@ -140,8 +143,8 @@ impl BackupPlan {
             let message = format!("1 to {MAX_KEPT} backups can be kept");
             return refused("keep", message);
         }
-        if let Err(message) = self.destination.check() {
-            return refused("destination", message);
+        if let Err(error) = self.destination.check() {
+            return refused("destination", error.to_string());
         }
         Ok(())
     }
@@ -199,7 +202,7 @@ impl BackupSchedule {
     }
 }
 
-impl Attempts {
+impl BackupAttempts {
     pub(super) fn taken_at(&self) -> Option<Timestamp> {
         self.last.as_ref().map(|last| last.at)
     }
@@ -217,11 +220,10 @@ impl Attempts {
             }
             Err(reason) => {
                 let attempts = self.failure.as_ref().map_or(0, |it| it.attempts) + 1;
-                let wait = RETRY_AFTER * (1 << (attempts - 1).min(10));
                 self.failure = Some(BackupFailure {
                     reason: reason.clone(),
                     attempts,
-                    next_attempt_at: now + wait.min(MAX_RETRY_AFTER),
+                    next_attempt_at: now + BACKOFF.delay(attempts),
                 });
             }
         }

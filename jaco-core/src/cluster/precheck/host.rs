@@ -6,7 +6,7 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::ServiceName;
-use crate::manifest::host_access::{Demand, normal, prechecked_demands};
+use crate::manifest::host_access::{HostAccessDemand, normal, prechecked_demands};
 use crate::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec};
 
 /// Checks services of a deployment for a caller without the right `host`.
@@ -39,7 +39,9 @@ pub(super) fn check<'a>(
             } else {
                 continue;
             };
-            return Err(Demand::host("volumes", format!("{path} ({reason})")).refusal(name));
+            return Err(
+                HostAccessDemand::host("volumes", format!("{path} ({reason})")).refusal(name),
+            );
         }
     }
     Ok(())
@@ -67,7 +69,7 @@ pub(super) fn check_replica(
             }
             Some(NetworkMode::Host) if holder.id != replica.id => {
                 let value = format!("service:{}", holder.service);
-                return Err(Demand::host("network_mode", value).refusal(&name));
+                return Err(HostAccessDemand::host("network_mode", value).refusal(&name));
             }
             _ => {}
         }

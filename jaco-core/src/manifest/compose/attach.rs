@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::id::ServiceName;
 use crate::manifest::bounds::{MAX_NETWORKS, is_name};
 use crate::manifest::nested_keys;
-use crate::manifest::position::Placed;
+use crate::manifest::position::Positioned;
 use crate::manifest::read::{View, boolean, choice, list, string};
 use crate::manifest::size::Size;
 use crate::manifest::spec::{Condition, Dependency, NetworkAttachment, NetworkMode};
@@ -18,7 +18,7 @@ pub(crate) struct Attachment {
 }
 
 /// `networks`: a list of names, or names with attachments.
-pub(super) fn networks(view: View<'_>) -> Option<Vec<Placed<Attachment>>> {
+pub(super) fn networks(view: View<'_>) -> Option<Vec<Positioned<Attachment>>> {
     let mut networks = Vec::new();
     let mut seen = BTreeSet::new();
     named(view.at_most(MAX_NETWORKS)?, |name, view| {
@@ -67,7 +67,7 @@ pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
 }
 
 /// `depends_on`: a list of services, or services with conditions.
-pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Placed<Dependency>>> {
+pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Positioned<Dependency>>> {
     let mut dependencies = BTreeMap::new();
     named(view, |name, view| {
         let dependency = match view.node.as_mapping() {
@@ -134,10 +134,10 @@ fn named(view: View<'_>, mut visit: impl FnMut(String, View<'_>)) -> Option<()> 
     })
 }
 
-fn placed<T>(name: String, view: View<'_>, value: T) -> Option<Placed<T>> {
+fn placed<T>(name: String, view: View<'_>, value: T) -> Option<Positioned<T>> {
     // A name in a list is short for a mapping of settings.
     view.findings.spend(Size::items(3), view.at())?;
-    Some(Placed {
+    Some(Positioned {
         name,
         path: view.path.to_string(),
         at: view.at(),

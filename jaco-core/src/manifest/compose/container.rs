@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::deploy::Deploy;
+use super::deploy::DeploySection;
 use super::{Declared, health, mounts, parts, tuning, words};
-use crate::manifest::position::Placed;
+use crate::manifest::position::Positioned;
 use crate::manifest::read::{
     Fields, View, boolean, bytes, choice, count, duration, environment, integer, key_values, list,
     map, non_empty, string, strings, thousandths,
@@ -20,7 +20,7 @@ pub(super) fn container(
     service: &str,
     fields: &mut Fields<'_>,
     declared: &Declared<'_>,
-    deploy: &Deploy,
+    deploy: &DeploySection,
 ) -> ContainerSpec {
     let read_only = fields.take_or_default("read_only", boolean);
     let mounts = mounts::mounts(service, read_only, fields, declared);
@@ -109,7 +109,7 @@ fn image(service: &str, fields: &mut Fields<'_>) -> String {
 }
 
 /// `deploy.resources` wins over the legacy keys, each on its own.
-fn limits(fields: &mut Fields<'_>, deploy: &Deploy) -> Limits {
+fn limits(fields: &mut Fields<'_>, deploy: &DeploySection) -> Limits {
     let cpus = fields.take("cpus", thousandths);
     let memory = fields.take("mem_limit", bytes);
     let reservation = fields.take("mem_reservation", bytes);
@@ -148,11 +148,11 @@ pub(super) fn unlabelled_privilege(
     fields: &Fields<'_>,
     container: &ContainerSpec,
     volumes: &BTreeMap<String, VolumeSpec>,
-) -> Option<Placed<()>> {
+) -> Option<Positioned<()>> {
     let label = container.labels.get(ALLOW_PRIVILEGED);
     let key = container.privileged_key(volumes)?;
     let is_labelled = label.is_some_and(|value| value == "true");
-    (!is_labelled).then(|| Placed {
+    (!is_labelled).then(|| Positioned {
         path: format!("services.{service}.{key}"),
         at: fields.at(&key),
         value: (),

@@ -4,9 +4,9 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
 use crate::manifest::bounds::{MAX_SERVICES, is_name};
-use crate::manifest::contents::Contents;
+use crate::manifest::contents::ContentSource;
 use crate::manifest::nested_keys;
-use crate::manifest::position::Placed;
+use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, View, boolean, key_values, non_empty, string};
 use crate::manifest::spec::{NetworkSpec, VolumeSpec};
 use crate::manifest::yaml::At;
@@ -20,11 +20,11 @@ pub(crate) struct Declared<'a> {
     pub(crate) volumes: BTreeMap<String, VolumeSpec>,
     pub(crate) secrets: BTreeMap<String, FileSource>,
     pub(crate) configs: BTreeMap<String, FileSource>,
-    pub(crate) contents: &'a dyn Contents,
+    pub(crate) contents: &'a dyn ContentSource,
     /// Whose the engine's volumes are: keys of volumes, and paths of binds that are volumes.
     pub(super) volume_names: RefCell<BTreeMap<String, String>>,
     /// Folders that start empty, each with a service that only reads it.
-    pub(super) only_read: RefCell<Vec<Placed<String>>>,
+    pub(super) only_read: RefCell<Vec<Positioned<String>>>,
     /// The number of host ports that the services so far publish.
     pub(super) ports: Cell<usize>,
 }
@@ -52,7 +52,7 @@ pub(crate) enum Origin {
 }
 
 impl<'a> Declared<'a> {
-    pub(super) fn take(fields: &mut Fields<'_>, contents: &'a dyn Contents) -> Self {
+    pub(super) fn take(fields: &mut Fields<'_>, contents: &'a dyn ContentSource) -> Self {
         let volumes: BTreeMap<String, VolumeSpec> =
             fields.take_or_default("volumes", nullable_map("volume", volume));
         let names = volumes.iter().filter(|(_, it)| it.engine_name.is_empty());

@@ -17,7 +17,7 @@ use crate::manifest::yaml::At;
 
 /// A service's `deploy`, or what its absence means.
 #[derive(Default)]
-pub(crate) struct Deploy {
+pub(crate) struct DeploySection {
     pub(crate) mode: Mode,
     pub(crate) replicas: Option<(u32, At)>,
     pub(crate) limits: Amounts,
@@ -85,9 +85,9 @@ const FAILURE_ACTIONS: &[(&str, FailureAction)] = &[
     ("rollback", FailureAction::Rollback),
 ];
 
-pub(super) fn deploy(view: View<'_>) -> Option<Deploy> {
+pub(super) fn deploy(view: View<'_>) -> Option<DeploySection> {
     let mut fields = view.fields()?;
-    let mut deploy = Deploy {
+    let mut deploy = DeploySection {
         mode: fields.take("mode", choice(MODES)).unwrap_or_default(),
         replicas: fields.take("replicas", |view| Some((replicas(view)?, view.at()))),
         update: fields
@@ -99,7 +99,7 @@ pub(super) fn deploy(view: View<'_>) -> Option<Deploy> {
             rollout(view, FailureAction::Pause)
         }),
         restart: fields.take_or_default("restart_policy", restart_policy),
-        ..Deploy::default()
+        ..DeploySection::default()
     };
     fields.take("resources", |view| resources(view, &mut deploy));
     fields.take("placement", |view| placement(view, &mut deploy));
@@ -111,7 +111,7 @@ pub(super) fn deploy(view: View<'_>) -> Option<Deploy> {
 }
 
 /// `scale` of a service: another name for `deploy.replicas`.
-pub(super) fn scale(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
+pub(super) fn scale(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     let scale = replicas(view)?;
     let (replicas, _) = *deploy.replicas.get_or_insert((scale, view.at()));
     if replicas != scale {
@@ -122,7 +122,7 @@ pub(super) fn scale(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
     Some(())
 }
 
-fn resources(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
+fn resources(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     let mut fields = view.fields()?;
     deploy.limits = fields.take_or_default("limits", |view| {
         let mut fields = view.fields()?;
@@ -220,7 +220,7 @@ pub(super) fn restart(view: View<'_>, policy: &mut RestartPolicy) -> Option<()> 
     Some(())
 }
 
-fn placement(view: View<'_>, deploy: &mut Deploy) -> Option<()> {
+fn placement(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     let mut fields = view.fields()?;
     deploy.constraints = fields.take_or_default("constraints", list(constraint));
     deploy.spread_over = fields.take_or_default("preferences", list(preference));

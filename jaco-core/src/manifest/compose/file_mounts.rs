@@ -34,7 +34,7 @@ impl FileMounts<'_> {
         sources: &std::collections::BTreeMap<String, FileSource>,
         place: impl Fn(&str) -> String,
     ) -> Option<MountRequest> {
-        let mut wanted = Wanted::default();
+        let mut wanted = FileMountEntry::default();
         match &view.node.value {
             Value::Scalar(_) => wanted.source = non_empty(view)?,
             _ => wanted.read(view)?,
@@ -89,7 +89,7 @@ impl FileMounts<'_> {
                 let read = contents.file(path);
                 read.map_err(|reason| format!("cannot read {path:?}: {reason}"))
             }
-            Origin::Variable(name) => contents.variable(name),
+            Origin::Variable(name) => contents.variable(name).map_err(|error| error.to_string()),
             Origin::Inline(text) => Ok(contents.inline(text)),
             // Known only to the cluster.
             Origin::Cluster(_) => Ok(String::new()),
@@ -105,7 +105,7 @@ impl FileMounts<'_> {
 }
 
 /// The long form of a `secrets` or `configs` entry.
-struct Wanted {
+struct FileMountEntry {
     source: String,
     target: Option<String>,
     mode: u32,
@@ -113,7 +113,7 @@ struct Wanted {
     gid: u32,
 }
 
-impl Default for Wanted {
+impl Default for FileMountEntry {
     fn default() -> Self {
         Self {
             source: String::new(),
@@ -125,7 +125,7 @@ impl Default for Wanted {
     }
 }
 
-impl Wanted {
+impl FileMountEntry {
     fn read(&mut self, view: View<'_>) -> Option<()> {
         let mut fields = view.fields()?;
         let source = fields.require("source", non_empty);

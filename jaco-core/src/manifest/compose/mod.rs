@@ -20,15 +20,15 @@ pub(crate) use container::ALLOW_PRIVILEGED;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use declared::Declared;
-pub(crate) use deploy::{Deploy, default_rollback};
+pub(crate) use deploy::{DeploySection, default_rollback};
 pub(crate) use parts::platform_architecture;
 pub(crate) use ports::{is_loopback_port, port_identity, reserved_for, web_port};
 
 use super::bounds::{MAX_SERVICES, is_name};
 use super::classify;
-use super::contents::Contents;
+use super::contents::ContentSource;
 use super::findings::Findings;
-use super::position::Placed;
+use super::position::Positioned;
 use super::read::{Fields, Path, View, choice, list, string};
 use super::spec::{
     ContainerSpec, Dependency, MountSource, NetworkMode, NetworkSpec, PublishedPort, PullPolicy,
@@ -42,30 +42,30 @@ use crate::id::ServiceName;
 #[derive(Default)]
 pub(crate) struct Compose {
     /// In file order.
-    pub(crate) services: Vec<Service>,
+    pub(crate) services: Vec<ComposeService>,
     pub(crate) networks: BTreeMap<String, NetworkSpec>,
     /// `engine_name` is still empty unless the file sets it.
     pub(crate) volumes: BTreeMap<String, VolumeSpec>,
 }
 
 /// One service as compose has it.
-pub(crate) struct Service {
+pub(crate) struct ComposeService {
     pub(crate) name: ServiceName,
     pub(crate) container: ContainerSpec,
     /// The key by which it asks for privileges, when it does not carry the label for them.
-    pub(crate) unlabelled_privilege: Option<Placed<()>>,
-    pub(crate) deploy: Deploy,
+    pub(crate) unlabelled_privilege: Option<Positioned<()>>,
+    pub(crate) deploy: DeploySection,
     pub(crate) network_mode: NetworkMode,
     /// Where `network_mode` stands, when the service sets it.
     pub(crate) network_mode_at: Option<At>,
-    pub(crate) networks: Vec<Placed<attach::Attachment>>,
-    pub(crate) ports: Vec<Placed<PublishedPort>>,
-    pub(crate) depends_on: Vec<Placed<Dependency>>,
+    pub(crate) networks: Vec<Positioned<attach::Attachment>>,
+    pub(crate) ports: Vec<Positioned<PublishedPort>>,
+    pub(crate) depends_on: Vec<Positioned<Dependency>>,
     pub(crate) pull_policy: PullPolicy,
 }
 
 /// Decodes a whole document.
-pub(crate) fn compose(view: View<'_>, contents: &dyn Contents) -> Option<Compose> {
+pub(crate) fn compose(view: View<'_>, contents: &dyn ContentSource) -> Option<Compose> {
     let mut fields = view.fields()?;
     let declared = Declared::take(&mut fields, contents);
     let services = fields.require("services", |view| services(view, &declared));
@@ -80,7 +80,7 @@ pub(crate) fn compose(view: View<'_>, contents: &dyn Contents) -> Option<Compose
     })
 }
 
-fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<Service>> {
+fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<ComposeService>> {
     let mut services = Vec::new();
     view.at_most(MAX_SERVICES)?.each_entry(|name, at, view| {
         if !is_name(name) {
@@ -103,7 +103,7 @@ fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<Service>> {
 
 /// A folder that starts empty is fine where another service writes to it.
 fn tell_of_folders_that_stay_empty(
-    services: &[Service],
+    services: &[ComposeService],
     declared: &Declared<'_>,
     findings: &Findings,
 ) {
@@ -120,7 +120,7 @@ fn tell_of_folders_that_stay_empty(
     }
 }
 
-fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Service> {
+fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<ComposeService> {
     let mut fields = view.fields()?;
     let mut deploy = fields.take_or_default("deploy", deploy::deploy);
     fields.take("scale", |view| deploy::scale(view, &mut deploy));
@@ -130,7 +130,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Servic
         container::unlabelled_privilege(name, &fields, &container, &declared.volumes);
     let network_mode_at = fields.at("network_mode");
     let network_mode = fields.take("network_mode", attach::network_mode);
-    let service = Service {
+    let service = ComposeService {
         name: ServiceName::new(name),
         container,
         unlabelled_privilege,

@@ -6,7 +6,7 @@ use super::mount_request::{MountRequest, request};
 use super::tmpfs::{tmpfs_list, tmpfs_options};
 use crate::manifest::contents::CarriedFile;
 use crate::manifest::findings::listed;
-use crate::manifest::position::Placed;
+use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, View, boolean, choice, list, non_empty, string};
 use crate::manifest::size::Size;
 use crate::manifest::spec::{BindSource, FileEntry, FileKind, FileTree, Mount, MountSource};
@@ -19,7 +19,7 @@ pub(super) fn mounts(
     fields: &mut Fields<'_>,
     declared: &Declared<'_>,
 ) -> Vec<Mount> {
-    let context = Context {
+    let context = MountContext {
         service,
         is_read_only,
         declared,
@@ -47,7 +47,7 @@ pub(super) fn mounts(
     asked.into_iter().map(|asked| asked.mount).collect()
 }
 
-struct Context<'a> {
+struct MountContext<'a> {
     service: &'a str,
     /// `read_only` of the service.
     is_read_only: bool,
@@ -56,16 +56,16 @@ struct Context<'a> {
 
 /// The kinds of `volumes` entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum MountKind {
     Volume,
     Bind,
     Tmpfs,
 }
 
-const KINDS: &[(&str, Kind)] = &[
-    ("volume", Kind::Volume),
-    ("bind", Kind::Bind),
-    ("tmpfs", Kind::Tmpfs),
+const KINDS: &[(&str, MountKind)] = &[
+    ("volume", MountKind::Volume),
+    ("bind", MountKind::Bind),
+    ("tmpfs", MountKind::Tmpfs),
 ];
 
 /// The options of a `volumes` entry, whichever form they came in.
@@ -79,7 +79,7 @@ struct Options {
     create_host_path: Option<bool>,
 }
 
-impl Context<'_> {
+impl MountContext<'_> {
     fn volume(&self, view: View<'_>) -> Option<MountRequest> {
         match view.node.as_mapping() {
             Some(_) => self.long(view),
@@ -99,8 +99,8 @@ impl Context<'_> {
         };
         let options = short_options(words, view);
         let kind = match source {
-            Some(source) if source.starts_with(['/', '.', '~']) => Kind::Bind,
-            _ => Kind::Volume,
+            Some(source) if source.starts_with(['/', '.', '~']) => MountKind::Bind,
+            _ => MountKind::Volume,
         };
         self.mount(view, kind, source, target, options)
     }
@@ -119,7 +119,7 @@ impl Context<'_> {
         let tmpfs = fields.take("tmpfs", tmpfs_options);
         fields.close_section(&nested_keys::MOUNT);
         let (kind, target) = (kind?, target?);
-        if kind != Kind::Tmpfs {
+        if kind != MountKind::Tmpfs {
             return self.mount(view, kind, source.as_deref(), &target, options);
         }
         if source.is_some() {
@@ -137,7 +137,7 @@ impl Context<'_> {
     fn mount(
         &self,
         view: View<'_>,
-        kind: Kind,
+        kind: MountKind,
         source: Option<&str>,
         target: &str,
         options: Options,
@@ -146,16 +146,16 @@ impl Context<'_> {
         let is_on_host =
             |path: &str| path.starts_with('/') && !self.declared.contents.replaces_host_path(path);
         let source = match (kind, source) {
-            (Kind::Bind, None) => {
+            (MountKind::Bind, None) => {
                 return view.invalid(format!("{} is a bind and needs a source", view.name()));
             }
-            (Kind::Bind, Some(path)) if is_on_host(path) => MountSource::Bind(BindSource {
+            (MountKind::Bind, Some(path)) if is_on_host(path) => MountSource::Bind(BindSource {
                 path: paths::without_slash(path),
                 create_host_path: options.create_host_path.unwrap_or(true),
                 propagation: options.propagation,
                 selinux: options.selinux,
             }),
-            (Kind::Bind, Some(path)) => self.relative(view, path, &mut read_only)?,
+            (MountKind::Bind, Some(path)) => self.relative(view, path, &mut read_only)?,
             (_, None) => MountSource::Anonymous,
             (_, Some(key)) => self.named(view, key, options)?,
         };
@@ -201,7 +201,7 @@ impl Context<'_> {
                         "bind {path:?} starts empty, and {:?} only reads it: check the path",
                         self.service
                     );
-                    self.declared.only_read.borrow_mut().push(Placed {
+                    self.declared.only_read.borrow_mut().push(Positioned {
                         name: paths::join_explicit("", path),
                         path: view.path.to_string(),
                         at: view.at(),

@@ -9,10 +9,10 @@ use indexmap::IndexMap;
 use crate::error::ErrorCode;
 use crate::manifest::bounds::MAX_PORTS;
 use crate::manifest::findings::Findings;
-use crate::manifest::position::Placed;
+use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, Path, View, choice, port, string};
 use crate::manifest::spec::{Protocol, PublishedPort};
-use crate::manifest::yaml::Node;
+use crate::manifest::yaml::YamlNode;
 
 /// Every host port that a service opens. A bare container port is documentation and opens
 /// nothing.
@@ -22,8 +22,8 @@ pub(super) fn ports(
     service: &str,
     view: View<'_>,
     count: &Cell<usize>,
-) -> Option<Vec<Placed<PublishedPort>>> {
-    let mut ports: IndexMap<String, Vec<Placed<PublishedPort>>> = IndexMap::new();
+) -> Option<Vec<Positioned<PublishedPort>>> {
+    let mut ports: IndexMap<String, Vec<Positioned<PublishedPort>>> = IndexMap::new();
     view.each_item(|item| {
         let Some((entry, host)) = entry(item).and_then(|it| it.host.map(|host| (it, host))) else {
             return;
@@ -57,13 +57,13 @@ fn entry(view: View<'_>) -> Option<PortEntry> {
 }
 
 /// What an entry publishes, whichever form it has: where files merge, it is there once.
-pub(crate) fn port_identity(node: &Node) -> Option<String> {
+pub(crate) fn port_identity(node: &YamlNode) -> Option<String> {
     let entry = readable_entry(node)?;
     Some(spelled(entry.host, entry.container, entry.protocol))
 }
 
 /// Port 80 or 443, where an entry publishes it, and the container port behind it.
-pub(crate) fn web_port(node: &Node) -> Option<(u16, u16)> {
+pub(crate) fn web_port(node: &YamlNode) -> Option<(u16, u16)> {
     let entry = readable_entry(node)?;
     let host = entry.host?;
     let web = [80, 443].into_iter();
@@ -74,11 +74,11 @@ pub(crate) fn web_port(node: &Node) -> Option<(u16, u16)> {
 }
 
 /// Checks if an entry publishes on a loopback address only.
-pub(crate) fn is_loopback_port(node: &Node) -> bool {
+pub(crate) fn is_loopback_port(node: &YamlNode) -> bool {
     readable_entry(node).is_some_and(|entry| entry.is_local)
 }
 
-fn readable_entry(node: &Node) -> Option<PortEntry> {
+fn readable_entry(node: &YamlNode) -> Option<PortEntry> {
     entry(View {
         node,
         path: &Path::Root,
@@ -120,7 +120,12 @@ impl fmt::Display for Range {
 }
 
 impl PortEntry {
-    fn publish(&self, host: Range, service: &str, view: View<'_>) -> Vec<Placed<PublishedPort>> {
+    fn publish(
+        &self,
+        host: Range,
+        service: &str,
+        view: View<'_>,
+    ) -> Vec<Positioned<PublishedPort>> {
         if host.len() != self.container.len() {
             let message = format!("port ranges of {:?} differ in length", self.text);
             return view.invalid(message).unwrap_or_default();
@@ -128,7 +133,7 @@ impl PortEntry {
         (host.first..=host.last)
             .zip(self.container.first..=self.container.last)
             .filter(|(host, _)| !self.is_reserved(*host, service, view))
-            .map(|(host, container)| Placed {
+            .map(|(host, container)| Positioned {
                 name: host.to_string(),
                 path: view.path.to_string(),
                 at: view.at(),

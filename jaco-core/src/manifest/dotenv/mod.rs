@@ -41,7 +41,7 @@ pub(crate) fn parse_with<'v>(
 ) -> Result<Variables, DotenvError> {
     let mut reader = Reader::new(text);
     let mut variables = Variables::new();
-    while let Some(Key {
+    while let Some(DotenvKey {
         name,
         line,
         has_value,
@@ -57,10 +57,9 @@ pub(crate) fn parse_with<'v>(
         let value = match reader.value()? {
             _ if !has_value => Ok(lookup(&name).map(str::to_owned)),
             (raw, Quote::Single) => Ok(Some(raw.replace("\\'", "'"))),
-            (raw, Quote::Double) => fill(&unescape(&raw), lookup).map(Some),
-            (raw, Quote::None) => fill(&raw, lookup).map(Some),
-        };
-        let value = value.map_err(|reason| DotenvError { line, reason })?;
+            (raw, Quote::Double) => fill(&unescape(&raw), line, lookup).map(Some),
+            (raw, Quote::None) => fill(&raw, line, lookup).map(Some),
+        }?;
         if copied.get() > MAX_EXPANDED {
             let reason = format!("the values of the file exceed {MAX_EXPANDED} bytes");
             return Err(DotenvError { line, reason });
@@ -95,7 +94,7 @@ enum Quote {
     Double,
 }
 
-struct Key {
+struct DotenvKey {
     name: String,
     line: usize,
     has_value: bool,
@@ -128,7 +127,7 @@ impl<'t> Reader<'t> {
 
     /// The next key with its line; leaves the reader behind its `=`, or before the line's end
     /// when the key stands alone.
-    fn key(&mut self) -> Result<Option<Key>, DotenvError> {
+    fn key(&mut self) -> Result<Option<DotenvKey>, DotenvError> {
         self.skip_blank_and_comments();
         let line = self.line;
         let rest = self.rest();
@@ -149,7 +148,7 @@ impl<'t> Reader<'t> {
         check_key(key, line)?;
         let separated = exported[end..].starts_with(['=', ':']);
         self.advance(end + usize::from(separated));
-        Ok(Some(Key {
+        Ok(Some(DotenvKey {
             name: key.to_owned(),
             line,
             has_value: separated,
@@ -235,16 +234,22 @@ fn check_key(key: &str, line: usize) -> Result<(), DotenvError> {
     Err(DotenvError { line, reason })
 }
 
-fn fill<'v>(raw: &str, lookup: impl Fn(&str) -> Option<&'v str>) -> Result<String, String> {
-    // The template's text may hold a secret, so an invalid one is named without it.
-    interpolate(raw, lookup)
-        .map(|filled| filled.text)
-        .map_err(|fault| match fault.error {
+fn fill<'v>(
+    raw: &str,
+    line: usize,
+    lookup: impl Fn(&str) -> Option<&'v str>,
+) -> Result<String, DotenvError> {
+    let filled = interpolate(raw, lookup).map_err(|fault| {
+        // The template's text may hold a secret, so an invalid one is named without it.
+        let reason = match fault.error {
             interpolate::TemplateError::Invalid(_) => {
                 "invalid template in the value; write $$ for a literal $".to_owned()
             }
             required => required.to_string(),
-        })
+        };
+        DotenvError { line, reason }
+    })?;
+    Ok(filled.text)
 }
 
 /// The escapes of double quotes, before references are filled in: `\$` becomes `$$`, which

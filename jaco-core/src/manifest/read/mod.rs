@@ -15,7 +15,7 @@ pub(crate) use scalars::*;
 
 use super::findings::Findings;
 use super::nested_keys::Section;
-use super::yaml::{At, Entry, Mapping, Node, Value};
+use super::yaml::{At, Mapping, Value, YamlEntry, YamlNode};
 use crate::error::ErrorCode;
 
 /// Where a node stands in the document's structure; written as `services.web.ports[0]`.
@@ -41,7 +41,7 @@ impl fmt::Display for Path<'_> {
 /// A node together with its path and the list that takes its mistakes.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
-    pub(crate) node: &'a Node,
+    pub(crate) node: &'a YamlNode,
     pub(crate) path: &'a Path<'a>,
     pub(crate) findings: &'a Findings,
 }
@@ -144,7 +144,7 @@ impl<'a> View<'a> {
         Some(())
     }
 
-    fn child<'b>(&self, node: &'b Node, path: &'b Path<'b>) -> View<'b>
+    fn child<'b>(&self, node: &'b YamlNode, path: &'b Path<'b>) -> View<'b>
     where
         'a: 'b,
     {
@@ -205,7 +205,7 @@ impl<'a> Fields<'a> {
         key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
-        if self.mapping.get(key).is_none_or(Node::is_empty) {
+        if self.mapping.get(key).is_none_or(YamlNode::is_empty) {
             self.mark(key);
             let name = Path::Key(self.view.path, key);
             let message = format!("{name} is missing");
@@ -270,7 +270,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    fn left(&self) -> impl Iterator<Item = &'a Entry> {
+    fn left(&self) -> impl Iterator<Item = &'a YamlEntry> {
         let entries = self.mapping.entries.iter().zip(&self.taken);
         entries
             .filter(|(_, taken)| !**taken && !self.view.findings.is_stopped())
@@ -293,7 +293,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    fn refuse(&self, entry: &Entry, refusal: &KeyRefusal) {
+    fn refuse(&self, entry: &YamlEntry, refusal: &KeyRefusal) {
         let path = Path::Key(self.view.path, &entry.key);
         let mut message = format!("{} at {path}", refusal.message);
         if let Some(name) = &refusal.meant {

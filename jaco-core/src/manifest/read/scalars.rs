@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::View;
 use crate::manifest::yaml::scalar::{parse_bool, parse_int};
-use crate::manifest::yaml::{Node, Scalar, Value};
+use crate::manifest::yaml::{Scalar, Value, YamlNode};
 
 /// The text of a scalar, as it is spelled.
 pub(crate) fn string(view: View<'_>) -> Option<String> {
@@ -74,7 +74,7 @@ pub(crate) fn mode(view: View<'_>) -> Option<u32> {
 }
 
 /// Reads permission bits: `0440` and `"440"` are octal, other integers are decimal.
-pub(crate) fn parse_mode(node: &Node) -> Option<u32> {
+pub(crate) fn parse_mode(node: &YamlNode) -> Option<u32> {
     let Value::Scalar(Scalar { text, quoted }) = &node.value else {
         return None;
     };

@@ -37,7 +37,7 @@ fn cron(view: View<'_>) -> Option<String> {
     let text = string(view)?;
     match check(&text) {
         Ok(()) => Some(text),
-        Err(message) => view.invalid(message),
+        Err(error) => view.invalid(error.to_string()),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::manifest::contents::BindKind;
 use crate::manifest::findings::Findings;
 use crate::manifest::jaco::{self, BindChoice};
 use crate::manifest::paths;
-use crate::manifest::yaml::Node;
+use crate::manifest::yaml::YamlNode;
 
 /// By path, as far as services agree.
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(super) struct Choices {
 
 impl Choices {
     /// Reads them. Services that mount the same path have to say the same of it.
-    pub(super) fn new(jaco: Option<&Node>, findings: &Findings) -> Self {
+    pub(super) fn new(jaco: Option<&YamlNode>, findings: &Findings) -> Self {
         let mut choices = Self::default();
         for choice in jaco.map(jaco::binds).unwrap_or_default() {
             let path = paths::join_explicit("", &choice.bind);

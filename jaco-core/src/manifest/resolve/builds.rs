@@ -7,7 +7,7 @@ use crate::manifest::position::At;
 use crate::manifest::read::{
     Fields, Path, View, boolean, key_values, list, non_empty, string, strings,
 };
-use crate::manifest::yaml::{Entry, Mapping, Node};
+use crate::manifest::yaml::{Mapping, YamlEntry, YamlNode};
 use crate::manifest::{nested_keys, paths};
 
 /// What becomes of services that are built.
@@ -46,9 +46,9 @@ pub struct Build {
 }
 
 /// Decodes every `build:` of a document; `base` is where its folders count from.
-pub(super) fn decode(document: &Node, base: &str, findings: &Findings) -> Vec<Build> {
+pub(super) fn decode(document: &YamlNode, base: &str, findings: &Findings) -> Vec<Build> {
     let mut builds = Vec::new();
-    for Entry { key, value, .. } in document.section("services") {
+    for YamlEntry { key, value, .. } in document.section("services") {
         let Some(node) = value.get("build").filter(|node| !node.is_null()) else {
             continue;
         };
@@ -61,7 +61,7 @@ pub(super) fn decode(document: &Node, base: &str, findings: &Findings) -> Vec<Bu
             path: &path,
             findings,
         };
-        let image = value.get("image").and_then(Node::as_text);
+        let image = value.get("image").and_then(YamlNode::as_text);
         let build = build(view).map(|build| Build {
             service: service.to_owned(),
             image: image.filter(|image| !image.is_empty()).map(str::to_owned),
@@ -107,7 +107,7 @@ fn build(view: View<'_>) -> Option<Build> {
 
 /// Puts the images in the place of what they were built from. Services without a `build:` that use
 /// the `image:` of one that has it get the built image too.
-pub(super) fn fill(document: &mut Node, builds: Builds<'_>) {
+pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
     let built = match builds {
         Builds::Done(images) => built_by_name(document, images),
         Builds::Refused | Builds::Assumed => BTreeMap::new(),
@@ -128,8 +128,8 @@ pub(super) fn fill(document: &mut Node, builds: Builds<'_>) {
         match builds {
             Builds::Refused => {}
             Builds::Assumed => {
-                if service.get("image").is_none_or(Node::is_empty) {
-                    service.set("image", at, Node::text("built-by-apply", at));
+                if service.get("image").is_none_or(YamlNode::is_empty) {
+                    service.set("image", at, YamlNode::text("built-by-apply", at));
                 }
             }
             Builds::Done(images) => {
@@ -142,18 +142,21 @@ pub(super) fn fill(document: &mut Node, builds: Builds<'_>) {
 }
 
 /// The built images by what the compose file calls them.
-fn built_by_name(document: &Node, images: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+fn built_by_name(
+    document: &YamlNode,
+    images: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
     let named = document.section("services").iter().filter_map(|entry| {
-        let image = entry.value.get("image").and_then(Node::as_text)?;
+        let image = entry.value.get("image").and_then(YamlNode::as_text)?;
         Some((image.to_owned(), images.get(&entry.key)?.clone()))
     });
     named.collect()
 }
 
 fn set_built(service: &mut Mapping, image: &str, at: At) {
-    service.set("image", at, Node::text(image, at));
+    service.set("image", at, YamlNode::text(image, at));
     // No registry has what was only given to the nodes.
     if crate::images::push::repository_with_registry(image).is_none() {
-        service.set("pull_policy", at, Node::text("never", at));
+        service.set("pull_policy", at, YamlNode::text("never", at));
     }
 }

@@ -7,15 +7,15 @@ use indexmap::IndexMap;
 
 use super::env_text::EnvText;
 use super::loader::Loader;
-use super::variables::Variables;
+use super::variables::FileVariables;
 use crate::manifest::merge;
 use crate::manifest::read::{Path, View, boolean, choice, non_empty};
-use crate::manifest::yaml::{Entry, Mapping, Node, Value};
+use crate::manifest::yaml::{Mapping, Value, YamlEntry, YamlNode};
 
 /// Replaces the `env_file` and `label_file` of each service.
-pub(super) fn resolve(document: &mut Node, loader: &Loader<'_>, variables: &Variables) {
+pub(super) fn resolve(document: &mut YamlNode, loader: &Loader<'_>, variables: &FileVariables) {
     let services = Path::Key(&Path::Root, "services");
-    for Entry { key, value, .. } in document.section_mut("services") {
+    for YamlEntry { key, value, .. } in document.section_mut("services") {
         let Some(service) = value.as_mapping_mut() else {
             continue;
         };
@@ -30,13 +30,13 @@ pub(super) fn resolve(document: &mut Node, loader: &Loader<'_>, variables: &Vari
             };
             let own = service.remove(target).filter(|own| !own.value.is_null());
             let mut own = own.map_or_else(
-                || Node::new(Value::Mapping(Mapping::default()), entry.value.at),
+                || YamlNode::new(Value::Mapping(Mapping::default()), entry.value.at),
                 |own| merge::pairs(own.value),
             );
             // Anything else is reported when it is decoded.
             if let Some(own) = own.as_mapping_mut() {
                 let read = read_all(view, own, loader, variables).into_iter();
-                let read = read.map(|(name, value)| Entry::new(name, value));
+                let read = read.map(|(name, value)| YamlEntry::new(name, value));
                 *own = read.chain(own.entries.drain(..)).collect();
             }
             service.set(target, entry.key_at, own);
@@ -50,10 +50,11 @@ fn read_all(
     view: View<'_>,
     own: &Mapping,
     loader: &Loader<'_>,
-    variables: &Variables,
-) -> IndexMap<String, Node> {
-    let own: BTreeMap<&str, &Node> = own.entries.iter().map(|it| (&*it.key, &it.value)).collect();
-    let mut values: IndexMap<String, Node> = IndexMap::new();
+    variables: &FileVariables,
+) -> IndexMap<String, YamlNode> {
+    let own: BTreeMap<&str, &YamlNode> =
+        own.entries.iter().map(|it| (&*it.key, &it.value)).collect();
+    let mut values: IndexMap<String, YamlNode> = IndexMap::new();
     let key = view.path.to_string();
     let mut read = |item: View<'_>| {
         let Some(file) = env_file(item, &key, loader) else {
@@ -67,7 +68,7 @@ fn read_all(
         };
         let read = file.load(loader.files, loader.findings, &outer);
         for (name, value) in read.unwrap_or_default() {
-            values.insert(name, Node::text(value, file.at));
+            values.insert(name, YamlNode::text(value, file.at));
         }
     };
     if view.node.as_sequence().is_some() {

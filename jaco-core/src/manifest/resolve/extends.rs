@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::loader::Loader;
-use super::rebase::{Directory, rebase_service};
-use super::variables::Variables;
+use super::rebase::{BaseDirectory, rebase_service};
+use super::variables::FileVariables;
 use crate::manifest::findings::Findings;
 use crate::manifest::merge;
 use crate::manifest::paths;
 use crate::manifest::read::{Path, View, non_empty};
-use crate::manifest::yaml::{At, Entry, Node};
+use crate::manifest::yaml::{At, YamlEntry, YamlNode};
 
 /// How many services may stand between one and its last base.
 const MAX_CHAIN: usize = 32;
@@ -17,11 +17,11 @@ const MAX_CHAIN: usize = 32;
 /// The document, already filled in, with each `extends` merged. `name` is the file's path as
 /// seen from the first file's directory.
 pub(super) fn resolve(
-    mut document: Node,
+    mut document: YamlNode,
     name: &str,
     loader: &Loader<'_>,
-    variables: &Variables,
-) -> Node {
+    variables: &FileVariables,
+) -> YamlNode {
     let services = document.section("services");
     let named = services.iter().filter_map(|entry| {
         let extends = entry.value.get("extends")?;
@@ -30,11 +30,11 @@ pub(super) fn resolve(
     let named: BTreeSet<&str> = named.collect();
     let bases = services.iter().filter(|entry| named.contains(&*entry.key));
     let bases = copies(bases, loader.findings);
-    let resolver = Resolver { loader, variables };
+    let resolver = ExtendsResolver { loader, variables };
     for entry in document.section_mut("services") {
         let mut chain = vec![(name.to_owned(), entry.key.clone())];
-        let service = std::mem::replace(&mut entry.value, Node::null(entry.key_at));
-        let file = File {
+        let service = std::mem::replace(&mut entry.value, YamlNode::null(entry.key_at));
+        let file = ExtendedFile {
             services: &bases,
             unfilled: None,
         };
@@ -45,18 +45,18 @@ pub(super) fn resolve(
 
 /// Copies services into an index, as far as the limits allow.
 fn copies<'a>(
-    services: impl Iterator<Item = &'a Entry>,
+    services: impl Iterator<Item = &'a YamlEntry>,
     findings: &Findings,
-) -> BTreeMap<String, Node> {
+) -> BTreeMap<String, YamlNode> {
     services
         .take_while(|it| findings.spend(it.value.size(), it.key_at).is_some())
         .map(|it| (it.key.clone(), it.value.clone()))
         .collect()
 }
 
-struct Resolver<'a> {
+struct ExtendsResolver<'a> {
     loader: &'a Loader<'a>,
-    variables: &'a Variables,
+    variables: &'a FileVariables,
 }
 
 /// What `extends` says.
@@ -69,8 +69,8 @@ struct Base {
 
 /// Where bases are looked up.
 #[derive(Clone, Copy)]
-struct File<'a> {
-    services: &'a BTreeMap<String, Node>,
+struct ExtendedFile<'a> {
+    services: &'a BTreeMap<String, YamlNode>,
     /// The text, when variables are still to be filled in: only services that are used are.
     unfilled: Option<&'a str>,
 }
@@ -78,9 +78,15 @@ struct File<'a> {
 /// File and service, for every service from the first to the current one.
 type Chain = Vec<(String, String)>;
 
-impl Resolver<'_> {
+impl ExtendsResolver<'_> {
     /// The service laid over its base, and that over its own.
-    fn service(&self, mut service: Node, file: File<'_>, name: &str, chain: &mut Chain) -> Node {
+    fn service(
+        &self,
+        mut service: YamlNode,
+        file: ExtendedFile<'_>,
+        name: &str,
+        chain: &mut Chain,
+    ) -> YamlNode {
         let extends = service
             .as_mapping_mut()
             .and_then(|mapping| mapping.remove("extends"));
@@ -94,7 +100,7 @@ impl Resolver<'_> {
         }
     }
 
-    fn base(&self, extends: &Node, name: &str) -> Option<Base> {
+    fn base(&self, extends: &YamlNode, name: &str) -> Option<Base> {
         let services = Path::Key(&Path::Root, "services");
         let service = Path::Key(&services, name);
         let path = Path::Key(&service, "extends");
@@ -122,7 +128,7 @@ impl Resolver<'_> {
     }
 
     /// The base with its own bases merged, its paths as seen from the extending file.
-    fn find(&self, base: &Base, from: File<'_>, chain: &mut Chain) -> Option<Node> {
+    fn find(&self, base: &Base, from: ExtendedFile<'_>, chain: &mut Chain) -> Option<YamlNode> {
         let current = chain
             .last()
             .map(|(file, _)| file.clone())
@@ -138,19 +144,25 @@ impl Resolver<'_> {
                 self.loader.findings,
             )
         };
-        let file = File {
+        let file = ExtendedFile {
             services: loaded.services.get_or_init(index),
             unfilled: Some(&loaded.text),
         };
         let mut found = self.pick(base, file, seen, chain)?;
         rebase_service(
             &mut found,
-            Directory::new(paths::parent(path), self.loader.findings),
+            BaseDirectory::new(paths::parent(path), self.loader.findings),
         );
         Some(found)
     }
 
-    fn pick(&self, base: &Base, file: File<'_>, path: String, chain: &mut Chain) -> Option<Node> {
+    fn pick(
+        &self,
+        base: &Base,
+        file: ExtendedFile<'_>,
+        path: String,
+        chain: &mut Chain,
+    ) -> Option<YamlNode> {
         let findings = self.loader.findings;
         let Some(service) = file.services.get(&base.service) else {
             let message = format!("extends: service {:?} is not in {path}", base.service);

@@ -1,18 +1,18 @@
 //! Interpolation of a whole tree, with errors that point into the original file.
 
-use super::variables::Variables;
+use super::variables::FileVariables;
 use crate::error::Span;
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::{Fault, TemplateError, interpolate};
 use crate::manifest::read::Path;
 use crate::manifest::size::Size;
-use crate::manifest::yaml::{At, Entry, Node, Scalar, Value};
+use crate::manifest::yaml::{At, Scalar, Value, YamlEntry, YamlNode};
 
 /// Fills in every scalar value; keys stay as they are.
 pub(super) fn fill(
-    node: &mut Node,
+    node: &mut YamlNode,
     text: &str,
-    variables: &Variables,
+    variables: &FileVariables,
     path: &Path<'_>,
     findings: &Findings,
 ) {
@@ -26,12 +26,12 @@ pub(super) fn fill(
 
 struct Filler<'a> {
     text: &'a str,
-    variables: &'a Variables,
+    variables: &'a FileVariables,
     findings: &'a Findings,
 }
 
 impl Filler<'_> {
-    fn node(&self, node: &mut Node, path: &Path<'_>) {
+    fn node(&self, node: &mut YamlNode, path: &Path<'_>) {
         match &mut node.value {
             Value::Unknown => {}
             _ if self.findings.is_stopped() => {}
@@ -46,16 +46,18 @@ impl Filler<'_> {
                 for (index, item) in items.iter_mut().enumerate() {
                     let name = item.as_text().filter(|_| is_environment(path));
                     match name.and_then(|name| Some((name, self.value(name, item.at)?))) {
-                        Some((name, own)) => *item = Node::text(format!("{name}={own}"), item.at),
+                        Some((name, own)) => {
+                            *item = YamlNode::text(format!("{name}={own}"), item.at);
+                        }
                         None => self.node(item, &Path::Index(path, index)),
                     }
                 }
             }
             Value::Mapping(mapping) => {
-                for Entry { key, value, .. } in &mut mapping.entries {
+                for YamlEntry { key, value, .. } in &mut mapping.entries {
                     let name = Some(&*key).filter(|_| value.is_null() && is_environment(path));
                     match name.and_then(|name| self.value(name, value.at)) {
-                        Some(own) => *value = Node::text(own, value.at),
+                        Some(own) => *value = YamlNode::text(own, value.at),
                         None => self.node(value, &Path::Key(path, key)),
                     }
                 }

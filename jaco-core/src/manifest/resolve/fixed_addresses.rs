@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use crate::manifest::findings::Findings;
 use crate::manifest::read::{Path, View};
-use crate::manifest::yaml::{Node, Value};
+use crate::manifest::yaml::{Value, YamlNode};
 
 /// Records a violation for each value that contains the `ipv4_address` of a service.
-pub(super) fn check(document: &Node, findings: &Findings) {
+pub(super) fn check(document: &YamlNode, findings: &Findings) {
     let mut owners = BTreeMap::new();
     for service in document.section("services") {
         for network in service.value.section("networks") {
@@ -16,7 +16,7 @@ pub(super) fn check(document: &Node, findings: &Findings) {
                 .value
                 .get("ipv4_address")
                 .filter(|it| !it.is_empty());
-            owners.extend(address.and_then(Node::as_text).zip(Some(&*service.key)));
+            owners.extend(address.and_then(YamlNode::as_text).zip(Some(&*service.key)));
         }
     }
     if let Some(node) = document.get("services").filter(|_| !owners.is_empty()) {

@@ -7,15 +7,15 @@ use indexmap::IndexMap;
 use super::env_text::EnvText;
 use super::extends;
 use super::loader::Loader;
-use super::rebase::{Directory, rebase};
-use super::variables::Variables;
+use super::rebase::{BaseDirectory, rebase};
+use super::variables::FileVariables;
 use crate::manifest::bounds::{MAX_INCLUDES, MAX_MERGED_FILES};
 use crate::manifest::classify::{self, KeyUse};
 use crate::manifest::dotenv;
 use crate::manifest::merge;
 use crate::manifest::paths;
 use crate::manifest::read::{Path, View, list, non_empty, strings};
-use crate::manifest::yaml::{At, Entry, Node, Value, to_value};
+use crate::manifest::yaml::{At, Value, YamlEntry, YamlNode, to_value};
 
 /// How deep includes may nest.
 const MAX_DEPTH: usize = 16;
@@ -24,12 +24,12 @@ const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "conf
 
 /// Merges the document over the files that it includes. `name` is the file's path.
 pub(super) fn resolve(
-    document: Node,
+    document: YamlNode,
     name: &str,
     loader: &Loader<'_>,
-    variables: &Variables,
+    variables: &FileVariables,
     keys: &mut Vec<KeyUse>,
-) -> Node {
+) -> YamlNode {
     let mut includer = Includer {
         loader,
         keys,
@@ -41,7 +41,7 @@ pub(super) fn resolve(
 }
 
 /// The entries of the included files, by section and name.
-type Sections = IndexMap<String, IndexMap<String, Entry>>;
+type Sections = IndexMap<String, IndexMap<String, YamlEntry>>;
 
 struct Includer<'a> {
     loader: &'a Loader<'a>,
@@ -66,7 +66,12 @@ struct Included {
 
 impl Includer<'_> {
     /// `directory` is the file's, as seen from the first file's.
-    fn document(&mut self, mut document: Node, directory: &str, variables: &Variables) -> Node {
+    fn document(
+        &mut self,
+        mut document: YamlNode,
+        directory: &str,
+        variables: &FileVariables,
+    ) -> YamlNode {
         let entry = document
             .as_mapping_mut()
             .and_then(|mapping| mapping.remove("include"));
@@ -88,19 +93,24 @@ impl Includer<'_> {
         }
         let sections = sections.into_iter().map(|(name, entries)| {
             let section = Value::Mapping(entries.into_values().collect());
-            Entry::new(name, Node::new(section, entry.value.at))
+            YamlEntry::new(name, YamlNode::new(section, entry.value.at))
         });
-        let included = Node::new(Value::Mapping(sections.collect()), document.at);
+        let included = YamlNode::new(Value::Mapping(sections.collect()), document.at);
         merge::document(included, document)
     }
 
     /// An included file with what it includes itself, seen from the including one.
-    fn load(&mut self, included: &Included, from: &str, variables: &Variables) -> Option<Node> {
+    fn load(
+        &mut self,
+        included: &Included,
+        from: &str,
+        variables: &FileVariables,
+    ) -> Option<YamlNode> {
         if self.loader.findings.is_stopped() {
             return None;
         }
         let variables = self.variables(included, from, variables);
-        let mut merged: Option<Node> = None;
+        let mut merged: Option<YamlNode> = None;
         for path in &included.paths {
             let seen = paths::join(from, path);
             let located = self.loader.locate(&seen);
@@ -140,7 +150,7 @@ impl Includer<'_> {
             let project = included.project_directory.as_deref();
             // Paths in all files of an entry start at the first one.
             let project = project.unwrap_or(paths::parent(&included.paths[0]));
-            rebase(&mut document, Directory::new(project, findings));
+            rebase(&mut document, BaseDirectory::new(project, findings));
             merged = Some(match merged {
                 Some(base) => merge::document(base, document),
                 None => document,
@@ -150,7 +160,7 @@ impl Includer<'_> {
     }
 
     /// Variables of the including file win over those that the entry names for itself.
-    fn variables(&self, included: &Included, from: &str, outer: &Variables) -> Variables {
+    fn variables(&self, included: &Included, from: &str, outer: &FileVariables) -> FileVariables {
         let mut own = dotenv::Variables::new();
         let by_default = included.default_env_file(from);
         for path in included.env_files.iter().chain(&by_default) {
@@ -166,14 +176,14 @@ impl Includer<'_> {
             };
             match file.load(self.loader.files, self.loader.findings, &known) {
                 Some(values) => own.extend(values),
-                None => return Variables::unknown(),
+                None => return FileVariables::unknown(),
             }
         }
         outer.or(own)
     }
 
     /// Adds an included file. Where files differ the earlier one wins, as in docker compose.
-    fn add(&self, sections: &mut Sections, other: Node) -> Option<()> {
+    fn add(&self, sections: &mut Sections, other: YamlNode) -> Option<()> {
         let Value::Mapping(other) = other.value else {
             return None;
         };
@@ -193,7 +203,7 @@ impl Includer<'_> {
                     .spend(earlier.value.size(), entry.key_at)?;
                 // Two files that include a third one both bring what it declares.
                 if to_value(&earlier.value) != to_value(&entry.value) {
-                    let over = std::mem::replace(&mut earlier.value, Node::null(entry.key_at));
+                    let over = std::mem::replace(&mut earlier.value, YamlNode::null(entry.key_at));
                     earlier.value = merge::entry(&section.key, entry.value, over);
                 }
             }

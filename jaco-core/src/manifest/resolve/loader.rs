@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::fill;
-use super::variables::Variables;
+use super::variables::FileVariables;
 use crate::manifest::decode_text;
 use crate::manifest::findings::Findings;
 use crate::manifest::paths;
 use crate::manifest::read::Path;
 use crate::manifest::size::Size;
-use crate::manifest::yaml::{self, At, Node};
+use crate::manifest::yaml::{self, At, YamlNode};
 use crate::ports::ProjectFiles;
 
 /// A compose file other than the first, its variables not filled in yet.
 pub(super) struct Loaded {
     pub(super) text: String,
-    pub(super) document: Node,
+    pub(super) document: YamlNode,
     /// The services, indexed when `extends` first needs one.
-    pub(super) services: OnceCell<BTreeMap<String, Node>>,
+    pub(super) services: OnceCell<BTreeMap<String, YamlNode>>,
 }
 
 /// Reads and remembers. Paths that it takes count from the first compose file's directory.
@@ -46,7 +46,13 @@ impl<'a> Loader<'a> {
     }
 
     /// Fills the variables into a tree that stands at `path` of the file that `text` is.
-    pub(super) fn fill(&self, node: &mut Node, text: &str, variables: &Variables, path: &Path<'_>) {
+    pub(super) fn fill(
+        &self,
+        node: &mut YamlNode,
+        text: &str,
+        variables: &FileVariables,
+        path: &Path<'_>,
+    ) {
         fill::fill(node, text, variables, path, self.findings);
     }
 

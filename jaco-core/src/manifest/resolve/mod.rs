@@ -31,7 +31,7 @@ use super::position::FileId;
 use super::read::{Path, View};
 use super::spec::DeploymentSpec;
 use super::starter::Starter;
-use super::yaml::{self, Entry, Node};
+use super::yaml::{self, YamlEntry, YamlNode};
 use super::{merge, paths};
 use crate::error::{Error, ErrorCode, Report};
 use crate::ports::ProjectFiles;
@@ -40,7 +40,7 @@ pub use builds::{Build, Builds};
 use loader::Loader;
 use reading::Reading;
 use recording::RecordingFiles;
-use variables::Variables;
+use variables::FileVariables;
 
 /// A manifest's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<Stri
     let findings = Findings::default();
     let document = yaml::parse(&jaco.text, findings.open(&jaco.name), &findings);
     let files = RecordingFiles::new(files, &jaco.name, &jaco.name);
-    let variables = Variables::load(&jaco.name, document.as_ref(), &files, &findings);
+    let variables = FileVariables::load(&jaco.name, document.as_ref(), &files, &findings);
     if variables.compose_files().count() > MAX_MERGED_FILES {
         let message = format!("COMPOSE_FILE lists more than {MAX_MERGED_FILES} files");
         return Err(Error::new(ErrorCode::ValidationFailed, message));
@@ -201,12 +201,12 @@ pub fn builds(
 
 /// Both documents; either is absent if it could not be parsed.
 struct Documents {
-    jaco: Option<Node>,
+    jaco: Option<YamlNode>,
     /// The compose files as one that needs no other.
-    compose: Option<Node>,
+    compose: Option<YamlNode>,
     /// The services whose profiles are off.
-    off: Vec<Entry>,
-    variables: Variables,
+    off: Vec<YamlEntry>,
+    variables: FileVariables,
     /// The first compose file.
     file: FileId,
 }
@@ -232,12 +232,12 @@ fn documents(
         }
     }
     let jaco = yaml::parse(&request.jaco.text, jaco_file, findings);
-    let variables = Variables::load(&request.jaco.name, jaco.as_ref(), files, findings);
+    let variables = FileVariables::load(&request.jaco.name, jaco.as_ref(), files, findings);
     let loader = Loader::new(files, findings, paths::parent(&request.compose.name));
     let parsed = sources
         .iter()
         .map(|(file, source)| yaml::parse(&source.text, *file, findings));
-    let parsed: Vec<Option<Node>> = parsed.collect();
+    let parsed: Vec<Option<YamlNode>> = parsed.collect();
     let names = parsed
         .iter()
         .rev()
@@ -251,7 +251,7 @@ fn documents(
         Some(filled(request, source, document, &loader, &variables, keys))
     });
     // One that does not parse has been reported; the others are checked all the same.
-    let parsed: Vec<Option<Node>> = parsed.collect();
+    let parsed: Vec<Option<YamlNode>> = parsed.collect();
     if findings.is_stopped() {
         return None;
     }
@@ -324,11 +324,11 @@ fn resolve_parts(
 fn filled(
     request: &ResolveRequest<'_>,
     source: &Source,
-    mut document: Node,
+    mut document: YamlNode,
     loader: &Loader<'_>,
-    variables: &Variables,
+    variables: &FileVariables,
     keys: &mut Vec<KeyUse>,
-) -> Node {
+) -> YamlNode {
     loader.fill(&mut document, &source.text, variables, &Path::Root);
     if !request.compose_has_base_dir {
         stdin::refuse(&mut document, loader.findings);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use crate::manifest::findings::Findings;
 use crate::manifest::merge::volume_target;
 use crate::manifest::read::Path;
-use crate::manifest::yaml::{Entry, Node, Value, to_value};
+use crate::manifest::yaml::{Value, YamlEntry, YamlNode, to_value};
 
 /// Keeps one mount for each target, and refers to containers of the file by their services.
-pub(super) fn normalize(document: &mut Node, findings: &Findings) {
+pub(super) fn normalize(document: &mut YamlNode, findings: &Findings) {
     let containers = document.section("services").iter().filter_map(|entry| {
         let name = entry.value.get("container_name")?.as_text()?;
         Some((
@@ -18,11 +18,11 @@ pub(super) fn normalize(document: &mut Node, findings: &Findings) {
     });
     let containers: BTreeMap<String, String> = containers.collect();
     let services = Path::Key(&Path::Root, "services");
-    for Entry { key, value, .. } in document.section_mut("services") {
+    for YamlEntry { key, value, .. } in document.section_mut("services") {
         if let Some(mode) = value.get_mut("network_mode")
             && let Some(service) = mode.as_text().and_then(|text| containers.get(text))
         {
-            *mode = Node::text(service, mode.at);
+            *mode = YamlNode::text(service, mode.at);
         }
         if let Some(Value::Sequence(volumes)) = value.get_mut("volumes").map(|it| &mut it.value) {
             let service = Path::Key(&services, key);
@@ -32,7 +32,7 @@ pub(super) fn normalize(document: &mut Node, findings: &Findings) {
 }
 
 /// Keeps the last entry for each target, as docker compose does.
-fn keep_last_mounts(volumes: &mut Vec<Node>, path: &Path<'_>, findings: &Findings) {
+fn keep_last_mounts(volumes: &mut Vec<YamlNode>, path: &Path<'_>, findings: &Findings) {
     let mut positions = BTreeMap::new();
     for volume in std::mem::take(volumes) {
         let target = volume_target(&volume).filter(|target| target.starts_with('/'));

@@ -3,19 +3,26 @@
 use std::collections::BTreeSet;
 
 use crate::manifest::findings::{Findings, listed};
-use crate::manifest::yaml::{Entry, Node};
+use crate::manifest::yaml::{YamlEntry, YamlNode};
 
 /// Removes the services that are off from the document, and returns them.
-pub(super) fn select(document: &mut Node, on: &BTreeSet<&str>, findings: &Findings) -> Vec<Entry> {
-    let Some(services) = document.get_mut("services").and_then(Node::as_mapping_mut) else {
+pub(super) fn select(
+    document: &mut YamlNode,
+    on: &BTreeSet<&str>,
+    findings: &Findings,
+) -> Vec<YamlEntry> {
+    let Some(services) = document
+        .get_mut("services")
+        .and_then(YamlNode::as_mapping_mut)
+    else {
         return Vec::new();
     };
-    let is_off = |entry: &mut Entry| {
+    let is_off = |entry: &mut YamlEntry| {
         profiles(entry).next().is_some()
             && !on.contains("*")
             && !profiles(entry).any(|profile| on.contains(profile))
     };
-    let off: Vec<Entry> = services.entries.extract_if(.., is_off).collect();
+    let off: Vec<YamlEntry> = services.entries.extract_if(.., is_off).collect();
     if let (Some(first), []) = (off.first(), &*services.entries) {
         let known: BTreeSet<&str> = off.iter().flat_map(profiles).collect();
         let message = format!(
@@ -28,10 +35,10 @@ pub(super) fn select(document: &mut Node, on: &BTreeSet<&str>, findings: &Findin
     off
 }
 
-fn profiles(service: &Entry) -> impl Iterator<Item = &str> {
+fn profiles(service: &YamlEntry) -> impl Iterator<Item = &str> {
     service
         .value
         .items("profiles")
         .iter()
-        .filter_map(Node::as_text)
+        .filter_map(YamlNode::as_text)
 }

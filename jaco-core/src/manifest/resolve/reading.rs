@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::binds::Choices;
-use super::variables::Variables;
+use super::variables::FileVariables;
 use crate::hash::sha256_hex;
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::bundle::{BoundAs, Bundle};
-use crate::manifest::contents::{BindKind, CarriedFile, Contents};
+use crate::manifest::contents::{BindKind, CarriedFile, ContentError, ContentSource};
 use crate::manifest::paths;
 use crate::manifest::spec::Content;
 use crate::ports::{FileError, ListedFile, ProjectFiles};
@@ -29,13 +29,13 @@ pub(super) struct Reading<'a> {
     files: &'a dyn ProjectFiles,
     base: &'a str,
     has_base: bool,
-    variables: &'a Variables,
+    variables: &'a FileVariables,
     choices: &'a Choices,
     /// Binds that somebody has to decide about.
     pub(super) undecided: RefCell<BTreeMap<String, &'static str>>,
     taken: RefCell<Bundle>,
     /// What could not be read, so that a second use does not try again.
-    failed: RefCell<BTreeMap<String, String>>,
+    failed: RefCell<BTreeMap<String, ContentError>>,
     listings: RefCell<BTreeMap<String, Listing>>,
     /// The kinds of binds so far, by path and `read_only`.
     judged: RefCell<BTreeMap<(String, bool), BindKind>>,
@@ -47,7 +47,7 @@ impl<'a> Reading<'a> {
         files: &'a dyn ProjectFiles,
         compose: &'a str,
         has_base: bool,
-        variables: &'a Variables,
+        variables: &'a FileVariables,
         choices: &'a Choices,
     ) -> Self {
         Self {
@@ -89,24 +89,22 @@ impl<'a> Reading<'a> {
     }
 
     /// Counts bytes before they are read. Equal files are stored once, hence the margin.
-    fn count(&self, bytes: u64) -> Result<(), String> {
+    fn count(&self, bytes: u64) -> Result<(), ContentError> {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.read_bytes
             .set(self.read_bytes.get().saturating_add(bytes));
         if self.read_bytes.get() > 2 * MAX_CONTENTS {
             let limit = MAX_CONTENTS >> 20;
-            return Err(format!(
-                "the files of the deployment are over the limit of {limit} MiB"
-            ));
+            return Err(ContentError::DeploymentTooLarge { limit });
         }
         Ok(())
     }
 
     /// What a bind is when nobody says it. What may be data is never taken for disposable.
-    fn judge(&self, path: &str, read_only: bool) -> Result<BindKind, String> {
+    fn judge(&self, path: &str, read_only: bool) -> Result<BindKind, ContentError> {
         let listed = match self.list(&self.locate(path)?) {
             Err(FileError::NotFound) => return Ok(BindKind::Data),
-            listed => listed.map_err(|error| error.to_string())?,
+            listed => listed?,
         };
         // Git keeps no empty folder without such a file.
         let keeps = |file: &ListedFile| matches!(&*file.path, ".gitkeep" | ".keep" | ".gitignore");
@@ -114,7 +112,7 @@ impl<'a> Reading<'a> {
             return Ok(BindKind::Data);
         }
         if paths::is_in_home(path) {
-            return Err("files of your home directory are not sent by default".to_owned());
+            return Err(ContentError::InHome);
         }
         let files = self.tree(path, MAX_BYTES)?;
         let contents = &self.taken.borrow().contents;
@@ -125,12 +123,12 @@ impl<'a> Reading<'a> {
         };
         match read_only || files.iter().all(is_text) {
             true => Ok(BindKind::Config),
-            false => Err("it holds more than text".to_owned()),
+            false => Err(ContentError::NotText),
         }
     }
 
     /// What to write in jaco.yaml about a bind that is not decided.
-    fn ask(&self, bind: String, read_only: bool, reason: &str) -> String {
+    fn ask(&self, bind: String, read_only: bool, reason: ContentError) -> ContentError {
         let is_file = self.is_file(&bind);
         let word = if read_only || is_file {
             "config"
@@ -138,19 +136,22 @@ impl<'a> Reading<'a> {
             "data"
         };
         let setting = format!("set `binds: {{{bind}: {word}}}` for this service in jaco.yaml");
-        let message = if is_file && !read_only {
+        let advice = if is_file && !read_only {
             format!(
-                "{reason}; mount its folder instead, or {setting}: each container then writes its \
+                "mount its folder instead, or {setting}: each container then writes its \
                  own copy"
             )
         } else {
-            format!("{reason}; {setting} ({ADVICE})")
+            format!("{setting} ({ADVICE})")
         };
         // `init` never decides to send files of the home directory.
         if word == "data" || !paths::is_in_home(&bind) {
             self.undecided.borrow_mut().insert(bind, word);
         }
-        message
+        ContentError::UndecidedBind {
+            reason: Box::new(reason),
+            advice,
+        }
     }
 
     pub(super) fn is_file(&self, path: &str) -> bool {
@@ -159,7 +160,7 @@ impl<'a> Reading<'a> {
         matches!(&*listed, [file] if file.path.is_empty())
     }
 
-    fn tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, String> {
+    fn tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, ContentError> {
         if let Some(files) = self.taken.borrow().files.get(path) {
             return Ok(files.clone());
         }
@@ -190,16 +191,16 @@ impl<'a> Reading<'a> {
     }
 
     /// Where a path of the compose file is.
-    fn locate(&self, path: &str) -> Result<String, String> {
+    fn locate(&self, path: &str) -> Result<String, ContentError> {
         match self.has_base {
             true => Ok(paths::join(self.base, path)),
-            false => Err("a compose file from standard input has no base directory".to_owned()),
+            false => Err(ContentError::NoBaseDirectory),
         }
     }
 
-    fn read_tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, String> {
+    fn read_tree(&self, path: &str, limit: u64) -> Result<Vec<CarriedFile>, ContentError> {
         let located = self.locate(path)?;
-        let listed = self.list(&located).map_err(|error| error.to_string())?;
+        let listed = self.list(&located)?;
         let bytes = listed.iter().map(|file| file.size).sum();
         check_size(bytes, limit, listed.len())?;
         self.count(bytes)?;
@@ -211,10 +212,10 @@ impl<'a> Reading<'a> {
             } else {
                 paths::join(&located, &path)
             };
-            let bytes = self
-                .files
-                .read(&file)
-                .map_err(|error| format!("{path}: {error}"))?;
+            let bytes = self.files.read(&file).map_err(|error| ContentError::Read {
+                path: path.clone(),
+                error,
+            })?;
             // A file may have grown since it was listed.
             total += bytes.len() as u64;
             check_size(total, limit, carried.len())?;
@@ -229,23 +230,28 @@ impl<'a> Reading<'a> {
     }
 }
 
-impl Contents for Reading<'_> {
-    fn file(&self, path: &str) -> Result<String, String> {
+impl ContentSource for Reading<'_> {
+    fn file(&self, path: &str) -> Result<String, ContentError> {
         match self.tree(path, MAX_BYTES)?.as_slice() {
             [file] if file.path.is_empty() => Ok(file.content.clone()),
-            _ => Err(format!("{path:?} is a directory, not a file")),
+            _ => Err(ContentError::IsDirectory {
+                path: path.to_owned(),
+            }),
         }
     }
 
     /// From the `environment:` file, and where that is silent from this process.
-    fn variable(&self, name: &str) -> Result<String, String> {
+    fn variable(&self, name: &str) -> Result<String, ContentError> {
         let value = self.variables.get(name).map(str::to_owned);
         let value = value.or_else(|| self.files.variable(name));
         // What an unreadable file may have said is not missed a second time.
         let value = value.or_else(|| (!self.variables.are_known()).then(String::new));
         let value = value.ok_or_else(|| {
             let hint = self.variables.hint(name);
-            format!("environment variable {name:?} is not set{hint}")
+            ContentError::VariableNotSet {
+                name: name.to_owned(),
+                hint,
+            }
         })?;
         check_size(value.len() as u64, MAX_BYTES, 1)?;
         self.count(value.len() as u64)?;
@@ -261,7 +267,7 @@ impl Contents for Reading<'_> {
         self.keep(text.as_bytes().to_vec())
     }
 
-    fn bind(&self, path: &str, read_only: bool) -> Result<Option<Vec<CarriedFile>>, String> {
+    fn bind(&self, path: &str, read_only: bool) -> Result<Option<Vec<CarriedFile>>, ContentError> {
         self.locate(path)?;
         let bind = paths::join_explicit("", path);
         let chosen = self.choices.of(&bind);
@@ -271,7 +277,7 @@ impl Contents for Reading<'_> {
             Some(kind) => kind,
             None => {
                 let judged = self.judge(path, read_only);
-                judged.map_err(|reason| self.ask(bind.clone(), read_only, &reason))?
+                judged.map_err(|reason| self.ask(bind.clone(), read_only, reason))?
             }
         };
         self.judged.borrow_mut().insert(key, kind);
@@ -279,7 +285,7 @@ impl Contents for Reading<'_> {
             BindKind::Config if chosen.is_some() => Some(self.tree(path, MAX_CONTENTS as u64)?),
             BindKind::Config => Some(self.tree(path, MAX_BYTES)?),
             BindKind::Data if self.is_file(path) => {
-                return Err("a file cannot be data, but its folder can".to_owned());
+                return Err(ContentError::FileAsData);
             }
             BindKind::Data => None,
         };
@@ -298,17 +304,16 @@ impl Contents for Reading<'_> {
     }
 }
 
-fn check_size(bytes: u64, limit: u64, files: usize) -> Result<(), String> {
+fn check_size(bytes: u64, limit: u64, files: usize) -> Result<(), ContentError> {
     if bytes > limit {
         let limit = limit >> 20;
-        return Err(format!(
-            "it holds {bytes} bytes, over the limit of {limit} MiB"
-        ));
+        return Err(ContentError::TooLarge { bytes, limit });
     }
     if files > MAX_FILES {
-        return Err(format!(
-            "it holds {files} files, over the limit of {MAX_FILES}"
-        ));
+        return Err(ContentError::TooManyFiles {
+            files,
+            limit: MAX_FILES,
+        });
     }
     Ok(())
 }

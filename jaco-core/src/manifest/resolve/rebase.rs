@@ -3,23 +3,23 @@
 use crate::manifest::findings::Findings;
 use crate::manifest::paths;
 use crate::manifest::size::Size;
-use crate::manifest::yaml::{Node, Value};
+use crate::manifest::yaml::{Value, YamlNode};
 
 /// A directory to put before paths. Each copy of it counts against the limits.
 #[derive(Clone, Copy)]
-pub(super) struct Directory<'a> {
+pub(super) struct BaseDirectory<'a> {
     path: &'a str,
     findings: &'a Findings,
 }
 
-impl<'a> Directory<'a> {
+impl<'a> BaseDirectory<'a> {
     pub(super) fn new(path: &'a str, findings: &'a Findings) -> Self {
         Self { path, findings }
     }
 }
 
 /// Rewrites every relative path of a document, to be seen from where `directory` is named.
-pub(super) fn rebase(document: &mut Node, directory: Directory<'_>) {
+pub(super) fn rebase(document: &mut YamlNode, directory: BaseDirectory<'_>) {
     let Some(document) = document.as_mapping_mut() else {
         return;
     };
@@ -39,7 +39,7 @@ pub(super) fn rebase(document: &mut Node, directory: Directory<'_>) {
 }
 
 /// Rewrites the relative paths of one service.
-pub(super) fn rebase_service(service: &mut Node, directory: Directory<'_>) {
+pub(super) fn rebase_service(service: &mut YamlNode, directory: BaseDirectory<'_>) {
     let Some(service) = service.as_mapping_mut() else {
         return;
     };
@@ -65,8 +65,8 @@ pub(super) fn rebase_service(service: &mut Node, directory: Directory<'_>) {
     }
 }
 
-fn rebase_volume(volume: &mut Node, directory: Directory<'_>) {
-    let is_bind = volume.get("type").and_then(Node::as_text) == Some("bind");
+fn rebase_volume(volume: &mut YamlNode, directory: BaseDirectory<'_>) {
+    let is_bind = volume.get("type").and_then(YamlNode::as_text) == Some("bind");
     if is_bind {
         return rebase_key(volume, "source", directory);
     }
@@ -77,7 +77,7 @@ fn rebase_volume(volume: &mut Node, directory: Directory<'_>) {
     });
 }
 
-fn rebase_key(node: &mut Node, key: &str, directory: Directory<'_>) {
+fn rebase_key(node: &mut YamlNode, key: &str, directory: BaseDirectory<'_>) {
     if let Some(node) = node
         .as_mapping_mut()
         .and_then(|mapping| mapping.get_mut(key))
@@ -87,21 +87,25 @@ fn rebase_key(node: &mut Node, key: &str, directory: Directory<'_>) {
 }
 
 /// An address and a path from the home directory stay as they are.
-fn rebased(path: &str, directory: Directory<'_>) -> Option<String> {
+fn rebased(path: &str, directory: BaseDirectory<'_>) -> Option<String> {
     let is_relative = !path.starts_with('~') && !path.contains("://");
     is_relative.then(|| paths::join_explicit(directory.path, path))
 }
 
-fn rebase_text(node: &mut Node, directory: Directory<'_>, change: impl Fn(&str) -> Option<String>) {
+fn rebase_text(
+    node: &mut YamlNode,
+    directory: BaseDirectory<'_>,
+    change: impl Fn(&str) -> Option<String>,
+) {
     let size = Size::bytes(directory.path.len());
     if directory.findings.spend(size, node.at).is_some()
         && let Some(text) = node.as_text().and_then(change)
     {
-        node.value = Node::text(text, node.at).value;
+        node.value = YamlNode::text(text, node.at).value;
     }
 }
 
-fn each_item(node: &mut Node, visit: impl Fn(&mut Node)) {
+fn each_item(node: &mut YamlNode, visit: impl Fn(&mut YamlNode)) {
     match &mut node.value {
         Value::Sequence(items) => items.iter_mut().for_each(visit),
         _ => visit(node),

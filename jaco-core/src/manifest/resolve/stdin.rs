@@ -2,10 +2,10 @@
 
 use crate::manifest::findings::Findings;
 use crate::manifest::read::Path;
-use crate::manifest::yaml::{Mapping, Node, Value};
+use crate::manifest::yaml::{Mapping, Value, YamlNode};
 
 /// Refuses `include`, `extends`, `env_file` and file sources, and takes them out.
-pub(super) fn refuse(document: &mut Node, findings: &Findings) {
+pub(super) fn refuse(document: &mut YamlNode, findings: &Findings) {
     let Some(document) = document.as_mapping_mut() else {
         return;
     };
@@ -31,7 +31,7 @@ fn remove(mapping: &mut Mapping, key: &str, path: &Path<'_>, findings: &Findings
     }
 }
 
-fn say(node: &Node, key: &str, path: &Path<'_>, findings: &Findings) {
+fn say(node: &YamlNode, key: &str, path: &Path<'_>, findings: &Findings) {
     let path = Path::Key(path, key);
     let message =
         format!("{path} needs a base directory, and a compose file from standard input has none");
@@ -40,7 +40,7 @@ fn say(node: &Node, key: &str, path: &Path<'_>, findings: &Findings) {
 
 fn each(document: &mut Mapping, section: &str, mut visit: impl FnMut(&mut Mapping, &Path<'_>)) {
     let section_path = Path::Key(&Path::Root, section);
-    let section = document.get_mut(section).and_then(Node::as_mapping_mut);
+    let section = document.get_mut(section).and_then(YamlNode::as_mapping_mut);
     for entry in section.into_iter().flat_map(|mapping| &mut mapping.entries) {
         let path = Path::Key(&section_path, &entry.key);
         if let Some(mapping) = entry.value.as_mapping_mut() {

@@ -7,7 +7,7 @@ use super::env_text::EnvText;
 use super::recording::RecordingFiles;
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::interpolate;
-use crate::manifest::yaml::Node;
+use crate::manifest::yaml::YamlNode;
 use crate::manifest::{decode_text, dotenv, jaco, paths};
 use crate::ports::ProjectFiles;
 
@@ -19,7 +19,7 @@ const NAME_THE_FILE: &str =
 
 /// Variables of one file, or the fact that they could not be read.
 #[derive(Clone, Default)]
-pub(super) struct Variables {
+pub(super) struct FileVariables {
     /// Earlier layers win. Included files share those of the including file.
     layers: Vec<Rc<dotenv::Variables>>,
     /// A `.env` that `jaco.yaml` does not name; only for hints.
@@ -27,11 +27,11 @@ pub(super) struct Variables {
     are_unknown: bool,
 }
 
-impl Variables {
+impl FileVariables {
     /// Reads the `environment:` file of the `jaco.yaml` at `name`.
     pub(super) fn load(
         name: &str,
-        jaco: Option<&Node>,
+        jaco: Option<&YamlNode>,
         files: &RecordingFiles<'_>,
         findings: &Findings,
     ) -> Self {
@@ -117,7 +117,7 @@ impl Variables {
     }
 
     /// Sets `COMPOSE_PROJECT_NAME`, unless it is set, to the first name that is not empty.
-    pub(super) fn with_project_name<'a>(&self, names: impl Iterator<Item = &'a Node>) -> Self {
+    pub(super) fn with_project_name<'a>(&self, names: impl Iterator<Item = &'a YamlNode>) -> Self {
         let name = names
             .filter_map(|name| interpolate(name.as_text()?, |name| self.get(name)).ok())
             .find(|name| !name.text.is_empty())

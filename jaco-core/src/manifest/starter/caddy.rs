@@ -1,19 +1,23 @@
 //! Turns the labels for caddy-docker-proxy into routes.
 
-use super::route::{Route, Withheld};
-use super::service::{Service, last_number};
+use super::route::{StarterRoute, Withheld};
+use super::service::{StarterService, last_number};
 use crate::manifest::bounds::MAX_ROUTES;
 
 /// Directives that neither reject nor divert requests.
 const HARMLESS: [&str; 5] = ["encode", "header", "log", "reverse_proxy", "tls"];
 
-pub(super) fn routes<'a>(service: &Service<'a>) -> Vec<Route<'a>> {
+pub(super) fn routes<'a>(service: &StarterService<'a>) -> Vec<StarterRoute<'a>> {
     let sites = service.labels.iter().filter(|(key, _)| is_site(key));
     let routes = sites.flat_map(|(site, addresses)| site_routes(service, site, addresses));
     routes.take(MAX_ROUTES).collect()
 }
 
-fn site_routes<'a>(service: &Service<'a>, site: &str, addresses: &str) -> Vec<Route<'a>> {
+fn site_routes<'a>(
+    service: &StarterService<'a>,
+    site: &str,
+    addresses: &str,
+) -> Vec<StarterRoute<'a>> {
     let (mut proxies, mut protection) = (Vec::new(), None);
     for (key, text) in service.labels_below(&format!("{site}.")) {
         let name = directive(key);
@@ -39,7 +43,7 @@ fn site_routes<'a>(service: &Service<'a>, site: &str, addresses: &str) -> Vec<Ro
 }
 
 /// Returns the route for an address of a site and the arguments of its `reverse_proxy`.
-fn route<'a>(service: &Service<'a>, address: &str, proxy: Option<&str>) -> Route<'a> {
+fn route<'a>(service: &StarterService<'a>, address: &str, proxy: Option<&str>) -> StarterRoute<'a> {
     let host = address
         .trim_start_matches("https://")
         .trim_start_matches("http://");
@@ -47,10 +51,10 @@ fn route<'a>(service: &Service<'a>, address: &str, proxy: Option<&str>) -> Route
     let Some((matcher, upstreams)) = proxy.and_then(|proxy| proxy.split_once("{{")) else {
         let reason =
             Withheld::Unsupported("the site has no reverse_proxy to {{upstreams}}".to_owned());
-        return Route::new(service.name, host, service.default_port).withhold(reason);
+        return StarterRoute::new(service.name, host, service.default_port).withhold(reason);
     };
     let port = last_number(upstreams).unwrap_or(service.default_port);
-    let route = Route::new(service.name, host, port);
+    let route = StarterRoute::new(service.name, host, port);
     match matcher.trim() {
         "" => route,
         prefix if prefix.ends_with('*') => route.below(prefix.trim_end_matches('*')),

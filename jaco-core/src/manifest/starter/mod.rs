@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use self::route::{Route, TRIAL, Withheld};
-use self::service::Service;
+use self::route::{StarterRoute, TRIAL, Withheld};
+use self::service::StarterService;
 use super::bounds::MAX_ROUTES;
 use super::compose::{is_loopback_port, web_port};
 use super::jaco::is_domain;
-use super::yaml::{Node, to_value};
+use super::yaml::{YamlNode, to_value};
 
 /// A domain that leads to an address without anybody having set it up.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
@@ -86,7 +86,7 @@ impl Starter {
 /// naming one; `is_privileged` finds the services that need `allow_privileged`, and `undecided`
 /// returns the kind for a relative bind that may be files or a volume.
 pub(crate) fn write(
-    compose: &Node,
+    compose: &YamlNode,
     head: &str,
     domain: Option<&str>,
     is_privileged: impl Fn(&str) -> bool,
@@ -95,7 +95,7 @@ pub(crate) fn write(
     let services: Vec<_> = compose
         .section("services")
         .iter()
-        .map(Service::new)
+        .map(StarterService::new)
         .collect();
     let mut routes = proxied_routes(&services);
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
@@ -105,7 +105,7 @@ pub(crate) fn write(
     let mut text = format!("# How JACO runs the compose file next to this one.\n{head}");
     if !routes.is_empty() {
         text += "routes:\n";
-        text.extend(routes.iter().map(Route::to_yaml));
+        text.extend(routes.iter().map(StarterRoute::to_yaml));
     }
     let mut entries = String::new();
     for service in &services {
@@ -136,11 +136,11 @@ pub(crate) fn write(
 }
 
 /// Returns the routes that services declare for Traefik, caddy-docker-proxy and nginx-proxy.
-fn proxied_routes<'a>(services: &[Service<'a>]) -> Vec<Route<'a>> {
+fn proxied_routes<'a>(services: &[StarterService<'a>]) -> Vec<StarterRoute<'a>> {
     let traefik = traefik::Traefik::new(services);
     let has_passwords = services.iter().any(nginx_proxy::has_passwords);
     // Where a proxy stands behind another one, the application's own route comes first and wins.
-    let mut services: Vec<&Service<'a>> = services.iter().collect();
+    let mut services: Vec<&StarterService<'a>> = services.iter().collect();
     services.sort_by_cached_key(|service| service.web_ports().next().is_some());
     let mut routes = Vec::new();
     for service in services {
@@ -151,14 +151,19 @@ fn proxied_routes<'a>(services: &[Service<'a>]) -> Vec<Route<'a>> {
         routes.append(&mut own);
         if routes.len() >= MAX_ROUTES {
             let reason = format!("the labels describe {MAX_ROUTES} routes or more");
-            return vec![Route::new(service.name, "", 80).withhold(Withheld::Unsupported(reason))];
+            return vec![
+                StarterRoute::new(service.name, "", 80).withhold(Withheld::Unsupported(reason)),
+            ];
         }
     }
     route::reconcile(&routes)
 }
 
 /// Returns a route for each service that publishes port 80 or 443 itself.
-fn published_routes<'a>(services: &[Service<'a>], domain: Option<&str>) -> Vec<Route<'a>> {
+fn published_routes<'a>(
+    services: &[StarterService<'a>],
+    domain: Option<&str>,
+) -> Vec<StarterRoute<'a>> {
     let mut routes = Vec::new();
     for service in services.iter().filter(|service| service.has_addresses()) {
         // Behind 443 the container speaks TLS itself, which the ingress does for it.
@@ -174,11 +179,11 @@ fn published_routes<'a>(services: &[Service<'a>], domain: Option<&str>) -> Vec<R
             _ => format!("{}.{domain}", service.name),
         });
         let reason = "the compose file publishes the port on the loopback address only";
-        routes.push(Route {
+        routes.push(StarterRoute {
             domain: own.filter(|own| is_domain(own)),
             comment: "the compose file publishes port 80 or 443".to_owned(),
             withheld: is_local.then(|| Withheld::Protected(reason.to_owned())),
-            ..Route::new(service.name, "", port)
+            ..StarterRoute::new(service.name, "", port)
         });
     }
     routes
@@ -186,7 +191,7 @@ fn published_routes<'a>(services: &[Service<'a>], domain: Option<&str>) -> Vec<R
 
 /// Returns the lines of a service's entry that its compose keys need to be valid.
 fn settings(
-    service: &Service<'_>,
+    service: &StarterService<'_>,
     is_privileged: bool,
     undecided: impl Fn(&str) -> Option<(String, &'static str)>,
 ) -> String {
@@ -219,7 +224,7 @@ fn settings(
 }
 
 /// The source of a volume entry that is a relative bind.
-fn bind(volume: &Node) -> Option<&str> {
+fn bind(volume: &YamlNode) -> Option<&str> {
     let source = match volume.as_text() {
         Some(text) => text.split_once(':')?.0,
         None => volume.get("source")?.as_text()?,

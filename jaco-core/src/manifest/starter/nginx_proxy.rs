@@ -1,11 +1,11 @@
 //! Turns the variables for nginx-proxy into routes.
 
-use super::route::{Route, Withheld};
-use super::service::{Service, last_number};
+use super::route::{StarterRoute, Withheld};
+use super::service::{StarterService, last_number};
 use crate::manifest::merge::volume_target;
 
 /// Checks if a service mounts the directory in which nginx-proxy looks for passwords of hosts.
-pub(super) fn has_passwords(service: &Service<'_>) -> bool {
+pub(super) fn has_passwords(service: &StarterService<'_>) -> bool {
     let mut targets = service
         .node
         .items("volumes")
@@ -14,7 +14,10 @@ pub(super) fn has_passwords(service: &Service<'_>) -> bool {
     targets.any(|target| target.starts_with("/etc/nginx/htpasswd"))
 }
 
-pub(super) fn routes<'a>(service: &Service<'a>, has_passwords: bool) -> Vec<Route<'a>> {
+pub(super) fn routes<'a>(
+    service: &StarterService<'a>,
+    has_passwords: bool,
+) -> Vec<StarterRoute<'a>> {
     let variable = |name| service.environment.get(name).copied().unwrap_or_default();
     let port = last_number(variable("VIRTUAL_PORT")).unwrap_or(service.default_port);
     let withheld = if variable("NETWORK_ACCESS") == "internal" {
@@ -33,11 +36,13 @@ pub(super) fn routes<'a>(service: &Service<'a>, has_passwords: bool) -> Vec<Rout
         None
     };
     let hosts = variable("VIRTUAL_HOST").split(',').map(str::trim);
-    let routes = hosts.filter(|host| !host.is_empty()).map(|host| Route {
-        strip_path: variable("VIRTUAL_DEST") == "/",
-        ..Route::new(service.name, host, port)
-            .below(variable("VIRTUAL_PATH"))
-            .withhold(withheld.clone())
-    });
+    let routes = hosts
+        .filter(|host| !host.is_empty())
+        .map(|host| StarterRoute {
+            strip_path: variable("VIRTUAL_DEST") == "/",
+            ..StarterRoute::new(service.name, host, port)
+                .below(variable("VIRTUAL_PATH"))
+                .withhold(withheld.clone())
+        });
     routes.collect()
 }

@@ -12,7 +12,7 @@ pub(super) const WITHHELD: &str = "No route to ";
 const NO_DOMAIN: &str = "YOUR-DOMAIN";
 
 #[derive(Clone)]
-pub(super) struct Route<'a> {
+pub(super) struct StarterRoute<'a> {
     pub(super) service: &'a str,
     pub(super) domain: Option<String>,
     /// Without a slash at its end; empty for the whole domain.
@@ -32,7 +32,7 @@ pub(super) enum Withheld {
     Protected(String),
 }
 
-impl<'a> Route<'a> {
+impl<'a> StarterRoute<'a> {
     /// Creates the route that a service declares for a proxy.
     pub(super) fn new(service: &'a str, host: &str, port: u16) -> Self {
         let domain = is_domain(host).then(|| host.to_ascii_lowercase());
@@ -102,8 +102,8 @@ impl<'a> Route<'a> {
 }
 
 /// Withholds routes that would bypass a protected one, and keeps one for each domain and path.
-pub(super) fn reconcile<'a>(routes: &[Route<'a>]) -> Vec<Route<'a>> {
-    let mut protected: BTreeMap<_, Vec<&Route<'_>>> = BTreeMap::new();
+pub(super) fn reconcile<'a>(routes: &[StarterRoute<'a>]) -> Vec<StarterRoute<'a>> {
+    let mut protected: BTreeMap<_, Vec<&StarterRoute<'_>>> = BTreeMap::new();
     for route in routes {
         if matches!(route.withheld, Some(Withheld::Protected(_))) {
             protected.entry(&route.domain).or_default().push(route);
@@ -118,7 +118,7 @@ pub(super) fn reconcile<'a>(routes: &[Route<'a>]) -> Vec<Route<'a>> {
             .clone()
             .withhold(bypassed.and_then(|other| other.withheld.clone()))
     });
-    let mut routes: Vec<Route<'_>> = checked.collect();
+    let mut routes: Vec<StarterRoute<'_>> = checked.collect();
     routes.sort_by_key(|route| route.withheld.is_some());
     // The same host usually has a router for HTTP and one for HTTPS.
     let mut places = BTreeSet::new();

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use crate::manifest::compose::web_port;
-use crate::manifest::yaml::{Entry, Node};
+use crate::manifest::yaml::{YamlEntry, YamlNode};
 
 /// Bytes of a label that are interpreted. Many routes may refer to one label.
 const MAX_LABEL: usize = 4_096;
 
-pub(super) struct Service<'a> {
+pub(super) struct StarterService<'a> {
     pub(super) name: &'a str,
-    pub(super) node: &'a Node,
+    pub(super) node: &'a YamlNode,
     /// By key in lower case, including those of `deploy`, where a Swarm stack has them.
     pub(super) labels: BTreeMap<String, &'a str>,
     pub(super) environment: BTreeMap<&'a str, &'a str>,
@@ -18,11 +18,11 @@ pub(super) struct Service<'a> {
     pub(super) default_port: u16,
 }
 
-impl<'a> Service<'a> {
-    pub(super) fn new(Entry { key, value, .. }: &'a Entry) -> Self {
+impl<'a> StarterService<'a> {
+    pub(super) fn new(YamlEntry { key, value, .. }: &'a YamlEntry) -> Self {
         let owners = [value].into_iter().chain(value.get("deploy"));
         let labels = owners.flat_map(|owner| pairs(owner, "labels"));
-        let exposed = value.items("expose").first().and_then(Node::as_text);
+        let exposed = value.items("expose").first().and_then(YamlNode::as_text);
         Self {
             name: &key[..key.floor_char_boundary(128)],
             node: value,
@@ -45,7 +45,7 @@ impl<'a> Service<'a> {
     }
 
     /// Returns the entries of `ports` that publish 80 or 443.
-    pub(super) fn web_ports(&self) -> impl Iterator<Item = &'a Node> {
+    pub(super) fn web_ports(&self) -> impl Iterator<Item = &'a YamlNode> {
         self.node
             .items("ports")
             .iter()
@@ -53,7 +53,7 @@ impl<'a> Service<'a> {
     }
 
     pub(super) fn has_addresses(&self) -> bool {
-        let mode = self.node.get("network_mode").and_then(Node::as_text);
+        let mode = self.node.get("network_mode").and_then(YamlNode::as_text);
         matches!(mode, None | Some("" | "bridge" | "default"))
     }
 }
@@ -66,10 +66,10 @@ pub(super) fn last_number(text: &str) -> Option<u16> {
 }
 
 /// Returns the pairs of a mapping, or of a list of `KEY=value`.
-fn pairs<'a>(owner: &'a Node, key: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+fn pairs<'a>(owner: &'a YamlNode, key: &str) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let entries = owner.section(key).iter();
     let entries = entries.map(|it| (&*it.key, it.value.as_text().unwrap_or_default()));
-    let items = owner.items(key).iter().filter_map(Node::as_text);
+    let items = owner.items(key).iter().filter_map(YamlNode::as_text);
     let items = items.map(|text| text.split_once('=').unwrap_or((text, "")));
     // The replacement is not a valid rule, name or path, so the route is commented out.
     entries.chain(items).map(|(key, text)| {

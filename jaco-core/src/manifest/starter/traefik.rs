@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::route::{Route, Withheld};
+use super::route::{StarterRoute, Withheld};
 use super::rule;
-use super::service::{Service, last_number};
+use super::service::{StarterService, last_number};
 use crate::manifest::bounds::MAX_ROUTES;
-use crate::manifest::yaml::Node;
+use crate::manifest::yaml::YamlNode;
 
 /// Middlewares without which clients reach nothing more than with them.
 const HARMLESS: [&str; 10] = [
@@ -53,7 +53,7 @@ struct Effects<'a> {
 }
 
 impl<'a> Traefik<'a> {
-    pub(super) fn new(services: &[Service<'a>]) -> Self {
+    pub(super) fn new(services: &[StarterService<'a>]) -> Self {
         let options: BTreeMap<_, _> = services.iter().flat_map(options).collect();
         let entry_middlewares = options.iter().filter_map(|(key, names)| {
             let entry = key
@@ -83,7 +83,7 @@ impl<'a> Traefik<'a> {
         }
     }
 
-    pub(super) fn routes(&self, service: &Service<'a>) -> Vec<Route<'a>> {
+    pub(super) fn routes(&self, service: &StarterService<'a>) -> Vec<StarterRoute<'a>> {
         let by_default = ["docker", "swarm"].iter().find_map(|provider| {
             self.options
                 .get(&format!("providers_{provider}_exposedbydefault"))
@@ -112,7 +112,8 @@ impl<'a> Traefik<'a> {
             let Some(router) = owner.strip_prefix("http.routers.") else {
                 let reason = format!("`traefik.{key:.100}` is not the rule of an HTTP router");
                 routes.push(
-                    Route::new(service.name, "", port).withhold(Withheld::Unsupported(reason)),
+                    StarterRoute::new(service.name, "", port)
+                        .withhold(Withheld::Unsupported(reason)),
                 );
                 continue;
             };
@@ -130,11 +131,11 @@ impl<'a> Traefik<'a> {
     /// Returns the routes of a router, and whether it only redirects to HTTPS.
     fn router(
         &self,
-        service: &Service<'a>,
+        service: &StarterService<'a>,
         name: &str,
         rule: &str,
         port: u16,
-    ) -> (Vec<Route<'a>>, bool) {
+    ) -> (Vec<StarterRoute<'a>>, bool) {
         let setting = |key: &str| service.label(&format!("traefik.http.routers.{name}.{key}"));
         let entry_points: Vec<String> = names(setting("entrypoints"))
             .map(str::to_ascii_lowercase)
@@ -175,7 +176,7 @@ impl<'a> Traefik<'a> {
             let unsupported = alternative.unsupported.map(|condition| {
                 Withheld::Unsupported(format!("routes cannot match {condition:.100}"))
             });
-            let mut route = Route::new(service.name, host, port).below(prefix);
+            let mut route = StarterRoute::new(service.name, host, port).below(prefix);
             route.strip_path = effects.stripped.contains(&prefix.trim_end_matches('/'));
             for kind in effects
                 .dropped
@@ -243,14 +244,14 @@ impl<'a> Traefik<'a> {
 }
 
 /// Returns the options that a service would have as Traefik: its flags and `TRAEFIK_` variables.
-fn options<'a>(service: &Service<'a>) -> impl Iterator<Item = (String, &'a str)> {
+fn options<'a>(service: &StarterService<'a>) -> impl Iterator<Item = (String, &'a str)> {
     let command = service
         .node
         .items("command")
         .iter()
         .chain(service.node.get("command"));
     let words = command
-        .filter_map(Node::as_text)
+        .filter_map(YamlNode::as_text)
         .flat_map(str::split_whitespace);
     let flags = words.filter_map(|word| word.strip_prefix("--")?.split_once('='));
     let variables = service.environment.iter();

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::manifest::compose::{Compose, Service, service_path};
+use crate::manifest::compose::{Compose, ComposeService, service_path};
 use crate::manifest::findings::Findings;
 use crate::manifest::spec::NetworkMode;
 use crate::manifest::yaml::At;
@@ -21,7 +21,11 @@ struct Edge<'a> {
 }
 
 /// Records each self reference, and each circle once.
-pub(super) fn check(compose: &Compose, services: &BTreeMap<&str, &Service>, findings: &Findings) {
+pub(super) fn check(
+    compose: &Compose,
+    services: &BTreeMap<&str, &ComposeService>,
+    findings: &Findings,
+) {
     let mut graph: BTreeMap<&str, Vec<Edge<'_>>> = BTreeMap::new();
     for service in &compose.services {
         let name = service.name.as_str();
@@ -41,7 +45,11 @@ pub(super) fn check(compose: &Compose, services: &BTreeMap<&str, &Service>, find
     report_circles(&graph, &order, findings);
 }
 
-fn check_sharing(service: &Service, services: &BTreeMap<&str, &Service>, findings: &Findings) {
+fn check_sharing(
+    service: &ComposeService,
+    services: &BTreeMap<&str, &ComposeService>,
+    findings: &Findings,
+) {
     let chain = std::iter::successors(Some(service), |service| match &service.network_mode {
         NetworkMode::Service(next) => services.get(next.as_str()).copied(),
         _ => None,
@@ -58,7 +66,7 @@ fn check_sharing(service: &Service, services: &BTreeMap<&str, &Service>, finding
     }
 }
 
-fn edges(service: &Service) -> Vec<Edge<'_>> {
+fn edges(service: &ComposeService) -> Vec<Edge<'_>> {
     let dependencies = service.depends_on.iter().map(|dependency| Edge {
         to: &dependency.name,
         at: dependency.at,

@@ -8,10 +8,10 @@ mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::compose::{ALLOW_PRIVILEGED, Compose, Service, reserved_for, service_path};
+use super::compose::{ALLOW_PRIVILEGED, Compose, ComposeService, reserved_for, service_path};
 use super::findings::{Findings, listed};
-use super::jaco::{Jaco, Located, Override, PlacementWord, Route};
-use super::position::Placed;
+use super::jaco::{Jaco, Located, Override, PlacementWord, RouteEntry};
+use super::position::Positioned;
 use super::spec::{NetworkMode, Protocol};
 use super::yaml::At;
 use crate::error::ErrorCode;
@@ -24,7 +24,7 @@ pub(crate) struct Rules<'a> {
     /// Services that the compose file declares in a profile that is off.
     pub(crate) inactive: &'a BTreeSet<String>,
     pub(crate) findings: &'a Findings,
-    services: BTreeMap<&'a str, &'a Service>,
+    services: BTreeMap<&'a str, &'a ComposeService>,
     overrides: BTreeMap<&'a str, &'a Override>,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Rules<'a> {
             if entry.is_some_and(|entry| entry.allow_privileged) {
                 continue;
             }
-            if let Some(Placed { name, path, at, .. }) = &service.unlabelled_privilege {
+            if let Some(Positioned { name, path, at, .. }) = &service.unlabelled_privilege {
                 let service = service.name.as_str();
                 let message = format!(
                     "service {service:?} sets {name}, which needs the label \
@@ -125,7 +125,7 @@ impl<'a> Rules<'a> {
     }
 
     /// What a service on the host's network listens on is a port of the host.
-    fn host_port_is_free(&self, route: &Route, published: Option<&Service>) {
+    fn host_port_is_free(&self, route: &RouteEntry, published: Option<&ComposeService>) {
         let (name, port) = (&*route.service.value, route.port);
         let number = port.to_string();
         let mut details = vec![("port", &*number), ("service", name)];
@@ -234,7 +234,12 @@ impl<'a> Rules<'a> {
         }
     }
 
-    fn pinned(&self, entry: &Override, hosts: &Located<Vec<String>>, service: Option<&Service>) {
+    fn pinned(
+        &self,
+        entry: &Override,
+        hosts: &Located<Vec<String>>,
+        service: Option<&ComposeService>,
+    ) {
         let distinct: BTreeSet<&String> = hosts.value.iter().collect();
         if hosts.value.is_empty() || distinct.len() < hosts.value.len() {
             let problem = if hosts.value.is_empty() {

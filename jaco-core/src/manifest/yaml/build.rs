@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use granit_parser::{Event, Marker, Parser, ScalarStyle, Tag};
 
-use super::{At, Entry, Mapping, MergeTag, Node, Scalar, Value};
+use super::{At, Mapping, MergeTag, Scalar, Value, YamlEntry, YamlNode};
 use crate::error::Span;
 use crate::manifest::bounds::{MAX_EXPANDED, MAX_VALUE};
 use crate::manifest::findings::Findings;
@@ -20,7 +20,7 @@ const SMALL: usize = 12;
 
 /// Builds the tree of the only document in `text`. `None` after a violation that leaves no
 /// usable tree; a tree may come together with violations, such as duplicate keys.
-pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<Node> {
+pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<YamlNode> {
     if text.len() > MAX_EXPANDED {
         let message = format!(
             "the document has {} bytes; at most {MAX_EXPANDED} are read",
@@ -29,7 +29,7 @@ pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<Nod
         findings.invalid_file(file, message);
         return None;
     }
-    let mut builder = Builder {
+    let mut builder = TreeBuilder {
         text,
         file,
         findings,
@@ -64,7 +64,7 @@ pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<Nod
             end: 0,
         },
     };
-    Some(builder.root.unwrap_or_else(|| Node::null(start)))
+    Some(builder.root.unwrap_or_else(|| YamlNode::null(start)))
 }
 
 /// A collection whose end has not come yet.
@@ -78,11 +78,11 @@ struct Open {
 }
 
 enum OpenKind {
-    Sequence(Vec<Node>),
+    Sequence(Vec<YamlNode>),
     Mapping {
-        entries: Vec<Entry>,
+        entries: Vec<YamlEntry>,
         key: Option<PendingKey>,
-        merges: Vec<Node>,
+        merges: Vec<YamlNode>,
     },
 }
 
@@ -95,21 +95,21 @@ struct PendingKey {
 
 /// A finished anchored node.
 struct Anchored {
-    node: Node,
+    node: YamlNode,
     size: Size,
     height: usize,
 }
 
-struct Builder<'a> {
+struct TreeBuilder<'a> {
     text: &'a str,
     file: FileId,
     findings: &'a Findings,
     open: Vec<Open>,
     anchors: BTreeMap<usize, Anchored>,
-    root: Option<Node>,
+    root: Option<YamlNode>,
 }
 
-impl Builder<'_> {
+impl TreeBuilder<'_> {
     /// Takes one event; `None` stops the build.
     fn accept(&mut self, event: Event<'_>, span: &granit_parser::Span) -> Option<()> {
         let at = self.at(&span.start, &span.end);
@@ -124,7 +124,7 @@ impl Builder<'_> {
                 }
                 self.findings.spend(Size::of_text(&text), at)?;
                 let text = self.scalar_text(&text, style, at).to_owned();
-                let mut node = Node::new(Value::Scalar(Scalar { text, quoted }), at);
+                let mut node = YamlNode::new(Value::Scalar(Scalar { text, quoted }), at);
                 node.merge = merge;
                 self.close(node, anchor, 1)
             }
@@ -145,7 +145,7 @@ impl Builder<'_> {
                 let message = format!("alias *{name} has no anchor &{name} before it");
                 self.findings.invalid(at, self.path(), message);
                 self.findings.spend(Size::items(1), at)?;
-                self.close(Node::new(Value::Unknown, at), 0, 1)
+                self.close(YamlNode::new(Value::Unknown, at), 0, 1)
             }
             Event::DocumentStart(..) if self.root.is_some() => {
                 let message = "the file holds more than one YAML document; keep one";
@@ -194,13 +194,13 @@ impl Builder<'_> {
                 entries, merges, ..
             } => Value::Mapping(self.mapping(entries, merges)),
         };
-        let mut node = Node::new(value, open.at);
+        let mut node = YamlNode::new(value, open.at);
         node.merge = open.merge;
         self.close(node, open.anchor, open.height)
     }
 
     /// Unique keys, then whatever `<<` brings and the mapping does not say itself.
-    fn mapping(&self, entries: Vec<Entry>, merges: Vec<Node>) -> Mapping {
+    fn mapping(&self, entries: Vec<YamlEntry>, merges: Vec<YamlNode>) -> Mapping {
         let mut entries = self.without_duplicates(entries);
         if !merges.is_empty() {
             let mut said: BTreeSet<String> = entries.iter().map(|e| e.key.clone()).collect();
@@ -212,7 +212,13 @@ impl Builder<'_> {
         Mapping { entries }
     }
 
-    fn merge(&self, into: &mut Vec<Entry>, said: &mut BTreeSet<String>, from: Node, list: bool) {
+    fn merge(
+        &self,
+        into: &mut Vec<YamlEntry>,
+        said: &mut BTreeSet<String>,
+        from: YamlNode,
+        list: bool,
+    ) {
         match from.value {
             Value::Mapping(source) => {
                 let size = source.entries.iter().map(|it| Size::of_text(&it.key));
@@ -241,7 +247,7 @@ impl Builder<'_> {
         }
     }
 
-    fn without_duplicates(&self, mut entries: Vec<Entry>) -> Vec<Entry> {
+    fn without_duplicates(&self, mut entries: Vec<YamlEntry>) -> Vec<YamlEntry> {
         let mut duplicate = vec![false; entries.len()];
         if entries.len() <= SMALL {
             for (index, entry) in entries.iter().enumerate() {
@@ -268,7 +274,7 @@ impl Builder<'_> {
     }
 
     /// A node is whole: remember it if anchored and hand it to what encloses it.
-    fn close(&mut self, node: Node, anchor: usize, height: usize) -> Option<()> {
+    fn close(&mut self, node: YamlNode, anchor: usize, height: usize) -> Option<()> {
         if anchor != 0 {
             let size = node.size();
             self.findings.spend(size, node.at)?;
@@ -298,7 +304,7 @@ impl Builder<'_> {
             } => match key.take() {
                 None => *key = Some(pending_key(node, self.findings)),
                 Some(pending) if pending.is_merge => merges.push(node),
-                Some(pending) => entries.push(Entry {
+                Some(pending) => entries.push(YamlEntry {
                     key: pending.text,
                     key_at: pending.at,
                     value: with_lower_case_boolean(node),
@@ -391,7 +397,7 @@ impl Builder<'_> {
 }
 
 /// `DEBUG: True` is a boolean, which docker compose passes on as `true`.
-fn with_lower_case_boolean(mut node: Node) -> Node {
+fn with_lower_case_boolean(mut node: YamlNode) -> YamlNode {
     if let Value::Scalar(scalar) = &mut node.value
         && !scalar.quoted
         && matches!(&*scalar.text, "True" | "TRUE" | "False" | "FALSE")
@@ -401,7 +407,7 @@ fn with_lower_case_boolean(mut node: Node) -> Node {
     node
 }
 
-fn pending_key(node: Node, findings: &Findings) -> PendingKey {
+fn pending_key(node: YamlNode, findings: &Findings) -> PendingKey {
     let at = node.at;
     match node.value {
         Value::Scalar(scalar) => PendingKey {

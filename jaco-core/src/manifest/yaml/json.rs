@@ -3,11 +3,11 @@
 use serde_json::Value as Json;
 
 use super::scalar::is_json_number;
-use super::{Node, Scalar, Value};
+use super::{Scalar, Value, YamlNode};
 use crate::manifest::bounds::MAX_EXPANDED;
 
 /// Appends the node to `out`. Scalars that are not text keep their exact spelling.
-pub(crate) fn write_json(node: &Node, out: &mut String) {
+pub(crate) fn write_json(node: &YamlNode, out: &mut String) {
     match &node.value {
         // Escapes multiply the size. The caller refuses such a text, so its end is not needed.
         _ if out.len() > MAX_EXPANDED => {}
@@ -24,7 +24,7 @@ pub(crate) fn write_json(node: &Node, out: &mut String) {
 
 /// The node as a JSON value. A number whose spelling JSON would change becomes text, which every
 /// decoder takes for the same.
-pub(crate) fn to_value(node: &Node) -> Json {
+pub(crate) fn to_value(node: &YamlNode) -> Json {
     match &node.value {
         Value::Scalar(scalar) => scalar_value(scalar),
         Value::Unknown => Json::Null,

@@ -18,19 +18,19 @@ use super::size::Size;
 
 /// One value of the document.
 #[derive(Clone, Debug)]
-pub(crate) struct Node {
+pub(crate) struct YamlNode {
     pub(crate) value: Value,
     pub(crate) at: At,
     pub(crate) merge: MergeTag,
 }
 
-impl Node {
+impl YamlNode {
     /// Returns the cost of a copy.
     pub(crate) fn size(&self) -> Size {
         let inner = match &self.value {
             Value::Unknown => Size::default(),
             Value::Scalar(scalar) => Size::bytes(scalar.text.len()),
-            Value::Sequence(items) => items.iter().map(Node::size).sum(),
+            Value::Sequence(items) => items.iter().map(YamlNode::size).sum(),
             Value::Mapping(mapping) => {
                 let entries = mapping.entries.iter();
                 entries
@@ -42,23 +42,23 @@ impl Node {
     }
 
     /// Returns the entries of the mapping under a key, or none.
-    pub(crate) fn section(&self, key: &str) -> &[Entry] {
-        let mapping = self.get(key).and_then(Node::as_mapping);
+    pub(crate) fn section(&self, key: &str) -> &[YamlEntry] {
+        let mapping = self.get(key).and_then(YamlNode::as_mapping);
         mapping.map_or(&[], |mapping| &mapping.entries)
     }
 
-    pub(crate) fn section_mut(&mut self, key: &str) -> &mut [Entry] {
-        let mapping = self.get_mut(key).and_then(Node::as_mapping_mut);
+    pub(crate) fn section_mut(&mut self, key: &str) -> &mut [YamlEntry] {
+        let mapping = self.get_mut(key).and_then(YamlNode::as_mapping_mut);
         mapping.map_or(&mut [], |mapping| &mut mapping.entries)
     }
 
     /// Returns the items of the list under a key, or none.
-    pub(crate) fn items(&self, key: &str) -> &[Node] {
-        let items = self.get(key).and_then(Node::as_sequence);
+    pub(crate) fn items(&self, key: &str) -> &[YamlNode] {
+        let items = self.get(key).and_then(YamlNode::as_sequence);
         items.unwrap_or_default()
     }
 
-    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut YamlNode> {
         self.as_mapping_mut()?.get_mut(key)
     }
 }
@@ -67,7 +67,7 @@ impl Node {
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Scalar(Scalar),
-    Sequence(Vec<Node>),
+    Sequence(Vec<YamlNode>),
     Mapping(Mapping),
     /// A scalar that could not be interpolated. That has been reported, so whatever else would
     /// be wrong with it is not.
@@ -86,18 +86,18 @@ pub(crate) enum MergeTag {
 /// Key-value pairs in file order; keys are unique.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mapping {
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<YamlEntry>,
 }
 
 /// One pair of a mapping.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct YamlEntry {
     pub(crate) key: String,
     pub(crate) key_at: At,
-    pub(crate) value: Node,
+    pub(crate) value: YamlNode,
 }
 
-impl Node {
+impl YamlNode {
     pub(crate) fn new(value: Value, at: At) -> Self {
         Self {
             value,
@@ -140,7 +140,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn as_sequence(&self) -> Option<&[Node]> {
+    pub(crate) fn as_sequence(&self) -> Option<&[YamlNode]> {
         match &self.value {
             Value::Sequence(items) => Some(items),
             _ => None,
@@ -160,7 +160,7 @@ impl Node {
     }
 
     /// The value under a key, when this is a mapping that has it.
-    pub(crate) fn get(&self, key: &str) -> Option<&Node> {
+    pub(crate) fn get(&self, key: &str) -> Option<&YamlNode> {
         self.as_mapping()?.get(key)
     }
 
@@ -177,29 +177,29 @@ impl Node {
 }
 
 impl Mapping {
-    pub(crate) fn get(&self, key: &str) -> Option<&Node> {
+    pub(crate) fn get(&self, key: &str) -> Option<&YamlNode> {
         self.entry(key).map(|entry| &entry.value)
     }
 
-    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut YamlNode> {
         let entry = self.entries.iter_mut().find(|entry| entry.key == key)?;
         Some(&mut entry.value)
     }
 
-    pub(crate) fn entry(&self, key: &str) -> Option<&Entry> {
+    pub(crate) fn entry(&self, key: &str) -> Option<&YamlEntry> {
         self.entries.iter().find(|entry| entry.key == key)
     }
 
-    pub(crate) fn remove(&mut self, key: &str) -> Option<Entry> {
+    pub(crate) fn remove(&mut self, key: &str) -> Option<YamlEntry> {
         let index = self.entries.iter().position(|entry| entry.key == key)?;
         Some(self.entries.remove(index))
     }
 
     /// Sets a key in place, or appends it.
-    pub(crate) fn set(&mut self, key: &str, key_at: At, value: Node) {
+    pub(crate) fn set(&mut self, key: &str, key_at: At, value: YamlNode) {
         match self.get_mut(key) {
             Some(slot) => *slot = value,
-            None => self.entries.push(Entry {
+            None => self.entries.push(YamlEntry {
                 key: key.to_owned(),
                 key_at,
                 value,
@@ -208,9 +208,9 @@ impl Mapping {
     }
 }
 
-impl Entry {
+impl YamlEntry {
     /// Creates an entry whose key has the position of its value.
-    pub(crate) fn new(key: impl Into<String>, value: Node) -> Self {
+    pub(crate) fn new(key: impl Into<String>, value: YamlNode) -> Self {
         Self {
             key: key.into(),
             key_at: value.at,
@@ -220,13 +220,13 @@ impl Entry {
 }
 
 /// A repeated key keeps its first place and its last value.
-impl FromIterator<Entry> for Mapping {
-    fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
+impl FromIterator<YamlEntry> for Mapping {
+    fn from_iter<I: IntoIterator<Item = YamlEntry>>(entries: I) -> Self {
         let entries = entries
             .into_iter()
             .map(|it| (it.key, (it.key_at, it.value)));
         let unique = entries.collect::<IndexMap<_, _>>().into_iter();
-        let entries = unique.map(|(key, (key_at, value))| Entry { key, key_at, value });
+        let entries = unique.map(|(key, (key_at, value))| YamlEntry { key, key_at, value });
         Self {
             entries: entries.collect(),
         }

@@ -13,12 +13,12 @@ pub const TTL: u32 = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Question<'a> {
     pub name: &'a str,
-    pub kind: Kind,
+    pub kind: QueryKind,
 }
 
 /// The record types that matter here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum QueryKind {
     /// Addresses.
     A,
     /// The name of an address.
@@ -27,9 +27,12 @@ pub enum Kind {
     Other,
 }
 
+/// The former name of [`QueryKind`].
+pub use QueryKind as Kind;
+
 /// What to say.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer<'a> {
+pub enum DnsAnswer<'a> {
     /// These, in this order.
     Addresses(Vec<Ipv4Addr>),
     /// This name.
@@ -42,6 +45,9 @@ pub enum Answer<'a> {
     Forward,
 }
 
+/// The former name of [`DnsAnswer`].
+pub use DnsAnswer as Answer;
+
 impl Zones {
     /// Answers a question that `asker` sent to the gateway of a bridge. A replica sees the names of
     /// all networks that it is attached to; any other asker sees those of the bridge. `random`
@@ -52,10 +58,10 @@ impl Zones {
         asker: Ipv4Addr,
         question: &Question<'_>,
         random: u64,
-    ) -> Answer<'_> {
+    ) -> DnsAnswer<'_> {
         let zones = self.visible(gateway, asker);
         let name = lower(question.name);
-        if question.kind == Kind::Ptr
+        if question.kind == QueryKind::Ptr
             && let Some(address) = reversed(&name)
         {
             return self.pointer(&zones, address);
@@ -64,10 +70,10 @@ impl Zones {
         let Some(addresses) = find(&zones, below.unwrap_or(&name)) else {
             return unknown(&zones, &name, below);
         };
-        if question.kind != Kind::A || addresses.is_empty() {
-            return Answer::Empty;
+        if question.kind != QueryKind::A || addresses.is_empty() {
+            return DnsAnswer::Empty;
         }
-        Answer::Addresses(shuffled(addresses, random))
+        DnsAnswer::Addresses(shuffled(addresses, random))
     }
 
     fn visible(&self, gateway: Ipv4Addr, asker: Ipv4Addr) -> Vec<&Zone> {
@@ -78,13 +84,13 @@ impl Zones {
         numbers.iter().map(|&number| &self.zones[number]).collect()
     }
 
-    fn pointer<'a>(&self, zones: &[&'a Zone], address: Ipv4Addr) -> Answer<'a> {
+    fn pointer<'a>(&self, zones: &[&'a Zone], address: Ipv4Addr) -> DnsAnswer<'a> {
         let mut names = zones.iter().filter_map(|zone| zone.pointers.get(&address));
         match names.next() {
-            Some(name) => Answer::Pointer(name),
+            Some(name) => DnsAnswer::Pointer(name),
             // Whether another network has the address is not the asker's business.
-            None if self.is_ours(address) => Answer::NxDomain,
-            None => Answer::Forward,
+            None if self.is_ours(address) => DnsAnswer::NxDomain,
+            None => DnsAnswer::Forward,
         }
     }
 }
@@ -110,15 +116,15 @@ fn find(zones: &[&Zone], name: &str) -> Option<Vec<Ipv4Addr>> {
 }
 
 /// The answer for a name that no visible zone has.
-fn unknown<'a>(zones: &[&Zone], name: &str, below: Option<&str>) -> Answer<'a> {
+fn unknown<'a>(zones: &[&Zone], name: &str, below: Option<&str>) -> DnsAnswer<'a> {
     let is_deployment = |name: &str| zones.iter().any(|zone| zone.suffix[1..] == *name);
     match below {
         // Names stand below these two.
-        _ if name == DOMAIN => Answer::Empty,
-        Some(below) if is_deployment(below) => Answer::Empty,
-        Some(_) => Answer::NxDomain,
-        None if !name.is_empty() && !name.contains('.') => Answer::NxDomain,
-        None => Answer::Forward,
+        _ if name == DOMAIN => DnsAnswer::Empty,
+        Some(below) if is_deployment(below) => DnsAnswer::Empty,
+        Some(_) => DnsAnswer::NxDomain,
+        None if !name.is_empty() && !name.contains('.') => DnsAnswer::NxDomain,
+        None => DnsAnswer::Forward,
     }
 }
 

@@ -10,5 +10,5 @@
 mod answer;
 mod zone;
 
-pub use answer::{Answer, Kind, Question, TTL};
+pub use answer::{Answer, DnsAnswer, Kind, QueryKind, Question, TTL};
 pub use zone::{Zones, zones};

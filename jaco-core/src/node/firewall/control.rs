@@ -20,7 +20,7 @@ const WELCOME: [(&str, &str, &str); 2] = [
 
 /// What only this node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Local {
+pub struct LocalFirewallInputs {
     /// Networks that no container reaches.
     pub deny: Vec<Block>,
     /// The ports of its API and its raft, which strangers find closed. Without any, the control
@@ -30,7 +30,10 @@ pub struct Local {
     pub allow: Vec<Block>,
 }
 
-impl Local {
+/// The former name of [`LocalFirewallInputs`].
+pub use LocalFirewallInputs as Local;
+
+impl LocalFirewallInputs {
     /// Reads the values of `isolation.deny`: networks without bits behind their prefix, or
     /// addresses.
     ///
@@ -97,7 +100,7 @@ pub(super) fn ports(daemons: &[Value], protocol: &str) -> Vec<u64> {
 /// hosts that a join token names for as long as it can be used.
 pub(super) fn welcome(
     state: &ClusterState,
-    local: &Local,
+    local: &LocalFirewallInputs,
     resolve: &impl Fn(&str) -> Option<IpAddr>,
 ) -> Vec<Block> {
     let nodes = state.nodes.values();
@@ -116,7 +119,7 @@ pub(super) fn welcome(
 
 impl Ruleset {
     /// Whoever else comes from outside finds the ports of the control plane closed.
-    pub(super) fn keep_strangers_out(&mut self, welcome: &[Block], local: &Local) {
+    pub(super) fn keep_strangers_out(&mut self, welcome: &[Block], local: &LocalFirewallInputs) {
         let ports: BTreeSet<u64> = local.control_ports.iter().map(|it| (*it).into()).collect();
         let ports: Vec<u64> = ports.into_iter().collect();
         for (set, kind, header) in WELCOME {

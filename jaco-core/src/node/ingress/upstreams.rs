@@ -36,18 +36,18 @@ pub(super) enum Frontend<'a> {
 }
 
 /// A service and a port of its containers.
-pub(super) type Backend<'a> = (&'a ServiceName, u16);
+pub(super) type ServicePort<'a> = (&'a ServiceName, u16);
 
 /// The replicas of a deployment, as one node reaches them.
-pub(super) struct Upstreams<'a> {
+pub(super) struct DeploymentUpstreams<'a> {
     state: &'a ClusterState,
     node: &'a NodeName,
     deployment: &'a Deployment,
     /// The frontends of earlier revisions that replicas still run or rollouts began from.
-    earlier: BTreeMap<u64, BTreeMap<Frontend<'a>, Backend<'a>>>,
+    earlier: BTreeMap<u64, BTreeMap<Frontend<'a>, ServicePort<'a>>>,
 }
 
-impl<'a> Upstreams<'a> {
+impl<'a> DeploymentUpstreams<'a> {
     pub(super) fn of(
         state: &'a ClusterState,
         node: &'a NodeName,
@@ -72,7 +72,7 @@ impl<'a> Upstreams<'a> {
     pub(super) fn behind(
         &self,
         frontend: Frontend<'_>,
-        backend: Backend<'_>,
+        backend: ServicePort<'_>,
     ) -> Arc<Vec<Upstream>> {
         let mut upstreams = Vec::new();
         self.add(&mut upstreams, frontend, backend);
@@ -83,14 +83,18 @@ impl<'a> Upstreams<'a> {
     }
 
     /// Where the frontend led before a service took it over, while the rollout of that one moves.
-    fn predecessor(&self, frontend: Frontend<'_>, successor: &ServiceName) -> Option<Backend<'a>> {
+    fn predecessor(
+        &self,
+        frontend: Frontend<'_>,
+        successor: &ServiceName,
+    ) -> Option<ServicePort<'a>> {
         let from = origin(self.deployment.rollouts.get(successor)?)?;
         let before = self.backend(from, frontend)?;
         (before.0 != successor).then_some(before)
     }
 
     /// Where an earlier revision leads a frontend.
-    fn backend(&self, revision: u64, frontend: Frontend<'_>) -> Option<Backend<'a>> {
+    fn backend(&self, revision: u64, frontend: Frontend<'_>) -> Option<ServicePort<'a>> {
         self.earlier.get(&revision)?.get(&frontend).copied()
     }
 
@@ -99,7 +103,7 @@ impl<'a> Upstreams<'a> {
         &self,
         upstreams: &mut Vec<Upstream>,
         frontend: Frontend<'_>,
-        (service, port): Backend<'_>,
+        (service, port): ServicePort<'_>,
     ) {
         let reached = |replica: &&Arc<Replica>| {
             replica.is_serving() && mesh::reaches(self.state, self.node, &replica.node)
@@ -125,7 +129,7 @@ fn origin(rollout: &Rollout) -> Option<u64> {
 }
 
 /// All frontends of a revision, with where they lead.
-fn frontends(spec: &DeploymentSpec) -> BTreeMap<Frontend<'_>, Backend<'_>> {
+fn frontends(spec: &DeploymentSpec) -> BTreeMap<Frontend<'_>, ServicePort<'_>> {
     let routes = spec.routes.iter().map(|route| {
         let frontend = Frontend::Route(&route.domain, &route.path);
         (frontend, (&route.service, route.port))

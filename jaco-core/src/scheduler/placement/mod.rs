@@ -5,18 +5,13 @@
 //! one replica on a host; no node's reservations exceed its capacity; equal input gives equal
 //! output; a replica with volumes goes where they are (`tests/volumes_props.rs`).
 
-mod data;
-mod demand;
 mod filter;
 mod occupancy;
 mod place;
-mod ring;
-mod score;
 
-pub use demand::Demand;
 pub(super) use filter::is_equally_eligible;
 pub(crate) use filter::standing;
 pub use filter::{Rejection, reject};
-pub use occupancy::Occupancy;
+pub use occupancy::{Demand, Occupancy};
 pub use place::place;
 pub(super) use place::{is_misplaced, place_at, verdicts};

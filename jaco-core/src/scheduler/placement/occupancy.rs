@@ -6,6 +6,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use indexmap::IndexMap;
+use sha2::Digest;
+use sha2::Sha256;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::Node;
@@ -13,10 +15,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
 use crate::cluster::volumes::{self, VolumeNodes};
 use crate::id::{NodeName, ServiceName};
-use crate::manifest::spec::Resources;
-
-use super::demand::Demand;
-use super::ring::ring_position;
+use crate::manifest::spec::{Resources, ServiceSpec};
 
 /// The nodes in name order with their present load. Kept up to date while a plan is made, and
 /// from one plan to the next.
@@ -195,4 +194,30 @@ impl Occupancy {
 fn add(to: &mut Resources, more: Resources) {
     to.cpu_millis += more.cpu_millis;
     to.memory_bytes += more.memory_bytes;
+}
+
+/// What is to be placed.
+#[derive(Clone, Copy)]
+pub struct Demand<'a> {
+    pub deployment: &'a Deployment,
+    pub name: &'a ServiceName,
+    pub service: &'a ServiceSpec,
+    pub count: usize,
+    /// A node that is not to be chosen by [`super::place()`].
+    pub avoid: Option<&'a NodeName>,
+}
+
+/// A stable place on a ring of 2^64. Among equally good nodes the one that follows the
+/// replica's place wins: stable like a hash over (deployment, service, index, node), and found
+/// in logarithmic time.
+pub(super) fn ring_position(parts: &[&str]) -> u64 {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update(part.as_bytes());
+        hash.update([0]);
+    }
+    let digest = hash.finalize();
+    let mut first = [0; 8];
+    first.copy_from_slice(&digest[..8]);
+    u64::from_be_bytes(first)
 }

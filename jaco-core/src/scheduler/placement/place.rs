@@ -1,13 +1,15 @@
 //! Choosing nodes for the missing replicas of one service.
+//!
+//! Data stays where it is: a new replica goes to a node that has its volumes, or waits for that
+//! node. It never starts on an empty volume while another node has the data.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::demand::Demand;
-use super::occupancy::{Occupancy, Slot};
-use super::ring::ring_position;
-use super::score::{Score, score};
-use super::{data, filter, reject};
+use super::occupancy::{Demand, Occupancy, Slot, ring_position};
+use super::{filter, reject};
 use crate::cluster::node::NodeStatus;
+use crate::cluster::volumes;
 use crate::id::NodeName;
 use crate::manifest::spec::{NetworkMode, Placement};
 
@@ -20,7 +22,7 @@ const SMALL_BATCH: usize = 8;
 /// replica has to wait for the node with its data; none at all for `hosts` that cannot be satisfied
 /// in full.
 pub fn place(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
-    let holders = data::holders(demand, occupancy);
+    let holders = data_holders(demand, occupancy);
     let count = demand.count - holders.len();
     let mut chosen = Vec::new();
     for i in holders {
@@ -240,7 +242,7 @@ pub(in crate::scheduler) fn verdicts(
     occupancy: &mut Occupancy,
 ) -> Vec<(NodeName, Option<super::Rejection>)> {
     let beside = hosts_beside(demand, occupancy);
-    let holders = data::holders(demand, occupancy);
+    let holders = data_holders(demand, occupancy);
     let names = holders
         .iter()
         .map(|i| occupancy.nodes[*i].node.name.as_str());
@@ -261,4 +263,70 @@ pub(in crate::scheduler) fn verdicts(
             (slot.node.name.clone(), verdict.or(apart).or(elsewhere))
         })
         .collect()
+}
+
+/// The nodes with data for the next replicas of a service, as many as are placed at most: those
+/// with the most of its volumes, the one that was used last first. A node with a replica of the
+/// service has none left, and one that the manifests exclude does not count. Those that cannot take
+/// a replica now are listed all the same: nothing is to start on older data instead.
+fn data_holders(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<usize> {
+    // Every node of a global service has data of its own.
+    if demand.service.placement == Placement::Global {
+        return Vec::new();
+    }
+    // How many volumes, and when they were last used.
+    let mut held: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
+    let named = volumes::of_service(demand.deployment.spec(), demand.service);
+    let unnamed = volumes::unnamed(&occupancy.volumes, demand.name, demand.service);
+    for name in named.chain(unnamed) {
+        for (node, index) in occupancy.volumes.get(name).into_iter().flatten() {
+            if let Some(i) = occupancy.position(node) {
+                let (count, latest) = held.entry(i).or_default();
+                *count += 1;
+                *latest = (*latest).max(*index);
+            }
+        }
+    }
+    if held.is_empty() {
+        return Vec::new();
+    }
+    let counts = occupancy.counts(demand.name).to_vec();
+    let is_free = |i: &usize| {
+        let node = &occupancy.nodes[*i].node;
+        counts[*i] == 0 && filter::excluded(node, demand.service).is_none()
+    };
+    held.retain(|i, _| is_free(i));
+    let most = held.values().map(|(count, _)| *count).max();
+    let best = held
+        .into_iter()
+        .filter(|(_, (count, _))| Some(*count) == most);
+    let mut best: Vec<_> = best.map(|(i, (_, latest))| (Reverse(latest), i)).collect();
+    best.sort_unstable();
+    let best = best.into_iter().map(|(_, i)| i);
+    best.take(demand.count).collect()
+}
+
+/// Smaller is better. Ties are broken on the ring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Score([u64; 3]);
+
+/// Scores one node for one more replica of a service that has `here` on it.
+fn score(placement: &Placement, slot: &Slot, here: u32) -> Score {
+    let fullness = fullness(slot);
+    match placement {
+        Placement::Pack => Score([u64::MAX - fullness, 0, 0]),
+        _ => Score([u64::from(here), u64::from(slot.deployment_count), fullness]),
+    }
+}
+
+/// Reserved share of the node's scarcer resource, in millionths.
+fn fullness(slot: &Slot) -> u64 {
+    let Some(engine) = slot.node.engine() else {
+        return 0;
+    };
+    let share = |used: u64, of: u64| used.saturating_mul(1_000_000).checked_div(of).unwrap_or(0);
+    share(slot.reserved.cpu_millis, engine.capacity.cpu_millis).max(share(
+        slot.reserved.memory_bytes,
+        engine.capacity.memory_bytes,
+    ))
 }

@@ -17,7 +17,7 @@ const MAX_REQUEST: usize = 4 << 10;
 /// One change, as the page asks for it.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-enum Action {
+enum ConsoleAction {
     Restart {
         deployment: String,
         /// Empty for all of them.
@@ -47,7 +47,7 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
     let action = serde_json::from_slice(&body).map_err(|error| invalid(error.to_string()))?;
     let client = client(global)?;
     match action {
-        Action::Restart {
+        ConsoleAction::Restart {
             deployment,
             service,
         } => {
@@ -57,7 +57,7 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
             };
             sorted(&with_retries(|| client.restart(request.clone())).await?)
         }
-        Action::Scale {
+        ConsoleAction::Scale {
             deployment,
             service,
             replicas,
@@ -69,14 +69,14 @@ pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failur
             };
             sorted(&with_retries(|| client.scale(request.clone())).await?)
         }
-        Action::Rollback { deployment, to } => {
+        ConsoleAction::Rollback { deployment, to } => {
             let request = messages::RollbackRequest {
                 deployment,
                 to: Some(to),
             };
             sorted(&with_retries(|| client.rollback(request.clone())).await?)
         }
-        Action::Drain { node, drain } => {
+        ConsoleAction::Drain { node, drain } => {
             let request = messages::DrainNodeRequest {
                 hostname: node,
                 drain,

@@ -8,10 +8,10 @@ use jaco_core::error::{Error, ErrorCode};
 use serde_json::{Value, json};
 
 use super::Console;
-use super::page::{self, Body};
+use super::page::{self, PageBody};
 use crate::cli::Failure;
 use crate::cli::commands::logs;
-use crate::cli::commands::target::moment;
+use crate::cli::commands::target::since_argument;
 use crate::cli::printer::sorted;
 use crate::cli::wiring::{GetQuery, messages, poll};
 
@@ -34,7 +34,7 @@ impl Console {
             ["usage"] => Ok(json!(*self.usage.lock())),
             ["audit", since] => {
                 let request = messages::AuditRequest {
-                    since: moment(Some(since))?,
+                    since: since_argument(Some(since))?,
                     ..messages::AuditRequest::default()
                 };
                 sorted(&poll(|| client.audit(request.clone())).await?)
@@ -64,8 +64,8 @@ impl Console {
         deployment: &str,
         service: &str,
         since: Option<&str>,
-    ) -> Response<Body> {
-        let since = match moment(since) {
+    ) -> Response<PageBody> {
+        let since = match since_argument(since) {
             Ok(since) => since,
             Err(failure) => return page::document(Err(failure)),
         };

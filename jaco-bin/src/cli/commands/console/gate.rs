@@ -10,7 +10,7 @@ use hyper::{Method, StatusCode};
 use jaco_core::hash::sha256_hex;
 
 /// Knows the page's own address.
-pub(super) struct Gate {
+pub(super) struct ConsoleGate {
     /// What browsers call this server.
     hosts: [String; 2],
     /// Of the secret: how long a comparison takes tells nothing about the secret itself.
@@ -19,13 +19,13 @@ pub(super) struct Gate {
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum ConsoleRefusal {
     Host,
     Origin,
     Path,
 }
 
-impl Gate {
+impl ConsoleGate {
     pub(super) fn new(port: u16, secret: &str) -> Self {
         // Browsers leave out the port that is usual.
         let host = |name: &str| match port {
@@ -44,7 +44,7 @@ impl Gate {
         method: &Method,
         path: &'a str,
         headers: &HeaderMap,
-    ) -> Result<&'a str, Refusal> {
+    ) -> Result<&'a str, ConsoleRefusal> {
         let one = |name| {
             let mut values = headers.get_all(name).iter();
             let first = values
@@ -57,35 +57,35 @@ impl Gate {
         };
         let host = one(HOST).unwrap_or_default();
         if !self.hosts.iter().any(|own| own == host) {
-            return Err(Refusal::Host);
+            return Err(ConsoleRefusal::Host);
         }
         let is_own = |origin: &str| origin.strip_prefix("http://") == Some(host);
         // Browsers leave it out where nothing is changed and the page is their own.
         let may_lack = method == Method::GET;
         if !one(ORIGIN).map_or(may_lack, is_own) {
-            return Err(Refusal::Origin);
+            return Err(ConsoleRefusal::Origin);
         }
         let inner = path.strip_prefix('/').and_then(|path| path.split_once('/'));
         match inner {
             Some((secret, path)) if sha256_hex(secret.as_bytes()) == self.hash => Ok(path),
-            _ => Err(Refusal::Path),
+            _ => Err(ConsoleRefusal::Path),
         }
     }
 }
 
-impl Refusal {
+impl ConsoleRefusal {
     pub(super) fn status(self) -> StatusCode {
         match self {
-            Refusal::Host | Refusal::Origin => StatusCode::FORBIDDEN,
-            Refusal::Path => StatusCode::NOT_FOUND,
+            ConsoleRefusal::Host | ConsoleRefusal::Origin => StatusCode::FORBIDDEN,
+            ConsoleRefusal::Path => StatusCode::NOT_FOUND,
         }
     }
 
     pub(super) fn reason(self) -> &'static str {
         match self {
-            Refusal::Host => "open the address that `jaco console` printed, with its port",
-            Refusal::Origin => "requests of other web pages are refused",
-            Refusal::Path => "open the whole address that `jaco console` printed",
+            ConsoleRefusal::Host => "open the address that `jaco console` printed, with its port",
+            ConsoleRefusal::Origin => "requests of other web pages are refused",
+            ConsoleRefusal::Path => "open the whole address that `jaco console` printed",
         }
     }
 }
@@ -100,7 +100,7 @@ mod tests {
         method: &Method,
         path: &str,
         headers: &[(&'static str, &str)],
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, ConsoleRefusal> {
         let headers = headers.iter();
         let parse =
             |(name, value): &(&'static str, &str)| Some((name.parse().ok()?, value.parse().ok()?));
@@ -109,7 +109,7 @@ mod tests {
             let name: hyper::header::HeaderName = name;
             map.append(name, value);
         }
-        let gate = Gate::new(8080, SECRET);
+        let gate = ConsoleGate::new(8080, SECRET);
         gate.admit(method, path, &map).map(str::to_owned)
     }
 
@@ -128,7 +128,7 @@ mod tests {
             "/api/top",
             "/x/5ec2e7/",
         ] {
-            assert_eq!(get(path), Err(Refusal::Path), "{path}");
+            assert_eq!(get(path), Err(ConsoleRefusal::Path), "{path}");
         }
     }
 
@@ -146,12 +146,12 @@ mod tests {
             "127.0.0.1:8080.evil",
             "",
         ] {
-            assert_eq!(get(&[host]), Err(Refusal::Host), "{host}");
+            assert_eq!(get(&[host]), Err(ConsoleRefusal::Host), "{host}");
         }
-        assert_eq!(get(&[]), Err(Refusal::Host));
+        assert_eq!(get(&[]), Err(ConsoleRefusal::Host));
         assert_eq!(
             get(&["localhost:8080", "localhost:8080"]),
-            Err(Refusal::Host)
+            Err(ConsoleRefusal::Host)
         );
     }
 
@@ -166,7 +166,7 @@ mod tests {
         assert!(ask(&Method::GET, None).is_ok());
         assert!(ask(&Method::GET, own).is_ok());
         assert!(ask(&Method::POST, own).is_ok());
-        assert_eq!(ask(&Method::POST, None), Err(Refusal::Origin));
+        assert_eq!(ask(&Method::POST, None), Err(ConsoleRefusal::Origin));
         for origin in [
             "null",
             "http://evil.example",
@@ -178,7 +178,7 @@ mod tests {
         ] {
             for method in [Method::GET, Method::POST] {
                 let refused = ask(&method, Some(origin));
-                assert_eq!(refused, Err(Refusal::Origin), "{method} {origin}");
+                assert_eq!(refused, Err(ConsoleRefusal::Origin), "{method} {origin}");
             }
         }
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::cli::Failure;
 
 /// Whole, or in pieces as they come.
-pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
+pub(super) type PageBody = UnsyncBoxBody<Bytes, Infallible>;
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -56,7 +56,11 @@ const HEADERS: [(&str, &str); 6] = [
 ];
 
 /// An answer with the headers that all have.
-pub(super) fn response(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
+pub(super) fn response(
+    status: StatusCode,
+    kind: &'static str,
+    body: PageBody,
+) -> Response<PageBody> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -70,17 +74,17 @@ pub(super) fn response(status: StatusCode, kind: &'static str, body: Body) -> Re
     response
 }
 
-fn whole(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Body> {
+fn whole(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<PageBody> {
     response(status, kind, Full::new(body.into()).boxed_unsync())
 }
 
 /// Words for whoever looks at a refusal.
-pub(super) fn text(status: StatusCode, words: &'static str) -> Response<Body> {
+pub(super) fn text(status: StatusCode, words: &'static str) -> Response<PageBody> {
     whole(status, PLAIN, words)
 }
 
 /// A file of the page.
-pub(super) fn file(name: &str) -> Response<Body> {
+pub(super) fn file(name: &str) -> Response<PageBody> {
     match FILES.iter().find(|(own, ..)| *own == name) {
         Some((_, kind, text)) => whole(StatusCode::OK, kind, *text),
         None => text(StatusCode::NOT_FOUND, "there is nothing here"),
@@ -88,7 +92,7 @@ pub(super) fn file(name: &str) -> Response<Body> {
 }
 
 /// What the cluster said, or why it did not.
-pub(super) fn document(answer: Result<Value, Failure>) -> Response<Body> {
+pub(super) fn document(answer: Result<Value, Failure>) -> Response<PageBody> {
     let (status, document) = match answer {
         Ok(document) => (StatusCode::OK, document),
         Err(failure) => (status(&failure), failure.document()),

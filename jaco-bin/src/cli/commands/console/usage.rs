@@ -18,11 +18,11 @@ const KEPT: Duration = Duration::from_secs(3_600);
 /// The samples, oldest first.
 #[derive(Default, Serialize)]
 pub(super) struct Recorder {
-    samples: VecDeque<Sample>,
+    samples: VecDeque<PlotSample>,
 }
 
 #[derive(Serialize)]
-struct Sample {
+struct PlotSample {
     at: Timestamp,
     /// Those that said lately what they use.
     nodes: BTreeMap<NodeName, Shares>,
@@ -45,7 +45,7 @@ impl Recorder {
             let (cpu, memory) = (share(node.cpu)?, share(node.memory)?);
             Some((node.hostname.clone(), Shares { cpu, memory }))
         });
-        self.samples.push_back(Sample {
+        self.samples.push_back(PlotSample {
             at,
             nodes: nodes.collect(),
             requests_per_minute: top.routes.iter().map(|it| it.requests_per_minute).sum(),

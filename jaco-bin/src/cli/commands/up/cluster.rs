@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A host that can become a node, or is one.
-pub(super) struct Candidate<'a> {
+pub(super) struct CandidateHost<'a> {
     pub(super) host: &'a Host,
     pub(super) facts: &'a Facts,
     pub(super) is_member: bool,
@@ -70,7 +70,7 @@ impl Goal {
 
     pub(super) async fn choose(
         context: &Context,
-        candidates: &[Candidate<'_>],
+        candidates: &[CandidateHost<'_>],
         name: Option<String>,
     ) -> Result<Self, Failure> {
         if let Some(member) = candidates.iter().find(|it| it.is_member) {
@@ -110,7 +110,7 @@ impl Goal {
     pub(super) async fn reach(
         &self,
         context: &Context,
-        candidates: &[Candidate<'_>],
+        candidates: &[CandidateHost<'_>],
         takes_public: bool,
     ) -> Result<ClusterStatus, Vec<Finding>> {
         let mut member = match self {

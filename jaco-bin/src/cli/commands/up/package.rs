@@ -21,11 +21,11 @@ const INSTALLER: &str = "/usr/lib/jaco/install.sh";
 /// The origin of the hosts' packages.
 pub(super) enum PackageSource {
     /// One package for all hosts.
-    Single(Rc<Package>),
+    Single(Rc<PackageFile>),
     /// A release, and its files that have been downloaded.
     Release {
         url: String,
-        downloads: BTreeMap<String, Rc<Package>>,
+        downloads: BTreeMap<String, Rc<PackageFile>>,
     },
 }
 
@@ -36,7 +36,7 @@ impl PackageSource {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let about = provision::Package::of_file(&name)?;
             let bytes = std::fs::read(path).map_err(|error| exit::file("read", path, &error))?;
-            return Ok(Some(Self::Single(Package::new(about, bytes))));
+            return Ok(Some(Self::Single(PackageFile::new(about, bytes))));
         }
         // A node needs no access to the release to add another one.
         if args.release_url.is_none() && Path::new(INSTALLER).exists() {
@@ -44,7 +44,7 @@ impl PackageSource {
                 is_debian: false,
                 machine: Some(std::env::consts::ARCH.to_owned()),
             };
-            return Ok(Some(Self::Single(Package::new(about, pack()?))));
+            return Ok(Some(Self::Single(PackageFile::new(about, pack()?))));
         }
         let url = args.release_url.clone().or(releases::own_url()?);
         let downloads = BTreeMap::new();
@@ -67,7 +67,7 @@ impl PackageSource {
         &mut self,
         printer: Printer,
         host: &Facts,
-    ) -> Result<Rc<Package>, Error> {
+    ) -> Result<Rc<PackageFile>, Error> {
         let (url, downloads) = match self {
             Self::Single(package) => return Ok(Rc::clone(package)),
             Self::Release { url, downloads } => (url, downloads),
@@ -78,19 +78,19 @@ impl PackageSource {
                 let release = SignedRelease::open(url).await?;
                 let bytes = release.download(printer, file.key()).await?;
                 let about = provision::Package::of_file(file.key())?;
-                Ok(Rc::clone(file.insert(Package::new(about, bytes))))
+                Ok(Rc::clone(file.insert(PackageFile::new(about, bytes))))
             }
         }
     }
 }
 
-pub(super) struct Package {
+pub(super) struct PackageFile {
     about: provision::Package,
     bytes: Vec<u8>,
     hash: String,
 }
 
-impl Package {
+impl PackageFile {
     fn new(about: provision::Package, bytes: Vec<u8>) -> Rc<Self> {
         let hash = sha256_hex(&bytes);
         Rc::new(Self { about, bytes, hash })

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::claims::{Claims, HostPort, host_ports};
 use crate::access::Rights;
-use crate::access::entry::Caller;
+use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::{ADDRESSES_PER_NETWORK, Scope};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::files::used;
@@ -24,7 +24,7 @@ use crate::manifest::{BindKind, Bundle};
 pub(in crate::cluster) fn check(
     state: &ClusterState,
     spec: &DeploymentSpec,
-    caller: &Caller,
+    caller: &EntryCaller,
 ) -> Result<(), Error> {
     if caller.is_named {
         check_bounds(state, spec)?;
@@ -255,7 +255,7 @@ pub(super) fn binds_keep_their_kind(old: &Deployment, new: &Bundle) -> Result<()
 /// `permission_denied`.
 pub(super) fn may_use_files(
     state: &ClusterState,
-    caller: &Caller,
+    caller: &EntryCaller,
     spec: &DeploymentSpec,
 ) -> Result<(), Error> {
     if caller.rights.deployments.is_none() {
