@@ -8,9 +8,7 @@ pub mod s3;
 pub mod store;
 
 use std::collections::{BTreeMap, btree_set};
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, SeekFrom};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -19,8 +17,10 @@ use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::node::contents::named;
-use jaco_core::ports::Sealer;
+use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::{BlobStore, Sealer};
+use parking_lot::Mutex;
 use tar::{EntryType, Header};
 use zeroize::Zeroizing;
 
@@ -32,13 +32,6 @@ const BLOCK: usize = 512;
 /// Bytes that are given on at once.
 const PIECE_BYTES: usize = 512 << 10;
 
-/// Where the contents come from.
-#[async_trait]
-pub trait Contents: Send + 'static {
-    /// The bytes of a content.
-    async fn get(&self, hash: &str) -> Result<Vec<u8>, String>;
-}
-
 /// A backup of this state, with the contents that it names.
 ///
 /// # Errors
@@ -47,14 +40,14 @@ pub fn write(
     sealer: Arc<dyn Sealer>,
     meta: &BackupMeta,
     state: &ClusterState,
-    contents: impl Contents,
+    contents: Arc<dyn BlobStore>,
 ) -> Result<Box<dyn Archive>, Error> {
     let json = serde_json::to_vec_pretty(meta).map_err(Error::internal)?;
     let plain = serde_json::to_vec(state).map_err(Error::internal)?;
-    let names = Names::of(&json);
+    let names = RecordNames::of(&json);
     let snapshot = sealer.seal(&names.of_record(SNAPSHOT), &Zeroizing::new(plain));
     let begin = [member(META, &json), member(SNAPSHOT, &snapshot)].concat();
-    Ok(Box::new(Written {
+    Ok(Box::new(BackupWriter {
         sealer,
         names,
         contents,
@@ -65,9 +58,9 @@ pub fn write(
 }
 
 /// The names under which the records of one backup are sealed.
-struct Names(String);
+struct RecordNames(String);
 
-impl Names {
+impl RecordNames {
     fn of(meta: &[u8]) -> Self {
         Self(sha256_hex(meta))
     }
@@ -89,10 +82,10 @@ fn member(name: &str, bytes: &[u8]) -> Vec<u8> {
     member
 }
 
-struct Written<C> {
+struct BackupWriter {
     sealer: Arc<dyn Sealer>,
-    names: Names,
-    contents: C,
+    names: RecordNames,
+    contents: Arc<dyn BlobStore>,
     /// The hashes of those that are yet to come.
     left: btree_set::IntoIter<String>,
     /// What was made last, and how much of it was given on.
@@ -101,11 +94,11 @@ struct Written<C> {
 }
 
 #[async_trait]
-impl<C: Contents> Archive for Written<C> {
+impl Archive for BackupWriter {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         if self.ready.1 == self.ready.0.len() && !self.is_over {
             let made = match self.left.next() {
-                Some(hash) => match self.contents.get(&hash).await {
+                Some(hash) => match read_blob(&*self.contents, &hash).await {
                     Ok(bytes) => {
                         let name = format!("{CONTENTS}{hash}");
                         let sealed = self.sealer.seal(&self.names.of_record(&name), &bytes);
@@ -113,7 +106,7 @@ impl<C: Contents> Archive for Written<C> {
                     }
                     Err(reason) => {
                         self.is_over = true;
-                        return Some(Err(reason));
+                        return Some(Err(reason.to_string()));
                     }
                 },
                 None => {
@@ -130,24 +123,29 @@ impl<C: Contents> Archive for Written<C> {
     }
 }
 
+async fn read_blob(blobs: &dyn BlobStore, hash: &str) -> io::Result<Vec<u8>> {
+    let deleted = || io::Error::other(format!("content {hash} was deleted meanwhile: try again"));
+    blobs.get(hash).await?.ok_or_else(deleted)
+}
+
 /// A backup of which every record was opened.
 pub struct Backup {
     pub meta: BackupMeta,
     pub state: ClusterState,
     records: Records,
     /// Where the content of each hash is.
-    contents: BTreeMap<String, Place>,
+    contents: BTreeMap<String, ByteRange>,
 }
 
 struct Records {
-    file: File,
+    file: Mutex<Box<dyn BackupFile>>,
     sealer: Arc<dyn Sealer>,
-    names: Names,
+    names: RecordNames,
 }
 
 /// Bytes of the file.
 #[derive(Clone, Copy)]
-struct Place {
+struct ByteRange {
     begin: u64,
     size: u64,
 }
@@ -157,15 +155,15 @@ impl Backup {
     ///
     /// # Errors
     /// `backup_invalid`.
-    pub fn open(file: File, sealer: Arc<dyn Sealer>) -> Result<Self, Error> {
-        let mut places = places(&file).map_err(|_| not_a_backup())?;
+    pub fn open(mut file: Box<dyn BackupFile>, sealer: Arc<dyn Sealer>) -> Result<Self, Error> {
+        let mut places = places(&mut file).map_err(|_| not_a_backup())?;
         let json = places.remove(META).ok_or_else(not_a_backup)?;
-        let json = read(&file, json)?;
+        let json = read(&mut file, json)?;
         let meta: BackupMeta = serde_json::from_slice(&json).map_err(|_| not_a_backup())?;
         meta.check_format()?;
-        let names = Names::of(&json);
+        let names = RecordNames::of(&json);
         let records = Records {
-            file,
+            file: Mutex::new(file),
             sealer,
             names,
         };
@@ -209,8 +207,8 @@ impl Backup {
 }
 
 impl Records {
-    fn open(&self, record: &str, place: Place) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let sealed = read(&self.file, place)?;
+    fn open(&self, record: &str, place: ByteRange) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let sealed = read(&mut *self.file.lock(), place)?;
         let opened = self.sealer.open(&self.names.of_record(record), &sealed);
         opened.map(Zeroizing::new).map_err(|_| {
             let message = "the backup is sealed with another state key, or was changed";
@@ -220,26 +218,27 @@ impl Records {
 }
 
 /// Where each file of an archive begins.
-fn places(file: &File) -> io::Result<BTreeMap<String, Place>> {
+fn places(file: &mut dyn BackupFile) -> io::Result<BTreeMap<String, ByteRange>> {
     let mut places = BTreeMap::new();
     for entry in tar::Archive::new(file).entries_with_seek()? {
         let entry = entry?;
         let name = entry.path()?.to_string_lossy().into_owned();
         let (begin, size) = (entry.raw_file_position(), entry.size());
-        places.insert(name, Place { begin, size });
+        places.insert(name, ByteRange { begin, size });
     }
     Ok(places)
 }
 
-fn read(file: &File, place: Place) -> Result<Vec<u8>, Error> {
-    let length = file.metadata().map_err(Error::internal)?.len();
+fn read(file: &mut dyn BackupFile, place: ByteRange) -> Result<Vec<u8>, Error> {
+    let length = file.seek(SeekFrom::End(0)).map_err(Error::internal)?;
     // The size is whatever somebody wrote into the archive.
     if place.begin.saturating_add(place.size) > length {
         return Err(cut_off());
     }
     let mut bytes = vec![0; usize::try_from(place.size).map_err(Error::internal)?];
-    let read = file.read_exact_at(&mut bytes, place.begin);
-    read.map_err(Error::internal)?;
+    file.seek(SeekFrom::Start(place.begin))
+        .map_err(Error::internal)?;
+    file.read_exact(&mut bytes).map_err(Error::internal)?;
     Ok(bytes)
 }
 
@@ -260,22 +259,13 @@ mod tests {
     use jaco_core::cluster::command::Command;
     use jaco_core::manifest::spec::FileKind;
     use jaco_testkit::builders::{Cluster, deployment, service};
+    use jaco_testkit::fakes::FakeBlobStore;
     use proptest::prelude::*;
 
     use super::*;
     use crate::seal::AesSealer;
 
     const SECRETS: [&[u8]; 2] = [b"battery-staple", b""];
-
-    struct Held;
-
-    #[async_trait]
-    impl Contents for Held {
-        async fn get(&self, hash: &str) -> Result<Vec<u8>, String> {
-            let found = SECRETS.iter().find(|bytes| sha256_hex(bytes) == hash);
-            found.map(|bytes| bytes.to_vec()).ok_or("lost".to_owned())
-        }
-    }
 
     fn state() -> ClusterState {
         let mut cluster = Cluster::of(3);
@@ -295,7 +285,11 @@ mod tests {
     fn backup(state: &ClusterState) -> Vec<u8> {
         let sealer = Arc::new(AesSealer::new(&[7; 32]));
         let meta = BackupMeta::of(state, 3, "0.1.0").unwrap();
-        let mut archive = write(sealer, &meta, state, Held).unwrap();
+        let blobs = Arc::new(FakeBlobStore::default());
+        for secret in SECRETS {
+            block_on(blobs.put(secret.to_vec())).unwrap();
+        }
+        let mut archive = write(sealer, &meta, state, blobs).unwrap();
         let mut bytes = Vec::new();
         while let Some(piece) = block_on(archive.next()) {
             bytes.extend(piece.unwrap());
@@ -307,7 +301,7 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes).unwrap();
         file.rewind().unwrap();
-        Backup::open(file, Arc::new(AesSealer::new(&[key; 32])))
+        Backup::open(Box::new(file), Arc::new(AesSealer::new(&[key; 32])))
     }
 
     fn holds(backup: &Backup, state: &ClusterState) {
@@ -342,9 +336,10 @@ mod tests {
             let state = state();
             let mut bytes = backup(&state);
             let at = at.index(bytes.len());
-            match is_cut {
-                true => bytes.truncate(at),
-                false => bytes[at] ^= flip,
+            if is_cut {
+                bytes.truncate(at);
+            } else {
+                bytes[at] ^= flip;
             }
             match open(&bytes, 7) {
                 Ok(backup) => holds(&backup, &state),

@@ -37,14 +37,16 @@ enum MailError {
 }
 
 async fn deliver(mail: Mail) -> Result<(), MailError> {
-    let tls = match mail.needs_tls {
-        true => "required",
-        false => "opportunistic",
+    let tls = if mail.needs_tls {
+        "required"
+    } else {
+        "opportunistic"
     };
     let is_encrypted = mail.server.starts_with("smtps://");
-    let server = match is_encrypted {
-        true => mail.server.to_string(),
-        false => format!("{}?tls={tls}", &*mail.server),
+    let server = if is_encrypted {
+        mail.server.to_string()
+    } else {
+        format!("{}?tls={tls}", &*mail.server)
     };
     let transport = AsyncSmtpTransport::<Tokio1Executor>::from_url(&server);
     let transport = transport.map_err(|_| MailError::InvalidServer)?;

@@ -291,9 +291,10 @@ async fn every_call_takes_whom_its_row_takes_and_nobody_else() {
             }
             // To look at secrets takes more than to look.
             let is_secret = rpc.path == "Deploy/Get" && who == Some("read");
-            let expected = match is_secret {
-                true => Some(ErrorCode::PermissionDenied),
-                false => expected,
+            let expected = if is_secret {
+                Some(ErrorCode::PermissionDenied)
+            } else {
+                expected
             };
             assert_eq!(refusal, expected, "{}, {who:?}: {got:?}", rpc.path);
         }

@@ -7,9 +7,10 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 
 use async_trait::async_trait;
 use jaco_adapters::backup::s3::ObjectStore;
-use jaco_adapters::backup::store::{Directory, Store};
+use jaco_adapters::backup::store::Directory;
 use jaco_core::cluster::backup::destination::Bucket;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::{BackupStore, BackupStoreError};
 
 use crate::store;
 use crate::store::USER;
@@ -29,22 +30,27 @@ fn whole(text: &str) -> Box<dyn Archive> {
     Box::new(Pieces(pieces.collect()))
 }
 
-async fn read(store: &dyn Store, name: &str) -> Result<String, String> {
+async fn read(store: &dyn BackupStore, name: &str) -> Result<String, BackupStoreError> {
     let mut text = String::new();
     store.get(name).await?.read_to_string(&mut text).unwrap();
     Ok(text)
 }
 
 /// What every store does.
-async fn keeps_only_what_is_whole(store: &dyn Store) {
-    assert_eq!(store.put("a.backup", whole("first one")).await, Ok(9));
+async fn keeps_only_what_is_whole(store: &dyn BackupStore) {
+    assert_eq!(store.put("a.backup", whole("first one")).await.unwrap(), 9);
     assert_eq!(read(store, "a.backup").await.unwrap(), "first one");
     store.keep("a.backup").await.unwrap();
     store.put("b.backup", whole("second")).await.unwrap();
     store.keep("b.backup").await.unwrap();
     let broken = vec![Ok(b"thi".to_vec()), Err("a member is lost".to_owned())];
     let refused = store.put("c.backup", Box::new(Pieces(broken))).await;
-    assert!(refused.unwrap_err().contains("a member is lost"));
+    assert!(
+        refused
+            .unwrap_err()
+            .to_string()
+            .contains("a member is lost")
+    );
     let mut names = store.names().await.unwrap();
     names.sort();
     assert_eq!(names, ["a.backup", "b.backup"]);
@@ -78,7 +84,7 @@ async fn a_directory_of_backups_follows_no_link() {
     fs::create_dir(at("real")).unwrap();
     symlink(at("real"), at("link")).unwrap();
     let refused = Directory::new(at("link")).put("a", whole("x")).await;
-    assert!(refused.unwrap_err().contains("not a directory"));
+    assert!(refused.unwrap_err().to_string().contains("not a directory"));
     let unmounted = Directory::new(at("disk/backups"))
         .put("a", whole("x"))
         .await;
@@ -123,14 +129,14 @@ async fn a_store_that_checks_signatures_keeps_only_what_is_whole() {
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
 
     let wrong = ObjectStore::new(&bucket(address, ""), "battery-staple", scratch.path()).unwrap();
-    let refused = wrong.put("a", whole("x")).await.unwrap_err();
+    let refused = wrong.put("a", whole("x")).await.unwrap_err().to_string();
     assert_eq!(refused, "it answers 403, SignatureDoesNotMatch");
     let nowhere = Bucket {
         name: "another".to_owned(),
         ..bucket(address, "")
     };
     let nowhere = ObjectStore::new(&nowhere, USER.1, scratch.path()).unwrap();
-    let refused = nowhere.names().await.unwrap_err();
+    let refused = nowhere.names().await.unwrap_err().to_string();
     assert_eq!(refused, "it answers 404, NoSuchBucket");
 }
 
@@ -144,6 +150,6 @@ async fn store_cannot_return_more_than_was_written() {
     let store = open();
     store.put("a", whole("short")).await.unwrap();
     open().put("a", whole("much longer")).await.unwrap();
-    let refused = read(&store, "a").await.unwrap_err();
+    let refused = read(&store, "a").await.unwrap_err().to_string();
     assert!(refused.contains("more than the 5 bytes"), "{refused}");
 }

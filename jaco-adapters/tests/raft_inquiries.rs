@@ -12,6 +12,7 @@ use jaco_adapters::transport::incoming::{self, Connection, PeerCertificate};
 use jaco_adapters::transport::{pki, tls};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::NodeName;
+use jaco_core::ports::MemberLog;
 use jaco_testkit::builders::Cluster;
 use tempfile::TempDir;
 use tokio::net::TcpListener;

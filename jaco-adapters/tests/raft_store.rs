@@ -6,6 +6,7 @@ use jaco_adapters::raft::{LogStore, RaftRecord, StateMachine, Types};
 use jaco_adapters::seal::AesSealer;
 use jaco_core::cluster::{Command, Proposal};
 use jaco_core::id::Identity;
+use jaco_core::ports::Keyring;
 use jaco_core::ports::Sealer;
 use jaco_core::time::Timestamp;
 use openraft::StorageError;

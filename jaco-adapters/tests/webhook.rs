@@ -25,9 +25,10 @@ async fn a_message_arrives_as_it_is_and_the_answer_comes_back() {
                 let read = stream.read(&mut piece).unwrap();
                 request += std::str::from_utf8(&piece[..read]).unwrap();
             }
-            let answer = match request.starts_with("POST /good?key=1 ") {
-                true => "204 No Content\r\n\r\n".to_owned(),
-                false => "404 Not Found\r\nContent-Length: 10\r\n\r\nno_service".to_owned(),
+            let answer = if request.starts_with("POST /good?key=1 ") {
+                "204 No Content\r\n\r\n".to_owned()
+            } else {
+                "404 Not Found\r\nContent-Length: 10\r\n\r\nno_service".to_owned()
             };
             seen.send(request).unwrap();
             stream

@@ -165,9 +165,10 @@ fn leave_swarm(bed: &Bed, reader: &Reader) {
     for row in rows {
         let command = row.split('`').nth(3).unwrap();
         // That one ends when its reader leaves.
-        let typed = match command.contains(" -f ") {
-            true => format!("timeout 2 {command} || [ $? = 124 ]"),
-            false => command.to_owned(),
+        let typed = if command.contains(" -f ") {
+            format!("timeout 2 {command} || [ $? = 124 ]")
+        } else {
+            command.to_owned()
         };
         reader.types(host, &typed).unwrap();
     }

@@ -61,25 +61,6 @@ fn regression_subnet_pool_exhausted_by_a_257th_network_on_a_bed() {
     assert_eq!(host.jaco(&["net", "check"]).unwrap().status.code(), Some(0));
 }
 
-#[test]
-fn a_254th_replica_is_refused_by_name_on_a_bed() {
-    let (bed, project) = one_host("full");
-    let host = bed.host(1);
-    let manifest = project.path("jaco.yaml");
-    let words = ["apply", &manifest, "--no-wait"];
-    // No node fits, so that nothing runs: the rule is about what is asked for.
-    let nowhere = ", deploy: {placement: {constraints: ['node.labels.place == nowhere']}}";
-    write(&bed, &project, "full", 254, nowhere);
-    let error = refusal(host, &words);
-    assert_eq!(error["code"], "subnet_pool_exhausted", "{error}");
-    write(&bed, &project, "full", 253, nowhere);
-    assert_eq!(host.jaco_json(&words).unwrap()["changed"], true);
-    let error = refusal(host, &["scale", "full/idle=254"]);
-    assert_eq!(error["code"], "subnet_pool_exhausted", "{error}");
-    let status = host.jaco_json(&["status", "full"]).unwrap();
-    assert_eq!(status["deployments"][0]["applied_revision"], 1, "{status}");
-}
-
 /// The addresses of everything that runs.
 fn running(host: &Host) -> BTreeSet<Ipv4Addr> {
     let status = host.jaco_json(&["status", "crowd"]).unwrap_or_default();

@@ -35,9 +35,10 @@ fn cluster() -> Bed {
 /// What a command prints.
 fn output(host: &Host, folder: &Path, line: &str) -> String {
     // `bed_up.rs` runs it for real; it ends with what this prints.
-    let line = match line.starts_with("jaco up ") {
-        true => "jaco cluster status",
-        false => line,
+    let line = if line.starts_with("jaco up ") {
+        "jaco cluster status"
+    } else {
+        line
     };
     let mut command = Command::new("bash");
     command.args(["-c", &format!("{line} 2>&1")]);
@@ -52,9 +53,10 @@ fn lasting(text: &str) -> Vec<String> {
         // Behind it, there is the digest of an image.
         let (word, _) = word.split_once('@').unwrap_or((word, ""));
         let numberless = word.split(|c: char| c.is_ascii_digit());
-        match is_id {
-            true => "<id>".to_owned(),
-            false => numberless.filter(|part| !part.is_empty()).collect(),
+        if is_id {
+            "<id>".to_owned()
+        } else {
+            numberless.filter(|part| !part.is_empty()).collect()
         }
     };
     let is_step = |line: &str| line.starts_with("  web: ") && !line.ends_with(": 3 running");

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use jaco_bin::daemon::config::{Environment, parse};
+use jaco_bin::daemon::config::{HostEnvironment, parse};
 use jaco_core::error::ErrorCode;
 use jaco_core::node::blocks::Block;
 use jaco_core::node::trust::ProxyHeaderPolicy;
 use proptest::prelude::*;
 
-fn environment() -> Environment {
-    Environment {
+fn environment() -> HostEnvironment {
+    HostEnvironment {
         hostname: "node-1".to_owned(),
-        ..Environment::default()
+        ..HostEnvironment::default()
     }
 }
 

@@ -39,6 +39,7 @@ mod bed_security;
 mod bed_shared;
 mod bed_smoke;
 mod bed_staging;
+mod bed_supervision;
 mod bed_tour;
 mod bed_up;
 mod bed_upgrade;

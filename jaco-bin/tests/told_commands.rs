@@ -29,18 +29,17 @@ fn commands(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (number, part) in text.split("```").enumerate() {
         let is_block = number % 2 == 1;
-        let pieces: Vec<String> = match is_block {
-            true => part
-                .replace("\\\n", " ")
+        let pieces: Vec<String> = if is_block {
+            part.replace("\\\n", " ")
                 .lines()
                 .map(str::to_owned)
-                .collect(),
-            false => part
-                .split('`')
+                .collect()
+        } else {
+            part.split('`')
                 .skip(1)
                 .step_by(2)
                 .map(str::to_owned)
-                .collect(),
+                .collect()
         };
         let said = pieces
             .iter()

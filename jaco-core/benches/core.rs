@@ -124,9 +124,10 @@ fn thousand_deployments(nodes: usize, replicas: u32, networked: usize) -> Cluste
         cluster.report(&format!("n{number}"), large);
     }
     for number in 0..DEPLOYMENTS {
-        let web = match number < networked {
-            true => reserving(replicas),
-            false => unconnected(replicas),
+        let web = if number < networked {
+            reserving(replicas)
+        } else {
+            unconnected(replicas)
         };
         let spec = deployment(&format!("d{number}"), [("web", web)]);
         cluster.deploy(spec).expect("a valid deployment");

@@ -167,9 +167,10 @@ pub fn deaf(visit: &Visit) -> Option<Finding> {
 
 /// A target as `ssh` takes it: only a URL may have a port.
 fn ssh_word(target: &str) -> String {
-    match target.contains(':') {
-        true => format!("ssh://{target}"),
-        false => target.to_owned(),
+    if target.contains(':') {
+        format!("ssh://{target}")
+    } else {
+        target.to_owned()
     }
 }
 

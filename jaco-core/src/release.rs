@@ -137,9 +137,10 @@ impl Release {
                 "{name} does not run on this host, which is {architecture}"
             )));
         }
-        match *version < installed {
-            true => Err(self.is_older(installed)),
-            false => Ok(()),
+        if *version < installed {
+            Err(self.is_older(installed))
+        } else {
+            Ok(())
         }
     }
 

@@ -205,12 +205,11 @@ fn unknown(wanted: &Wanted, known: &[&str], silent: &BTreeMap<NodeName, String>)
         }
     );
     let error = Error::new(ErrorCode::ValidationFailed, message).with("field", "volume");
-    match silent.is_empty() {
-        true => error,
-        false => {
-            let silent: Vec<&str> = silent.keys().map(NodeName::as_str).collect();
-            error.with("not_asked", silent.join(", "))
-        }
+    if silent.is_empty() {
+        error
+    } else {
+        let silent: Vec<&str> = silent.keys().map(NodeName::as_str).collect();
+        error.with("not_asked", silent.join(", "))
     }
 }
 

@@ -136,20 +136,17 @@ impl World {
                 disk.insert(format!("{}{PARTIAL}", job.name));
                 return;
             }
-            let taken = match is_full {
-                true => {
-                    disk.insert(format!("{}{PARTIAL}", job.name));
-                    Err("No space left on device".to_owned())
+            let taken = if is_full {
+                disk.insert(format!("{}{PARTIAL}", job.name));
+                Err("No space left on device".to_owned())
+            } else {
+                disk.insert(job.name.clone());
+                let names: Vec<String> = disk.iter().cloned().collect();
+                for name in job.surplus(&names) {
+                    disk.remove(name);
                 }
-                false => {
-                    disk.insert(job.name.clone());
-                    let names: Vec<String> = disk.iter().cloned().collect();
-                    for name in job.surplus(&names) {
-                        disk.remove(name);
-                    }
-                    *self.taken.entry(node.clone()).or_default() += 1;
-                    Ok((1, None))
-                }
+                *self.taken.entry(node.clone()).or_default() += 1;
+                Ok((1, None))
             };
             self.cluster.must(job.outcome(taken));
         }
@@ -198,9 +195,10 @@ proptest! {
         troubles in prop::collection::vec((any_trouble(), 1..60u32), 1..8),
         is_cron in any::<bool>(),
     ) {
-        let rhythm = match is_cron {
-            true => Rhythm::Cron("30 3 * * *".to_owned()),
-            false => Rhythm::Every(86_400),
+        let rhythm = if is_cron {
+            Rhythm::Cron("30 3 * * *".to_owned())
+        } else {
+            Rhythm::Every(86_400)
         };
         let mut world = World::new(rhythm);
         let begun = world.time;

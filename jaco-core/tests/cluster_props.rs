@@ -298,6 +298,12 @@ fn the_254th_replica_of_a_network_is_refused_by_name() {
         deployment("over", [("web", service(254, "a"))]),
     );
     assert_eq!(code, ErrorCode::SubnetPoolExhausted);
+    let scale = Command::Scale {
+        deployment: "full".into(),
+        service: "web".into(),
+        replicas: 254,
+    };
+    assert_eq!(cluster.apply(scale).unwrap_err().code, code);
     cluster.settle();
     assert_eq!(cluster.state.replicas().count(), 253);
 }

@@ -117,9 +117,10 @@ fn expected(cluster: &Cluster, asker: &Replica) -> BTreeMap<String, BTreeSet<Ipv
             of_service.extend(attached.iter().flat_map(|on| on.aliases.clone()));
             for replica in deployment.replicas_of(name) {
                 let mut beside = deployment.replicas_of(&web);
-                let holder = match shares {
-                    true => beside.find(|other| other.node == replica.node),
-                    false => Some(replica),
+                let holder = if shares {
+                    beside.find(|other| other.node == replica.node)
+                } else {
+                    Some(replica)
                 };
                 let Some(address) = holder.and_then(|holder| holder.addresses.get(network)) else {
                     continue;

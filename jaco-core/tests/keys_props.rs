@@ -140,9 +140,10 @@ impl World {
 
     fn turn_to(&mut self, name: &str, is_up: bool) {
         self.members.get_mut(name).expect("a member").is_up = is_up;
-        let condition = match is_up {
-            true => NodeCondition::Reachable,
-            false => NodeCondition::Unreachable,
+        let condition = if is_up {
+            NodeCondition::Reachable
+        } else {
+            NodeCondition::Unreachable
         };
         let node = NodeName::new(name);
         self.cluster

@@ -257,9 +257,12 @@ impl Speller<'_> {
         if simple && self.choose() {
             return format!("'{}'", text.replace('\'', "''"));
         }
-        let escape = |c: char| match c.is_ascii_alphanumeric() {
-            true => c.to_string(),
-            false => format!("\\U{:08x}", u32::from(c)),
+        let escape = |c: char| {
+            if c.is_ascii_alphanumeric() {
+                c.to_string()
+            } else {
+                format!("\\U{:08x}", u32::from(c))
+            }
         };
         format!("\"{}\"", text.chars().map(escape).collect::<String>())
     }
@@ -273,9 +276,10 @@ impl Speller<'_> {
         let mut entries: Vec<String> = Vec::new();
         let as_list = self.choose();
         for (key, value) in pairs {
-            entries.push(match as_list {
-                true => self.quote(&format!("{key}={value}")),
-                false => format!("{key}: {}", self.quote(value)),
+            entries.push(if as_list {
+                self.quote(&format!("{key}={value}"))
+            } else {
+                format!("{key}: {}", self.quote(value))
             });
         }
         if self.choose() {

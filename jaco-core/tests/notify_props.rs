@@ -110,9 +110,10 @@ impl World {
     }
 
     fn turn(&mut self, node: usize, is_up: bool) {
-        let condition = match is_up {
-            true => NodeCondition::Reachable,
-            false => NodeCondition::Unreachable,
+        let condition = if is_up {
+            NodeCondition::Reachable
+        } else {
+            NodeCondition::Unreachable
         };
         let node = NodeName::new(format!("n{node}"));
         self.cluster

@@ -76,9 +76,10 @@ proptest! {
         web(&mut cluster, spec("a"));
         cluster.settle();
         web(&mut cluster, spec("b"));
-        let (least, most) = match stop_first {
-            true => (replicas.saturating_sub(parallelism), replicas),
-            false => (replicas, replicas + parallelism),
+        let (least, most) = if stop_first {
+            (replicas.saturating_sub(parallelism), replicas)
+        } else {
+            (replicas, replicas + parallelism)
         };
         for _ in 0..1_000 {
             cluster.schedule();

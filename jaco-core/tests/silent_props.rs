@@ -107,9 +107,10 @@ proptest! {
         deploy(&mut cluster, "b", replicas, FailureAction::Pause);
         let now = if more { "80, 82" } else { "80" };
         two_minutes(&mut cluster, &[("a", "80, 81"), ("b", now)]);
-        let (status, left) = match more {
-            true => (RolloutStatus::Paused, replicas as usize),
-            false => (RolloutStatus::Completed, 0),
+        let (status, left) = if more {
+            (RolloutStatus::Paused, replicas as usize)
+        } else {
+            (RolloutStatus::Completed, 0)
         };
         prop_assert_eq!(of(&cluster).rollouts.values().next().unwrap().status, status);
         prop_assert_eq!(serving(&cluster, "a").len(), left);

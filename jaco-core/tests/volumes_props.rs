@@ -100,9 +100,10 @@ fn happen(cluster: &mut Cluster, event: &Event) {
         },
         Event::Reach { node: it, is_there } => Command::NodeCondition {
             node: node(*it),
-            condition: match is_there {
-                true => NodeCondition::Reachable,
-                false => NodeCondition::Unreachable,
+            condition: if *is_there {
+                NodeCondition::Reachable
+            } else {
+                NodeCondition::Unreachable
             },
         },
     };

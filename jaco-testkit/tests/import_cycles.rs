@@ -50,9 +50,10 @@ impl File {
                 at += 1;
                 use_tree(&words, &mut at, &[], &mut found);
                 for import in found {
-                    match is_reexport {
-                        true => reexports.push((import.name.clone(), import.path.clone())),
-                        false => file.imports.push(import.path.clone()),
+                    if is_reexport {
+                        reexports.push((import.name.clone(), import.path.clone()));
+                    } else {
+                        file.imports.push(import.path.clone());
                     }
                     file.uses.push(import);
                 }

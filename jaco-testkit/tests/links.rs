@@ -16,9 +16,12 @@ fn root() -> PathBuf {
 fn pages(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
-    let pages = paths.flat_map(|path| match path.is_dir() {
-        true => pages(&path),
-        false => vec![path],
+    let pages = paths.flat_map(|path| {
+        if path.is_dir() {
+            pages(&path)
+        } else {
+            vec![path]
+        }
     });
     let is_page = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "md");
     pages.filter(is_page).collect()
@@ -59,9 +62,10 @@ fn anchors(page: &Path) -> BTreeSet<String> {
 
 /// What is wrong with a link, if anything.
 fn problem(docs: &Path, page: &Path, (path, anchor): &(String, String)) -> Option<&'static str> {
-    let target = match path.is_empty() {
-        true => page.to_owned(),
-        false => page.parent().unwrap().join(path),
+    let target = if path.is_empty() {
+        page.to_owned()
+    } else {
+        page.parent().unwrap().join(path)
     };
     let Ok(target) = target.canonicalize() else {
         return Some("does not exist");

@@ -335,6 +335,21 @@ fn adapters_are_named_in_wiring_only() {
 }
 
 #[test]
+fn services_use_ports_and_drivers_are_supervised() {
+    for (path, source) in product_sources() {
+        if path.starts_with("jaco-bin/src/daemon/services/") {
+            assert!(!source.contains("wiring::"), "{path}: use a port");
+        }
+        if path.starts_with("jaco-bin/src/daemon/drive/") || path.contains("daemon/wiring/") {
+            assert!(
+                !source.contains("tokio::spawn"),
+                "{path}: use the supervisor"
+            );
+        }
+    }
+}
+
+#[test]
 fn every_file_says_what_it_is_and_stays_small() {
     for (path, source) in files(".rs") {
         assert!(source.starts_with("//!"), "{path} does not start with //!");

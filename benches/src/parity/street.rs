@@ -131,9 +131,12 @@ fn apply<'a>(
     compared: &Services,
     host: &Host,
 ) -> Result<()> {
-    let change = |service: &String| match compared.contains_key(service) {
-        true => format!("  {service}: {{depends_on: !reset null}}\n"),
-        false => format!("  {service}: {{profiles: [left-out]}}\n"),
+    let change = |service: &String| {
+        if compared.contains_key(service) {
+            format!("  {service}: {{depends_on: !reset null}}\n")
+        } else {
+            format!("  {service}: {{profiles: [left-out]}}\n")
+        }
     };
     let changes: String = services.map(change).collect();
     let files = fs::read_dir(topic.folder())?;

@@ -70,9 +70,10 @@ impl HttpClient for AcmeHttpClient {
 /// Says what the innermost cause is; the outer ones only say that it is a client.
 fn failed(error: &hyper_util::client::legacy::Error) -> Error {
     let cause = web::innermost(error);
-    match error.is_connect() {
-        true => other(format!("the CA cannot be reached: {cause}")),
-        false => other(format!("the CA gave no answer: {cause}")),
+    if error.is_connect() {
+        other(format!("the CA cannot be reached: {cause}"))
+    } else {
+        other(format!("the CA gave no answer: {cause}"))
     }
 }
 

@@ -8,12 +8,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::client::root_cause;
+use super::convert::root_cause;
 use crate::transport::proto::{internal, v1};
 
 /// An archive that arrives in messages. The last one is empty: a call that is cut off looks like
 /// one that has ended.
-pub(super) struct Received<T>(pub(super) Streaming<T>);
+pub(super) struct ReceivedArchive<T>(pub(super) Streaming<T>);
 
 /// The part that comes last.
 const END: Result<Part, String> = Ok(Part::Sent(Vec::new()));
@@ -41,7 +41,7 @@ pieces!(
 );
 
 #[async_trait]
-impl<T: Piece> Archive for Received<T> {
+impl<T: Piece> Archive for ReceivedArchive<T> {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         match self.0.message().await {
             Ok(Some(piece)) => Some(Ok(piece.data())).filter(|data| *data != Ok(Vec::new())),
@@ -52,7 +52,7 @@ impl<T: Piece> Archive for Received<T> {
 }
 
 #[async_trait]
-impl Parts for Received<v1::ImagePiece> {
+impl Parts for ReceivedArchive<v1::ImagePiece> {
     async fn next(&mut self) -> Option<Result<Part, String>> {
         match self.0.message().await {
             Ok(Some(piece)) if !piece.kept.is_empty() => Some(Ok(Part::Kept(piece.kept))),

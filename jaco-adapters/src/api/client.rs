@@ -36,7 +36,7 @@ use crate::transport::proto::v1::volume_client::VolumeClient;
 use crate::transport::spans::{TRACEPARENT, parent_of_calls};
 use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply, connect, tls};
 
-pub(super) use super::convert::root_cause;
+use super::convert::root_cause;
 pub use crate::transport::proto::v1 as messages;
 
 /// Why a call gave no answer.
@@ -495,9 +495,10 @@ impl Client {
         let mut client = ExecClient::new(self.channel());
         let is_one_off = start.one_off;
         let request = self.signed(inputs(start, input));
-        let output = match is_one_off {
-            true => client.run_one_off(request).await,
-            false => client.run(request).await,
+        let output = if is_one_off {
+            client.run_one_off(request).await
+        } else {
+            client.run(request).await
         };
         let output = self.message(output)?;
         let client = self.clone();

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::client::root_cause;
+use super::convert::root_cause;
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::v1 as proto;
 
@@ -26,10 +26,10 @@ pub(super) const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) type Outputs = ReceiverStream<Result<proto::ExecOutput, Status>>;
 
 /// The input of a command, as it arrives.
-pub(super) struct Received(pub(super) Streaming<proto::ExecInput>);
+pub(super) struct ReceivedInput(pub(super) Streaming<proto::ExecInput>);
 
 #[async_trait]
-impl ExecInputs for Received {
+impl ExecInputs for ReceivedInput {
     async fn next(&mut self) -> Option<ExecInput> {
         let input = self.0.message().await.ok()??;
         Some(match input.resize {

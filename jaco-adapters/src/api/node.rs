@@ -12,7 +12,10 @@ use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::bounds::MAX_CONTENTS;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::{ContainerExec, ContainerLogs, RuntimeError, SelfCheck, WebProbe};
+use jaco_core::ports::volume_store::NodeVolumes;
+use jaco_core::ports::{
+    ContainerExec, ContainerLogs, NodeApi, NodeError, NodeStorage, RuntimeError,
+};
 use jaco_core::time::Timestamp;
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
@@ -21,82 +24,52 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming, async_trait};
+use tonic::{Code, Request, Response, Status, Streaming, async_trait};
 use zeroize::Zeroizing;
 
-use super::archive::{Received, send};
-use super::client::root_cause;
-use super::exec::{self, Outputs};
-use crate::transport::Reply;
+use super::archive::{ReceivedArchive, send};
+use super::convert::root_cause;
+use super::exec::{self, Outputs, RemoteExec};
+use super::volumes::RemoteVolumes;
 use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::internal::node_server::{Node, NodeServer};
 use crate::transport::proto::v1::ExecInput;
+use crate::transport::{CHUNK_BYTES, Reply};
 
-type Lines = ReceiverStream<Result<proto::LogLine, Status>>;
-type Pieces = Pin<Box<dyn Stream<Item = Result<proto::ContentPiece, Status>> + Send>>;
+type NodeLogStream = ReceiverStream<Result<proto::LogLine, Status>>;
+type BlobChunks = Pin<Box<dyn Stream<Item = Result<proto::ContentPiece, Status>> + Send>>;
 
 const BUFFERED_MESSAGES: usize = 64;
-/// Bytes of a content in one message.
-const CHUNK_BYTES: usize = 512 << 10;
 /// More than a node needs for everything that it tries.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a member may take to list its images; an apply may wait for it.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it may take to remove some.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(100);
+/// The time limit for fetching a blob or a key.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time limit for a member to fetch the blobs of an apply.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What members give each other: keys and contents.
-#[async_trait]
-pub trait SharedData: Send + Sync + 'static {
-    /// A state key by its name.
-    fn state_key(&self, name: &str) -> Option<Zeroizing<[u8; 32]>>;
-
-    /// A content by its hash.
-    async fn content(&self, hash: &str) -> Result<Option<Vec<u8>>, String>;
-
-    /// Gets what it lacks of these from another member, and keeps it.
-    async fn keep(&self, hashes: Vec<String>, from: &str) -> Result<(), String>;
-
-    /// Loads an image that has this name.
-    async fn load(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), String>;
-
-    /// The images on this node; with `prune`, those that it removes now.
-    async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, String>;
-}
-
-/// Serves the other members what only this node knows.
+/// The gRPC service that exposes this node to the other members.
 pub struct NodeService {
-    share: Arc<dyn SharedData>,
-    logs: Arc<dyn ContainerLogs>,
-    exec: Arc<dyn ContainerExec>,
-    checks: Arc<dyn SelfCheck>,
-    web: Arc<dyn WebProbe>,
+    node: Arc<dyn NodeApi>,
+    storage: Arc<dyn NodeStorage>,
 }
 
-/// The service for the raft listener.
-pub fn service(
-    (logs, exec): (Arc<dyn ContainerLogs>, Arc<dyn ContainerExec>),
-    checks: Arc<dyn SelfCheck>,
-    web: Arc<dyn WebProbe>,
-    share: Arc<dyn SharedData>,
-) -> NodeServer<NodeService> {
-    NodeServer::new(NodeService {
-        share,
-        logs,
-        exec,
-        checks,
-        web,
-    })
+/// Returns the service for the raft listener.
+pub fn service(node: Arc<dyn NodeApi>, storage: Arc<dyn NodeStorage>) -> NodeServer<NodeService> {
+    NodeServer::new(NodeService { node, storage })
 }
 
 #[async_trait]
 impl Node for NodeService {
-    type LogsStream = Lines;
-    type ContentStream = Pieces;
+    type LogsStream = NodeLogStream;
+    type ContentStream = BlobChunks;
     type ExecStream = Outputs;
 
-    async fn logs(&self, request: Request<proto::LogRequest>) -> Reply<Lines> {
+    async fn logs(&self, request: Request<proto::LogRequest>) -> Reply<NodeLogStream> {
         let request = request.into_inner();
         let options = LogOptions {
             follow: request.follow,
@@ -105,7 +78,8 @@ impl Node for NodeService {
         };
         let replica = ReplicaId::new(request.replica);
         let mut lines = self
-            .logs
+            .node
+            .logs()
             .open(&replica, &options)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
@@ -137,15 +111,15 @@ impl Node for NodeService {
         let first = input.next().await.transpose()?.unwrap_or_default();
         let start = first.start.unwrap_or_default();
         let replica = ReplicaId::new(&start.target);
-        let input = Box::new(exec::Received(input));
+        let input = Box::new(exec::ReceivedInput(input));
         let request = exec::request(&start);
-        let running = self.exec.exec(&replica, &request, input).await;
+        let running = self.node.containers().exec(&replica, &request, input).await;
         let running = running.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(exec::outputs(running, async || Ok(()))))
     }
 
     async fn check(&self, _: Request<proto::CheckRequest>) -> Reply<proto::Frame> {
-        frame(&self.checks.check().await)
+        frame(&self.node.check_network().await.map_err(to_status)?)
     }
 
     async fn fetch(&self, request: Request<proto::FetchRequest>) -> Reply<proto::Frame> {
@@ -153,13 +127,15 @@ impl Node for NodeService {
         let address = request.address.parse();
         let address = address.map_err(|_| Status::invalid_argument("not an address"))?;
         let host = Domain::new(request.host);
-        frame(&self.web.fetch(None, address, &host, &request.path).await)
+        frame(&self.node.fetch_page(address, &host, &request.path).await)
     }
 
-    async fn content(&self, request: Request<proto::ContentRequest>) -> Reply<Pieces> {
-        let found = self.share.content(&request.into_inner().hash).await;
-        let found = found.map_err(Status::unavailable)?;
-        let bytes = found.ok_or_else(|| Status::not_found("this node does not have it"))?;
+    async fn content(&self, request: Request<proto::ContentRequest>) -> Reply<BlobChunks> {
+        let bytes = self
+            .storage
+            .blob(&request.into_inner().hash)
+            .await
+            .map_err(to_status)?;
         let pieces: Vec<_> = bytes.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();
         let pieces = pieces
             .into_iter()
@@ -169,14 +145,14 @@ impl Node for NodeService {
 
     async fn keep(&self, request: Request<proto::KeepRequest>) -> Reply<proto::KeepReply> {
         let proto::KeepRequest { hashes, from } = request.into_inner();
-        let kept = self.share.keep(hashes, &from).await;
-        kept.map_err(Status::unavailable)?;
+        let kept = self.storage.fetch_blobs(hashes, &from).await;
+        kept.map_err(to_status)?;
         Ok(Response::new(proto::KeepReply {}))
     }
 
     async fn images(&self, request: Request<proto::ImagesRequest>) -> Reply<proto::Frame> {
-        let images = self.share.images(request.into_inner().prune).await;
-        frame(&images.map_err(Status::unavailable)?)
+        let images = self.node.images(request.into_inner().prune).await;
+        frame(&images.map_err(to_status)?)
     }
 
     async fn load(
@@ -186,10 +162,10 @@ impl Node for NodeService {
         let mut pieces = request.into_inner();
         let first = pieces.next().await.transpose()?.unwrap_or_default();
         let loaded = self
-            .share
-            .load(&first.name, Box::new(Received(pieces)))
+            .node
+            .load_image(&first.name, Box::new(ReceivedArchive(pieces)))
             .await;
-        loaded.map_err(Status::unavailable)?;
+        loaded.map_err(to_status)?;
         Ok(Response::new(proto::KeepReply {}))
     }
 
@@ -197,9 +173,8 @@ impl Node for NodeService {
         &self,
         request: Request<proto::StateKeyRequest>,
     ) -> Reply<proto::StateKeyAnswer> {
-        let key = self.share.state_key(&request.into_inner().name);
-        let key = key.ok_or_else(|| Status::not_found("this node does not have that key"))?;
-        let key = key.to_vec();
+        let key = self.storage.state_key(&request.into_inner().name).await;
+        let key = key.map_err(to_status)?.to_vec();
         Ok(Response::new(proto::StateKeyAnswer { key }))
     }
 }
@@ -210,140 +185,163 @@ fn frame(answer: &impl Serialize) -> Reply<proto::Frame> {
     Ok(Response::new(proto::Frame { json }))
 }
 
-/// Has another member fetch a page.
-pub async fn remote_fetch(channel: Channel, address: IpAddr, host: &Domain, path: &str) -> Probed {
-    let mut client = NodeClient::new(channel);
-    let request = proto::FetchRequest {
-        address: address.to_string(),
-        host: host.to_string(),
-        path: path.to_owned(),
-    };
-    let fetched = within(CHECK_TIMEOUT, client.fetch(request)).await;
-    fetched.unwrap_or_else(|why| Probed::Silent(format!("the node that was to ask: {why}")))
+fn to_status(error: NodeError) -> Status {
+    match error {
+        NodeError::NotFound => Status::not_found(error.to_string()),
+        other => Status::unavailable(other.to_string()),
+    }
 }
 
-/// Gets a content from another member.
-///
-/// # Errors
-/// Why it gave none, or none of that size.
-pub async fn remote_content(channel: Channel, hash: &str) -> Result<Vec<u8>, String> {
-    let hash = hash.to_owned();
-    let mut client = NodeClient::new(channel);
-    let answer = client.content(proto::ContentRequest { hash }).await;
-    let mut pieces = answer.map_err(|status| root_cause(&status))?.into_inner();
-    let mut bytes = Vec::new();
-    while let Some(piece) = pieces.next().await {
-        bytes.extend(piece.map_err(|status| root_cause(&status))?.data);
-        if bytes.len() > MAX_CONTENTS {
-            return Err("it sends more than a content may have".to_owned());
+fn from_status(status: &Status) -> NodeError {
+    match status.code() {
+        Code::NotFound => NodeError::NotFound,
+        _ => NodeError::Failed(root_cause(status)),
+    }
+}
+
+/// Another member, reached over gRPC.
+pub struct RemoteNode {
+    channel: Channel,
+    containers: RemoteExec,
+}
+
+impl RemoteNode {
+    /// Uses a channel to the member's raft listener.
+    pub fn new(channel: Channel) -> Self {
+        Self {
+            containers: RemoteExec(channel.clone()),
+            channel,
         }
     }
-    Ok(bytes)
+
+    fn client(&self) -> NodeClient<Channel> {
+        NodeClient::new(self.channel.clone())
+    }
 }
 
-/// Has another member get contents from `from`, and keep them.
-///
-/// # Errors
-/// Why it did not.
-pub async fn remote_keep(
-    channel: Channel,
-    hashes: Vec<String>,
-    from: String,
-) -> Result<(), String> {
-    let request = proto::KeepRequest { hashes, from };
-    let answer = NodeClient::new(channel).keep(request).await;
-    answer.map(drop).map_err(|status| root_cause(&status))
+#[async_trait]
+impl NodeApi for RemoteNode {
+    fn logs(&self) -> &dyn ContainerLogs {
+        self
+    }
+
+    fn containers(&self) -> &dyn ContainerExec {
+        &self.containers
+    }
+
+    fn volumes(&self) -> Arc<dyn NodeVolumes> {
+        Arc::new(RemoteVolumes(self.channel.clone()))
+    }
+
+    async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError> {
+        let limit = if prune { PRUNE_TIMEOUT } else { LIST_TIMEOUT };
+        parse(&within(limit, self.client().images(proto::ImagesRequest { prune })).await?)
+    }
+
+    async fn load_image(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), NodeError> {
+        let first = proto::ImagePiece {
+            name: name.to_owned(),
+            data: Vec::new(),
+        };
+        let chunk = |data| proto::ImagePiece {
+            name: String::new(),
+            data,
+        };
+        let mut client = self.client();
+        send(first, archive, chunk, async |it| client.load(it).await)
+            .await
+            .map_err(NodeError::Failed)?
+            .map_err(|status| from_status(&status))?;
+        Ok(())
+    }
+
+    async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError> {
+        parse(&within(CHECK_TIMEOUT, self.client().check(proto::CheckRequest {})).await?)
+    }
+
+    async fn fetch_page(&self, address: IpAddr, host: &Domain, path: &str) -> Probed {
+        let request = proto::FetchRequest {
+            address: address.to_string(),
+            host: host.to_string(),
+            path: path.to_owned(),
+        };
+        within(CHECK_TIMEOUT, self.client().fetch(request))
+            .await
+            .and_then(|frame| parse(&frame))
+            .unwrap_or_else(|why| Probed::Silent(format!("the node that was to ask: {why}")))
+    }
 }
 
-/// Asks another member for a state key.
-///
-/// # Errors
-/// Why it gave none.
-pub async fn remote_state_key(channel: Channel, name: &str) -> Result<Zeroizing<[u8; 32]>, String> {
-    let name = name.to_owned();
-    let mut client = NodeClient::new(channel);
-    let answer = client.state_key(proto::StateKeyRequest { name }).await;
-    let key = Zeroizing::new(
-        answer
-            .map_err(|status| root_cause(&status))?
-            .into_inner()
-            .key,
-    );
-    let key: Result<[u8; 32], _> = key.as_slice().try_into();
-    key.map(Zeroizing::new)
-        .map_err(|_| "it gave something else".to_owned())
+#[async_trait]
+impl NodeStorage for RemoteNode {
+    async fn blob(&self, hash: &str) -> Result<Vec<u8>, NodeError> {
+        let download = async {
+            let request = proto::ContentRequest {
+                hash: hash.to_owned(),
+            };
+            let mut chunks = self.client().content(request).await?.into_inner();
+            let mut bytes = Vec::new();
+            while let Some(chunk) = chunks.message().await? {
+                bytes.extend(chunk.data);
+                if bytes.len() > MAX_CONTENTS {
+                    return Err(Status::out_of_range("the blob exceeds the size limit"));
+                }
+            }
+            Ok(Response::new(bytes))
+        };
+        within(FETCH_TIMEOUT, download).await
+    }
+
+    async fn fetch_blobs(&self, hashes: Vec<String>, from: &str) -> Result<(), NodeError> {
+        let request = proto::KeepRequest {
+            hashes,
+            from: from.to_owned(),
+        };
+        within(REPLICATION_TIMEOUT, self.client().keep(request)).await?;
+        Ok(())
+    }
+
+    async fn state_key(&self, name: &str) -> Result<Zeroizing<[u8; 32]>, NodeError> {
+        let request = proto::StateKeyRequest {
+            name: name.to_owned(),
+        };
+        let answer = within(FETCH_TIMEOUT, self.client().state_key(request)).await?;
+        let key = <[u8; 32]>::try_from(Zeroizing::new(answer.key).as_slice());
+        key.map(Zeroizing::new)
+            .map_err(|_| NodeError::InvalidAnswer("a key must have 32 bytes".to_owned()))
+    }
 }
 
-/// The images on another member; with `prune`, those that it removes now.
-///
-/// # Errors
-/// Why it gave no answer.
-pub async fn remote_images(channel: Channel, prune: bool) -> Result<Vec<ImageRow>, String> {
-    let limit = if prune { PRUNE_TIMEOUT } else { LIST_TIMEOUT };
-    let mut client = NodeClient::new(channel);
-    within(limit, client.images(proto::ImagesRequest { prune })).await
+async fn within<T>(limit: Duration, call: impl Future<Output = Reply<T>>) -> Result<T, NodeError> {
+    match tokio::time::timeout(limit, call).await {
+        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Err(status)) => Err(from_status(&status)),
+        Err(_) => Err(NodeError::Timeout),
+    }
 }
 
-/// Gives an image to another member.
-///
-/// # Errors
-/// Why it did not take it.
-pub async fn remote_load(
-    channel: Channel,
-    name: String,
-    archive: Box<dyn Archive>,
-) -> Result<(), String> {
-    let first = proto::ImagePiece {
-        name,
-        data: Vec::new(),
-    };
-    let piece = |data| proto::ImagePiece {
-        name: String::new(),
-        data,
-    };
-    let mut client = NodeClient::new(channel);
-    let loaded = send(first, archive, piece, async |it| client.load(it).await).await?;
-    loaded.map(drop).map_err(|status| root_cause(&status))
+fn parse<T: DeserializeOwned>(frame: &proto::Frame) -> Result<T, NodeError> {
+    serde_json::from_slice(&frame.json).map_err(|error| NodeError::InvalidAnswer(error.to_string()))
 }
 
-/// Has another member try its network.
-///
-/// # Errors
-/// Why it gave no answer.
-pub async fn remote_check(channel: Channel) -> Result<Vec<CheckRow>, String> {
-    let mut client = NodeClient::new(channel);
-    within(CHECK_TIMEOUT, client.check(proto::CheckRequest {})).await
-}
-
-async fn within<T: DeserializeOwned>(
-    limit: Duration,
-    call: impl Future<Output = Reply<proto::Frame>>,
-) -> Result<T, String> {
-    let answer = tokio::time::timeout(limit, call).await;
-    let answer = answer.map_err(|_| "it does not answer".to_owned())?;
-    let frame = answer.map_err(|status| root_cause(&status))?.into_inner();
-    serde_json::from_slice(&frame.json)
-        .map_err(|error| format!("its answer does not parse: {error}"))
-}
-
-/// Opens the log of a replica that another member runs.
-///
-/// # Errors
-/// When that member or its engine does not answer.
-pub async fn remote_logs(
-    channel: Channel,
-    replica: &ReplicaId,
-    options: &LogOptions,
-) -> Result<Box<dyn LogLines>, RuntimeError> {
-    let request = proto::LogRequest {
-        replica: replica.to_string(),
-        follow: options.follow,
-        since_ms: options.since.map(|since| since.0),
-        tail: options.tail,
-    };
-    let lines = NodeClient::new(channel).logs(request).await;
-    let lines = lines.map_err(|status| RuntimeError::Unreachable(status.message().to_owned()))?;
-    Ok(Box::new(RemoteLines(lines.into_inner())))
+#[async_trait]
+impl ContainerLogs for RemoteNode {
+    async fn open(
+        &self,
+        replica: &ReplicaId,
+        options: &LogOptions,
+    ) -> Result<Box<dyn LogLines>, RuntimeError> {
+        let request = proto::LogRequest {
+            replica: replica.to_string(),
+            follow: options.follow,
+            since_ms: options.since.map(|since| since.0),
+            tail: options.tail,
+        };
+        let lines = self.client().logs(request).await;
+        let lines =
+            lines.map_err(|status| RuntimeError::Unreachable(status.message().to_owned()))?;
+        Ok(Box::new(RemoteLines(lines.into_inner())))
+    }
 }
 
 struct RemoteLines(Streaming<proto::LogLine>);

@@ -16,8 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::archive::{Received, send};
-use super::client::root_cause;
+use super::archive::{ReceivedArchive, send};
+use super::convert::root_cause;
 use crate::transport::Reply;
 use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::volumes_client::VolumesClient;
@@ -84,7 +84,7 @@ impl Volumes for Served {
         let volumes = Arc::clone(&self.0);
         // On a task of its own: a caller who leaves ends this call, and not the clean-up after it.
         let filled = tokio::spawn(async move {
-            let archive = Box::new(Received(pieces));
+            let archive = Box::new(ReceivedArchive(pieces));
             volumes.fill(&id, &volume, archive).await
         });
         let filled = filled.await.unwrap_or_else(|error| Err(error.to_string()));
@@ -124,7 +124,7 @@ impl NodeVolumes for RemoteVolumes {
         let request = proto::VolumeRequest { id, live };
         let pieces = self.client().read(request).await;
         let pieces = pieces.map_err(|status| root_cause(&status))?;
-        Ok(Box::new(Received(pieces.into_inner())))
+        Ok(Box::new(ReceivedArchive(pieces.into_inner())))
     }
 
     async fn fill(

@@ -1,7 +1,6 @@
 //! Scheduled backups in an S3-compatible store (ADR 0019).
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +15,7 @@ use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Empty, StreamBody};
 use hyper::body::{Frame, Incoming};
 use jaco_core::cluster::backup::destination::Bucket as Settings;
+use jaco_core::ports::backup_store::{BackupFile, BackupStore, BackupStoreError};
 use jaco_core::ports::container_runtime::Archive;
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
@@ -23,7 +23,6 @@ use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
-use super::store::Store;
 use crate::transport::web;
 
 /// For connecting, and for an answer to a request without a body.
@@ -43,10 +42,6 @@ const PIECE_BYTES: usize = 256 << 10;
 
 /// The header with the MD5 checksum of the body. It is signed, and so its name is in lower case.
 const CONTENT_MD5: &str = "content-md5";
-
-/// What is said of an archive that is not there.
-const NOT_FOUND: &str = "there is no such file";
-const NO_URL: &str = "its address is not a URL";
 
 type Body = BoxBody<Bytes, io::Error>;
 
@@ -68,16 +63,25 @@ impl ObjectStore {
     ///
     /// # Errors
     /// When the settings give no URL.
-    pub fn new(settings: &Settings, secret_key: &str, scratch: &Path) -> Result<Self, String> {
-        let endpoint = settings.url().parse().map_err(|_| NO_URL)?;
+    pub fn new(
+        settings: &Settings,
+        secret_key: &str,
+        scratch: &Path,
+    ) -> Result<Self, BackupStoreError> {
+        let endpoint = settings
+            .url()
+            .parse()
+            .map_err(|_| BackupStoreError::InvalidUrl)?;
         // Certificates of stores are for names with one more part, not two.
         let is_one_part = !settings.name.contains('.');
-        let style = match settings.is_virtual_host && is_one_part {
-            true => UrlStyle::VirtualHost,
-            false => UrlStyle::Path,
+        let style = if settings.is_virtual_host && is_one_part {
+            UrlStyle::VirtualHost
+        } else {
+            UrlStyle::Path
         };
         let (name, region) = (settings.name.clone(), settings.region.clone());
-        let bucket = Bucket::new(endpoint, style, name, region).map_err(|_| NO_URL)?;
+        let bucket =
+            Bucket::new(endpoint, style, name, region).map_err(|_| BackupStoreError::InvalidUrl)?;
         Ok(Self {
             bucket,
             credentials: Credentials::new(settings.access_key.clone(), secret_key),
@@ -100,7 +104,7 @@ impl ObjectStore {
         &self,
         mut action: A,
         (body, size): (Body, u64),
-    ) -> Result<Response<Incoming>, String> {
+    ) -> Result<Response<Incoming>, BackupStoreError> {
         let url = action.sign(SIGNED_FOR);
         let request = Request::builder().method(A::METHOD.to_str());
         let mut request = request.uri(url.as_str());
@@ -108,11 +112,11 @@ impl ObjectStore {
             request = request.header(CONTENT_MD5, checksum);
         }
         let request = request.header(header::CONTENT_LENGTH, size).body(body);
-        let request = request.map_err(|_| NO_URL)?;
+        let request = request.map_err(|_| BackupStoreError::InvalidUrl)?;
         let timeout = TIMEOUT + Duration::from_secs(size / MIN_RATE);
         let answer = web::timely(timeout, self.client.request(request))
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(connection_failed)?;
         let status = answer.status();
         if status.is_success() {
             return Ok(answer);
@@ -121,10 +125,13 @@ impl ObjectStore {
         let code = text
             .split_once("<Code>")
             .and_then(|(_, rest)| rest.split_once("</Code>"));
-        Err(match (code, status) {
-            (_, StatusCode::NOT_FOUND) if !text.contains("NoSuchBucket") => NOT_FOUND.to_owned(),
-            (Some((code, _)), _) => format!("it answers {}, {code}", status.as_u16()),
-            (None, _) => format!("it answers {}", status.as_u16()),
+        let code = code.map(|(code, _)| code.to_owned());
+        if status == StatusCode::NOT_FOUND && code.as_deref() != Some("NoSuchBucket") {
+            return Err(BackupStoreError::NotFound);
+        }
+        Err(BackupStoreError::Http {
+            status: status.as_u16(),
+            code,
         })
     }
 
@@ -144,21 +151,24 @@ impl ObjectStore {
 }
 
 #[async_trait]
-impl Store for ObjectStore {
-    async fn put(&self, name: &str, mut archive: Box<dyn Archive>) -> Result<u64, String> {
-        let words = |error: io::Error| error.to_string();
+impl BackupStore for ObjectStore {
+    async fn put(
+        &self,
+        name: &str,
+        mut archive: Box<dyn Archive>,
+    ) -> Result<u64, BackupStoreError> {
         // The store wants to know the size first.
-        let mut file = self.spool().await.map_err(words)?;
+        let mut file = self.spool().await?;
         let mut size = 0;
         let mut checksum = Md5::new();
         while let Some(piece) = archive.next().await {
-            let piece = piece?;
+            let piece = piece.map_err(io::Error::other)?;
             checksum.update(&piece);
-            file.write_all(&piece).await.map_err(words)?;
+            file.write_all(&piece).await?;
             size += piece.len() as u64;
         }
-        file.flush().await.map_err(words)?;
-        file.rewind().await.map_err(words)?;
+        file.flush().await?;
+        file.rewind().await?;
         let key = self.key(name);
         let mut put = self.bucket.put_object(Some(&self.credentials), &key);
         // Buckets that protect objects against deletion take none without a checksum.
@@ -169,40 +179,41 @@ impl Store for ObjectStore {
         Ok(size)
     }
 
-    async fn get(&self, name: &str) -> Result<File, String> {
-        let size = *self.written.lock().get(name).ok_or(NOT_FOUND)?;
+    async fn get(&self, name: &str) -> Result<Box<dyn BackupFile>, BackupStoreError> {
+        let size = *self
+            .written
+            .lock()
+            .get(name)
+            .ok_or(BackupStoreError::NotFound)?;
         let mut received = 0;
         let key = self.key(name);
         let get = self.bucket.get_object(Some(&self.credentials), &key);
         let mut body = self.send(get, nothing()).await?.into_body();
-        let words = |error: io::Error| error.to_string();
-        let mut file = self.spool().await.map_err(words)?;
+        let mut file = self.spool().await?;
         loop {
             let frame = tokio::time::timeout(TIMEOUT, body.frame()).await;
-            let Some(frame) = frame.map_err(|_| "it breaks off".to_owned())? else {
+            let Some(frame) = frame.map_err(|_| connection_failed("it breaks off"))? else {
                 break;
             };
-            if let Ok(piece) = frame.map_err(|error| error.to_string())?.into_data() {
+            if let Ok(piece) = frame.map_err(connection_failed)?.into_data() {
                 received += piece.len() as u64;
                 if received > size {
-                    return Err(format!(
-                        "it returns more than the {size} bytes that were written"
-                    ));
+                    return Err(BackupStoreError::Oversized { written: size });
                 }
-                file.write_all(&piece).await.map_err(words)?;
+                file.write_all(&piece).await?;
             }
         }
-        file.flush().await.map_err(words)?;
-        file.rewind().await.map_err(words)?;
-        Ok(file.into_std().await)
+        file.flush().await?;
+        file.rewind().await?;
+        Ok(Box::new(file.into_std().await))
     }
 
-    async fn keep(&self, _name: &str) -> Result<(), String> {
+    async fn keep(&self, _name: &str) -> Result<(), BackupStoreError> {
         // An object has its name from the beginning.
         Ok(())
     }
 
-    async fn names(&self) -> Result<Vec<String>, String> {
+    async fn names(&self) -> Result<Vec<String>, BackupStoreError> {
         let mut names = Vec::new();
         let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
         list.with_prefix(self.folder.clone());
@@ -223,31 +234,35 @@ impl Store for ObjectStore {
                 None => return Ok(names),
             }
         }
-        Err(format!(
-            "its list exceeds {MAX_LIST_PAGES} pages or {} MiB",
-            MAX_LIST_BYTES >> 20
-        ))
+        Err(BackupStoreError::ListTooLong {
+            pages: MAX_LIST_PAGES,
+            mebibytes: MAX_LIST_BYTES >> 20,
+        })
     }
 
-    async fn remove(&self, name: &str) -> Result<(), String> {
+    async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
         let key = self.key(name);
         let delete = self.bucket.delete_object(Some(&self.credentials), &key);
         match self.send(delete, nothing()).await {
-            Err(reason) if reason != NOT_FOUND => Err(reason),
-            _ => Ok(()),
+            Ok(_) | Err(BackupStoreError::NotFound) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 }
 
 /// Parses a page of a list of objects.
-fn parse_list(text: &str) -> Result<ListObjectsV2Response, String> {
+fn parse_list(text: &str) -> Result<ListObjectsV2Response, BackupStoreError> {
     // Google Cloud Storage has another name for the XML namespace.
     let text = text.replace(
         "http://doc.s3.amazonaws.com/2006-03-01",
         "http://s3.amazonaws.com/doc/2006-03-01/",
     );
     ListObjectsV2::parse_response(&text)
-        .map_err(|error| format!("its list cannot be read: {error}"))
+        .map_err(|error| BackupStoreError::InvalidList(error.to_string()))
+}
+
+fn connection_failed(error: impl std::fmt::Display) -> BackupStoreError {
+    BackupStoreError::Connection(error.to_string())
 }
 
 fn nothing() -> (Body, u64) {
@@ -265,10 +280,10 @@ fn content(file: tokio::fs::File) -> Body {
     BodyExt::boxed(StreamBody::new(pieces))
 }
 
-async fn text(answer: Response<Incoming>) -> Result<String, String> {
+async fn text(answer: Response<Incoming>) -> Result<String, BackupStoreError> {
     let body = web::whole(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES)
         .await
-        .map_err(|error| error.to_string())?;
+        .map_err(connection_failed)?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 

@@ -1,34 +1,15 @@
-//! Where scheduled backups are kept.
+//! Scheduled backups in a directory.
 
-use std::fs::File;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use jaco_core::cluster::backup::job::PARTIAL;
+use jaco_core::ports::backup_store::{BackupFile, BackupStore, BackupStoreError};
 use jaco_core::ports::container_runtime::Archive;
 use tokio::fs;
 use tokio::io::AsyncWriteExt;
-
-/// Keeps archives by name. Errors are words for people.
-#[async_trait]
-pub trait Store: Send + Sync {
-    /// Writes an archive, which is to be tested before it is kept. Returns its size in bytes.
-    async fn put(&self, name: &str, archive: Box<dyn Archive>) -> Result<u64, String>;
-
-    /// An archive that is not kept yet, to be read.
-    async fn get(&self, name: &str) -> Result<File, String>;
-
-    /// Keeps an archive. A directory shows it under its name only from now on.
-    async fn keep(&self, name: &str) -> Result<(), String>;
-
-    /// Everything that is there, also what others put there.
-    async fn names(&self) -> Result<Vec<String>, String>;
-
-    /// Removes an archive, kept or not; one that is not there is fine.
-    async fn remove(&self, name: &str) -> Result<(), String>;
-}
 
 /// A directory of this host. Nothing follows a symbolic link there.
 pub struct Directory(PathBuf);
@@ -105,30 +86,29 @@ impl Directory {
 }
 
 #[async_trait]
-impl Store for Directory {
-    async fn put(&self, name: &str, archive: Box<dyn Archive>) -> Result<u64, String> {
-        self.write(name, archive).await.map_err(|it| it.to_string())
+impl BackupStore for Directory {
+    async fn put(&self, name: &str, archive: Box<dyn Archive>) -> Result<u64, BackupStoreError> {
+        Ok(self.write(name, archive).await?)
     }
 
-    async fn get(&self, name: &str) -> Result<File, String> {
+    async fn get(&self, name: &str) -> Result<Box<dyn BackupFile>, BackupStoreError> {
         let mut options = fs::OpenOptions::new();
         let options = options.read(true).custom_flags(nix::libc::O_NOFOLLOW);
-        let file = options.open(self.partial(name)).await;
-        let file = file.map_err(|error| error.to_string())?;
-        Ok(file.into_std().await)
+        let file = options.open(self.partial(name)).await?;
+        Ok(Box::new(file.into_std().await))
     }
 
-    async fn keep(&self, name: &str) -> Result<(), String> {
-        self.rename(name).await.map_err(|error| error.to_string())
+    async fn keep(&self, name: &str) -> Result<(), BackupStoreError> {
+        Ok(self.rename(name).await?)
     }
 
-    async fn names(&self) -> Result<Vec<String>, String> {
-        self.list().await.map_err(|error| error.to_string())
+    async fn names(&self) -> Result<Vec<String>, BackupStoreError> {
+        Ok(self.list().await?)
     }
 
-    async fn remove(&self, name: &str) -> Result<(), String> {
+    async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
         for path in [self.partial(name), self.0.join(name)] {
-            delete(&path).await.map_err(|error| error.to_string())?;
+            delete(&path).await?;
         }
         Ok(())
     }

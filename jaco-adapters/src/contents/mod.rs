@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use async_trait::async_trait;
 use jaco_core::hash::sha256_hex;
 use jaco_core::node::contents::StoredContent;
-use jaco_core::ports::Sealer;
+use jaco_core::ports::{BlobStore, Sealer};
 use jaco_core::time::Timestamp;
 
 const PARTIAL: &str = "partial";
@@ -57,92 +58,13 @@ impl ContentStore {
         }
     }
 
-    /// Keeps a content; on the disk when this returns. Gives its hash.
-    ///
-    /// # Errors
-    /// When the disk fails; nothing is kept then.
-    pub async fn put(&self, bytes: Vec<u8>) -> io::Result<String> {
-        let store = self.clone();
-        blocking(move || {
-            let hash = sha256_hex(&bytes);
-            store.write(&hash, &bytes)?;
-            Ok(hash)
-        })
-        .await
-    }
-
-    /// A content, if it is here.
-    ///
-    /// # Errors
-    /// When the disk fails, or the file is not what was written.
-    pub async fn get(&self, hash: &str) -> io::Result<Option<Vec<u8>>> {
-        let (store, hash) = (self.clone(), hash.to_owned());
-        blocking(move || store.read(&hash)).await
-    }
-
-    /// What is here, by hash.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub async fn held(&self) -> io::Result<BTreeMap<String, StoredContent>> {
-        let store = self.clone();
-        blocking(move || store.list()).await
-    }
-
-    /// Marks a content as just received, so that it is not dropped before a revision names it.
-    ///
-    /// # Errors
-    /// When it is not there, or the disk fails.
-    pub async fn touch(&self, hash: &str) -> io::Result<()> {
-        let path = self.path(hash)?;
-        blocking(move || {
-            File::options()
-                .append(true)
-                .open(path)?
-                .set_modified(SystemTime::now())
-        })
-        .await
-    }
-
-    /// Deletes a content; one that is not there is fine.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub async fn remove(&self, hash: &str) -> io::Result<()> {
-        let path = self.path(hash)?;
-        blocking(move || match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        })
-        .await
-    }
-
-    /// Seals everything here with the newest state key.
-    ///
-    /// # Errors
-    /// When the disk fails; what is on it can be opened all the same.
-    pub async fn reseal(&self) -> io::Result<()> {
-        let store = self.clone();
-        blocking(move || {
-            for hash in store.list()?.into_keys() {
-                match store.read(&hash) {
-                    Ok(Some(bytes)) => store.write(&hash, &bytes)?,
-                    Ok(None) => {}
-                    // It is fetched again from another member.
-                    Err(_) => fs::remove_file(store.path(&hash)?)?,
-                }
-            }
-            Ok(())
-        })
-        .await
-    }
-
     /// Hashes come from other machines: one that is none leads nowhere.
     fn path(&self, hash: &str) -> io::Result<PathBuf> {
         let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
-        match is_hash {
-            true => Ok(self.directory.join(hash)),
-            false => Err(io::Error::new(io::ErrorKind::InvalidInput, "not a hash")),
+        if is_hash {
+            Ok(self.directory.join(hash))
+        } else {
+            Err(io::Error::new(io::ErrorKind::InvalidInput, "not a hash"))
         }
     }
 
@@ -163,9 +85,10 @@ impl ContentStore {
     }
 
     fn sync(&self, path: &Path) -> io::Result<()> {
-        match self.is_durable {
-            true => File::open(path)?.sync_all(),
-            false => Ok(()),
+        if self.is_durable {
+            File::open(path)?.sync_all()
+        } else {
+            Ok(())
         }
     }
 
@@ -179,7 +102,7 @@ impl ContentStore {
         bytes.map(Some).map_err(io::Error::other)
     }
 
-    fn list(&self) -> io::Result<BTreeMap<String, StoredContent>> {
+    fn scan(&self) -> io::Result<BTreeMap<String, StoredContent>> {
         let mut held = BTreeMap::new();
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
@@ -200,6 +123,65 @@ impl ContentStore {
     }
 }
 
+#[async_trait]
+impl BlobStore for ContentStore {
+    async fn put(&self, bytes: Vec<u8>) -> io::Result<String> {
+        let store = self.clone();
+        blocking(move || {
+            let hash = sha256_hex(&bytes);
+            store.write(&hash, &bytes)?;
+            Ok(hash)
+        })
+        .await
+    }
+
+    async fn get(&self, hash: &str) -> io::Result<Option<Vec<u8>>> {
+        let (store, hash) = (self.clone(), hash.to_owned());
+        blocking(move || store.read(&hash)).await
+    }
+
+    async fn list(&self) -> io::Result<BTreeMap<String, StoredContent>> {
+        let store = self.clone();
+        blocking(move || store.scan()).await
+    }
+
+    async fn touch(&self, hash: &str) -> io::Result<()> {
+        let path = self.path(hash)?;
+        blocking(move || {
+            File::options()
+                .append(true)
+                .open(path)?
+                .set_modified(SystemTime::now())
+        })
+        .await
+    }
+
+    async fn remove(&self, hash: &str) -> io::Result<()> {
+        let path = self.path(hash)?;
+        blocking(move || match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        })
+        .await
+    }
+
+    async fn reseal(&self) -> io::Result<()> {
+        let store = self.clone();
+        blocking(move || {
+            for hash in store.scan()?.into_keys() {
+                match store.read(&hash) {
+                    Ok(Some(bytes)) => store.write(&hash, &bytes)?,
+                    Ok(None) => {}
+                    // It is fetched again from another member.
+                    Err(_) => fs::remove_file(store.path(&hash)?)?,
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
 fn name(hash: &str) -> String {
     format!("content/{hash}")
 }
@@ -213,6 +195,8 @@ async fn blocking<T: Send + 'static>(
 
 #[cfg(test)]
 mod tests {
+    use jaco_core::ports::Keyring;
+
     use super::*;
     use crate::seal::AesSealer;
 
@@ -223,7 +207,7 @@ mod tests {
         let store = ContentStore::open(&directory, Arc::clone(&sealer) as _).unwrap();
         let hash = store.put(b"battery-staple".to_vec()).await.unwrap();
         assert_eq!(store.put(b"battery-staple".to_vec()).await.unwrap(), hash);
-        let held = store.held().await.unwrap();
+        let held = store.list().await.unwrap();
         assert_eq!((held.len(), held[&hash].size), (1, 14));
         let file = directory.join(&hash);
         let sealed = fs::read(&file).unwrap();

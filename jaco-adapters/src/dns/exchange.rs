@@ -86,9 +86,12 @@ fn with_random_case(name: &Name) -> Name {
         .flat_map(|byte| (0..8).map(move |bit| byte >> bit & 1 == 1));
     let labels = name.iter().map(|label| -> Vec<u8> {
         let letters = label.iter().zip(bits.by_ref());
-        let cased = letters.map(|(letter, upper)| match upper {
-            true => letter.to_ascii_uppercase(),
-            false => letter.to_ascii_lowercase(),
+        let cased = letters.map(|(letter, upper)| {
+            if upper {
+                letter.to_ascii_uppercase()
+            } else {
+                letter.to_ascii_lowercase()
+            }
         });
         cased.collect()
     });

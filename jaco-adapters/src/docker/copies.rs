@@ -53,9 +53,10 @@ fn archive(
         added.map_err(failed)?;
     }
     for file in &tree.files {
-        let path = match tree.is_file() {
-            true => PathBuf::from(mount.target.trim_start_matches('/')),
-            false => below(Path::new(""), &file.path)?,
+        let path = if tree.is_file() {
+            PathBuf::from(mount.target.trim_start_matches('/'))
+        } else {
+            below(Path::new(""), &file.path)?
         };
         let parents = path
             .ancestors()

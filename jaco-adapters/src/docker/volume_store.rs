@@ -256,17 +256,14 @@ impl VolumeStore for DockerRuntime {
             // It is paused in any case.
             let _ = tokio::time::timeout(QUIET_TIMEOUT, self.is_quiet(name)).await;
         }
-        let done = match pause {
-            true => {
-                self.engine()
-                    .within(SHORT, docker.pause_container(name))
-                    .await
-            }
-            false => {
-                self.engine()
-                    .within(SHORT, docker.unpause_container(name))
-                    .await
-            }
+        let done = if pause {
+            self.engine()
+                .within(SHORT, docker.pause_container(name))
+                .await
+        } else {
+            self.engine()
+                .within(SHORT, docker.unpause_container(name))
+                .await
         };
         match gone_is_fine(done) {
             // One that does not run writes nothing.

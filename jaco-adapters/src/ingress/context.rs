@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::limits::IngressLimits;
 use super::pacing::Pacing;
-use super::shutdown::{InFlight, Stage};
+use super::shutdown::{ActiveRequests, ShutdownStage};
 use super::table::Table;
 use super::telemetry::Telemetry;
 use super::upstream::h2c::H2cConnections;
@@ -29,9 +29,9 @@ pub(crate) struct WorkerContext {
     pub(crate) pacing: Pacing,
     http_port: u16,
     pub(crate) https_port: u16,
-    pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) in_flight: Arc<ActiveRequests>,
     /// Changes when the ingress shuts down.
-    pub(crate) stage: watch::Receiver<Stage>,
+    pub(crate) stage: watch::Receiver<ShutdownStage>,
     pub(crate) telemetry: Rc<Telemetry>,
     /// For bytes that are passed on within the same poll.
     pub(crate) read_buffer: RefCell<Vec<u8>>,
@@ -43,7 +43,7 @@ impl WorkerContext {
         table: Arc<ArcSwap<Table>>,
         limits: IngressLimits,
         (http_port, https_port): (u16, u16),
-        (in_flight, stage): (Arc<InFlight>, watch::Receiver<Stage>),
+        (in_flight, stage): (Arc<ActiveRequests>, watch::Receiver<ShutdownStage>),
         telemetry: Telemetry,
     ) -> Self {
         // Odd, because the generator stays at zero once it is there.

@@ -52,7 +52,7 @@ pub use limits::IngressLimits;
 pub use listen::FdStore;
 use listen::purpose::Purpose;
 use listen::{OpenedListener, socket, tls};
-use shutdown::{GracefulShutdown, Stage};
+use shutdown::{GracefulShutdown, ShutdownStage};
 use table::Table;
 use telemetry::access_log;
 use telemetry::counts::IngressCounts;
@@ -130,7 +130,7 @@ impl HyperIngress {
     pub fn start(settings: IngressSettings) -> std::io::Result<Self> {
         let table = Arc::new(ArcSwap::from_pointee(Table::default()));
         let tls = tls::config(Arc::clone(&table)).map_err(std::io::Error::other)?;
-        let (stage, stages) = watch::channel(Stage::default());
+        let (stage, stages) = watch::channel(ShutdownStage::default());
         let workers = settings.workers.max(1);
         let shared = WorkerShared {
             table: Arc::clone(&table),
@@ -218,7 +218,7 @@ impl IngressProxy for HyperIngress {
     async fn leave(&self, grace: Duration) {
         let control = &self.control;
         control.shutdown.drain(grace).await;
-        control.shutdown.enter(Stage::Closing);
+        control.shutdown.enter(ShutdownStage::Closing);
         control.reconcile(&mut control.listeners());
         control.shutdown.close().await;
     }
@@ -242,8 +242,8 @@ impl Serving for IngressControl {
 
     fn reconcile(&self, listeners: &mut Listeners<Purpose>) {
         let wanted = match self.shutdown.stage() {
-            Stage::Closing => BTreeSet::new(),
-            Stage::Serving | Stage::Draining => wanted(&self.table.load()),
+            ShutdownStage::Closing => BTreeSet::new(),
+            ShutdownStage::Serving | ShutdownStage::Draining => wanted(&self.table.load()),
         };
         let is_port = |purpose: Purpose| !matches!(purpose, Purpose::Http | Purpose::Https);
         let open = wanted.iter().filter(|it| listeners.address(**it).is_some());
@@ -265,9 +265,10 @@ impl Serving for IngressControl {
             Purpose::Http => self.http,
             Purpose::Https => self.https,
             Purpose::Tcp { port, is_local } | Purpose::Udp { port, is_local } => {
-                let host = match is_local {
-                    true => IpAddr::V4(Ipv4Addr::LOCALHOST),
-                    false => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+                let host = if is_local {
+                    IpAddr::V4(Ipv4Addr::LOCALHOST)
+                } else {
+                    IpAddr::V6(Ipv6Addr::UNSPECIFIED)
                 };
                 SocketAddr::new(host, port)
             }

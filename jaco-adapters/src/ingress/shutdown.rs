@@ -19,7 +19,7 @@ const CLOSING_TIMEOUT: Duration = Duration::from_secs(8);
 /// How far the shutdown of an ingress is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub(super) enum Stage {
+pub(super) enum ShutdownStage {
     #[default]
     Serving,
     /// Each response is the last of its connection; new connections are accepted.
@@ -31,23 +31,23 @@ pub(super) enum Stage {
 /// The requests of one worker whose responses have not ended. Only that worker writes the
 /// counts, so cores do not contend for them.
 #[derive(Default)]
-pub(super) struct InFlight {
+pub(super) struct ActiveRequests {
     stage: AtomicU8,
     /// Began while serving.
     before_shutdown: AtomicU32,
     during_shutdown: AtomicU32,
 }
 
-/// Where [`InFlight::begin`] counted a request.
+/// Where [`ActiveRequests::begin`] counted a request.
 #[derive(Clone, Copy)]
 pub(super) enum Began {
     BeforeShutdown,
     DuringShutdown,
 }
 
-impl InFlight {
+impl ActiveRequests {
     pub(super) fn is_shutting_down(&self) -> bool {
-        self.stage.load(Ordering::Relaxed) != Stage::Serving as u8
+        self.stage.load(Ordering::Relaxed) != ShutdownStage::Serving as u8
     }
 
     pub(super) fn begin(&self) -> Began {
@@ -87,22 +87,25 @@ impl InFlight {
 
 /// The shutdown of all workers of one ingress.
 pub(super) struct GracefulShutdown {
-    stage: watch::Sender<Stage>,
-    workers: Vec<Arc<InFlight>>,
+    stage: watch::Sender<ShutdownStage>,
+    workers: Vec<Arc<ActiveRequests>>,
 }
 
 impl GracefulShutdown {
-    pub(super) fn new(stage: watch::Sender<Stage>, workers: Vec<Arc<InFlight>>) -> Self {
+    pub(super) fn new(
+        stage: watch::Sender<ShutdownStage>,
+        workers: Vec<Arc<ActiveRequests>>,
+    ) -> Self {
         Self { stage, workers }
     }
 
-    pub(super) fn stage(&self) -> Stage {
+    pub(super) fn stage(&self) -> ShutdownStage {
         *self.stage.borrow()
     }
 
     /// Lets the requests in flight end, at most for `grace`; new visitors are served meanwhile.
     pub(super) async fn drain(&self, grace: Duration) {
-        self.enter(Stage::Draining);
+        self.enter(ShutdownStage::Draining);
         let done = || {
             self.workers
                 .iter()
@@ -117,7 +120,7 @@ impl GracefulShutdown {
         holds_for(QUIET_PERIOD, CLOSING_TIMEOUT, done).await;
     }
 
-    pub(super) fn enter(&self, stage: Stage) {
+    pub(super) fn enter(&self, stage: ShutdownStage) {
         for worker in &self.workers {
             worker.stage.store(stage as u8, Ordering::Relaxed);
         }
@@ -144,15 +147,15 @@ mod tests {
 
     #[tokio::test]
     async fn draining_waits_for_what_began_before_and_for_nothing_else() {
-        let worker = Arc::new(InFlight::default());
-        let (stage, _) = watch::channel(Stage::default());
+        let worker = Arc::new(ActiveRequests::default());
+        let (stage, _) = watch::channel(ShutdownStage::default());
         let shutdown = Arc::new(GracefulShutdown::new(stage, vec![Arc::clone(&worker)]));
         let before = worker.begin();
         let draining = tokio::spawn({
             let shutdown = Arc::clone(&shutdown);
             async move { shutdown.drain(Duration::from_secs(600)).await }
         });
-        while shutdown.stage() != Stage::Draining {
+        while shutdown.stage() != ShutdownStage::Draining {
             tokio::task::yield_now().await;
         }
         let during = worker.begin();
@@ -161,7 +164,7 @@ mod tests {
         draining.await.unwrap();
         assert_eq!((worker.before_shutdown(), worker.all()), (0, 1));
         worker.end(during);
-        shutdown.enter(Stage::Closing);
+        shutdown.enter(ShutdownStage::Closing);
         shutdown.close().await;
         assert_eq!(worker.all(), 0);
     }

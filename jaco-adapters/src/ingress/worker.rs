@@ -24,7 +24,7 @@ use super::limits::IngressLimits;
 use super::listen::purpose::Purpose;
 use super::listen::{self, FdStore, OpenedListener};
 use super::request::client::ClientPeer;
-use super::shutdown::{InFlight, Stage};
+use super::shutdown::{ActiveRequests, ShutdownStage};
 use super::table::Table;
 use super::telemetry::counts::IngressCounts;
 use super::telemetry::{Telemetry, access_log};
@@ -61,7 +61,7 @@ pub(super) struct WorkerShared {
     pub(super) room: ConnectionLimits,
     pub(super) counts: Arc<IngressCounts>,
     pub(super) is_counting: bool,
-    pub(super) stage: watch::Receiver<Stage>,
+    pub(super) stage: watch::Receiver<ShutdownStage>,
     pub(super) fd_store: Arc<FdStore>,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct WorkerShared {
 #[derive(Clone, Default)]
 pub(super) struct WorkerStats {
     pub(super) log: Arc<access_log::Buffer>,
-    pub(super) in_flight: Arc<InFlight>,
+    pub(super) in_flight: Arc<ActiveRequests>,
 }
 
 /// Starts a worker. It ends when the sender of `listeners` is dropped.

@@ -21,7 +21,7 @@ use jaco_core::ports::meter::{Measured, Meter};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, TcpStream};
@@ -40,7 +40,7 @@ const MAX_CONNECTIONS: usize = 16;
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Counts something now, by the values of its labels.
-pub type Counts<const LABELS: usize> =
+pub type Samples<const LABELS: usize> =
     Box<dyn Fn() -> BTreeMap<[String; LABELS], u64> + Send + Sync>;
 
 /// Everything that is measured on one node.
@@ -85,9 +85,27 @@ impl Metrics {
         name: &'static str,
         help: &'static str,
         labels: [&'static str; LABELS],
-        counts: Counts<LABELS>,
+        counts: Samples<LABELS>,
     ) {
-        self.add(Box::new(Gauge {
+        self.add(Box::new(Family {
+            kind: MetricType::Gauge,
+            name,
+            help,
+            labels,
+            counts,
+        }));
+    }
+
+    /// Adds a counter that is read whenever the page is. The name gets the suffix `_total`.
+    pub fn add_counter<const LABELS: usize>(
+        &self,
+        name: &'static str,
+        help: &'static str,
+        labels: [&'static str; LABELS],
+        counts: Samples<LABELS>,
+    ) {
+        self.add(Box::new(Family {
+            kind: MetricType::Counter,
             name,
             help,
             labels,
@@ -227,28 +245,31 @@ impl Collector for Numbers {
     }
 }
 
-struct Gauge<const LABELS: usize> {
+struct Family<const LABELS: usize> {
+    kind: MetricType,
     name: &'static str,
     help: &'static str,
     labels: [&'static str; LABELS],
-    counts: Counts<LABELS>,
+    counts: Samples<LABELS>,
 }
 
-impl<const LABELS: usize> fmt::Debug for Gauge<LABELS> {
+impl<const LABELS: usize> fmt::Debug for Family<LABELS> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl<const LABELS: usize> Collector for Gauge<LABELS> {
+impl<const LABELS: usize> Collector for Family<LABELS> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut family =
-            encoder.encode_descriptor(self.name, self.help, None, MetricType::Gauge)?;
+        let mut family = encoder.encode_descriptor(self.name, self.help, None, self.kind)?;
         for (values, count) in (self.counts)() {
             let mut names = self.labels.into_iter();
             let labels = values.map(|value| (names.next().unwrap_or_default(), value));
-            let count = i64::try_from(count).unwrap_or(i64::MAX);
-            family.encode_family(&labels)?.encode_gauge(&count)?;
+            let mut sample = family.encode_family(&labels)?;
+            match self.kind {
+                MetricType::Counter => sample.encode_counter::<NoLabelSet, _, u64>(&count, None)?,
+                _ => sample.encode_gauge(&i64::try_from(count).unwrap_or(i64::MAX))?,
+            }
         }
         Ok(())
     }

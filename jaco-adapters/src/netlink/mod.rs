@@ -75,9 +75,10 @@ impl HostNetwork for LinuxNetwork {
         // Networks are IPv4; what is not there cannot be forged. A host without IPv6 has no such
         // setting.
         let path = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
-        match Path::new(&path).exists() {
-            true => set_at(Path::new(&path), "1"),
-            false => Ok(()),
+        if Path::new(&path).exists() {
+            set_at(Path::new(&path), "1")
+        } else {
+            Ok(())
         }
     }
 

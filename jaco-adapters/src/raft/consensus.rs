@@ -333,9 +333,10 @@ impl Consensus for RaftConsensus {
         let begun = std::time::Instant::now();
         let leader = self.shared.leader()?;
         // The writes of the daemon itself are many, and nobody waits for them.
-        let span = match tracing::Span::current().is_none() {
-            true => tracing::Span::none(),
-            false => with_alias(&tracing::info_span!(target: SPANS, "commit"), "raft.commit"),
+        let span = if tracing::Span::current().is_none() {
+            tracing::Span::none()
+        } else {
+            with_alias(&tracing::info_span!(target: SPANS, "commit"), "raft.commit")
         };
         let applied = async {
             if leader.0 == self.shared.me {
@@ -377,6 +378,10 @@ impl Consensus for RaftConsensus {
 
     async fn applied_after(&self, index: u64) {
         self.shared.applied_to(index + 1).await;
+        if self.snapshot().index <= index {
+            // Raft has shut down. Returning would make every loop spin until the process ends.
+            std::future::pending::<()>().await;
+        }
     }
 
     fn status(&self) -> ConsensusStatus {

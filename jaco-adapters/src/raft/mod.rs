@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use jaco_core::cluster::Command;
 use jaco_core::id::MemberId;
-use jaco_core::ports::{Clock, Meter, Sealer};
+use jaco_core::ports::{Clock, MemberLog, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Config, SnapshotPolicy};
@@ -113,39 +114,6 @@ fn config() -> Result<Config, openraft::ConfigError> {
 }
 
 impl RaftConsensus {
-    /// Waits until this member's part in consensus has ended other than by
-    /// [`Consensus::shutdown`]; gives why.
-    ///
-    /// [`Consensus::shutdown`]: jaco_core::ports::Consensus::shutdown
-    pub async fn ended(&self) -> String {
-        let mut metrics = self.shared.raft.metrics();
-        loop {
-            let state = metrics.borrow_watched().running_state.clone();
-            match state {
-                Err(Fatal::Stopped) => std::future::pending().await,
-                Err(fatal) => return fatal.to_string(),
-                Ok(()) => {}
-            }
-            if metrics.changed().await.is_err() {
-                return "raft stopped without reporting an error".to_owned();
-            }
-        }
-    }
-
-    /// Seals log and snapshot with the newest state key.
-    ///
-    /// # Errors
-    /// When the disk fails; what is on it can be opened all the same.
-    pub async fn reseal(&self) -> std::io::Result<()> {
-        let disk = self.disk.clone();
-        let work = move || {
-            disk.snapshots.reseal()?;
-            disk.log.reseal(&disk.file)
-        };
-        let done = tokio::task::spawn_blocking(work).await;
-        done.map_err(std::io::Error::other)?
-    }
-
     /// The gRPC service that the other members talk to.
     pub fn service(&self) -> RaftServer<Handler> {
         server::service(Arc::clone(&self.shared))
@@ -160,13 +128,44 @@ impl RaftConsensus {
         }
     }
 
-    /// Whether this member leads, or has recently heard from the leader.
-    pub fn hears_leader(&self) -> bool {
+    /// Channels to the other members, for everything besides consensus.
+    pub fn peers(&self) -> Peers {
+        self.shared.peers.clone()
+    }
+}
+
+#[async_trait]
+impl MemberLog for RaftConsensus {
+    async fn ended(&self) -> String {
+        let mut metrics = self.shared.raft.metrics();
+        loop {
+            let state = metrics.borrow_watched().running_state.clone();
+            match state {
+                Err(Fatal::Stopped) => std::future::pending().await,
+                Err(fatal) => return fatal.to_string(),
+                Ok(()) => {}
+            }
+            if metrics.changed().await.is_err() {
+                return "raft stopped without reporting an error".to_owned();
+            }
+        }
+    }
+
+    async fn reseal(&self) -> std::io::Result<()> {
+        let disk = self.disk.clone();
+        let work = move || {
+            disk.snapshots.reseal()?;
+            disk.log.reseal(&disk.file)
+        };
+        let done = tokio::task::spawn_blocking(work).await;
+        done.map_err(std::io::Error::other)?
+    }
+
+    fn hears_leader(&self) -> bool {
         self.shared.hears_leader()
     }
 
-    /// Returns true if a reachable member could not decode this command in the log.
-    pub async fn is_too_new(&self, command: &Command) -> bool {
+    async fn is_too_new(&self, command: &Command) -> bool {
         let addresses: Vec<String> = {
             let state = self.shared.state.borrow();
             let others = state
@@ -178,8 +177,7 @@ impl RaftConsensus {
         inquiries::any(&self.shared.peers, &addresses, Inquiry::IsTooNew(command)).await
     }
 
-    /// Channels to the other members, for everything besides consensus.
-    pub fn peers(&self) -> Peers {
-        self.shared.peers.clone()
+    async fn is_revoked_by(&self, address: &str) -> bool {
+        self.shared.peers.is_revoked_by(address).await
     }
 }

@@ -7,7 +7,7 @@ pub mod archive;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::rand;
-use jaco_core::ports::{SealError, Sealer};
+use jaco_core::ports::{Keyring, SealError, Sealer};
 use parking_lot::RwLock;
 use zeroize::Zeroizing;
 
@@ -30,17 +30,18 @@ impl AesSealer {
         }
     }
 
-    /// Seals with the newest of these keys from now on, and opens with all of them.
-    pub fn use_keys(&self, newest: &[u8; KEY_LEN], others: &[[u8; KEY_LEN]]) {
+    fn with_keys<T>(&self, work: impl FnOnce(&[LessSafeKey]) -> T) -> T {
+        work(&self.state_keys.read())
+    }
+}
+
+impl Keyring for AesSealer {
+    fn use_keys(&self, newest: &[u8; KEY_LEN], others: &[[u8; KEY_LEN]]) {
         let keys = std::iter::once(newest).chain(others).map(key).collect();
         *self.state_keys.write() = keys;
     }
 
-    /// The same record sealed with the newest key; `None` when it is already.
-    ///
-    /// # Errors
-    /// When none of the keys opens it.
-    pub fn reseal(&self, name: &str, sealed: &[u8]) -> Result<Option<Vec<u8>>, SealError> {
+    fn reseal(&self, name: &str, sealed: &[u8]) -> Result<Option<Vec<u8>>, SealError> {
         if self
             .with_keys(|keys| open(&keys[..1], name, sealed))
             .is_ok()
@@ -49,10 +50,6 @@ impl AesSealer {
         }
         let plain = Zeroizing::new(self.open(name, sealed)?);
         Ok(Some(self.seal(name, &plain)))
-    }
-
-    fn with_keys<T>(&self, work: impl FnOnce(&[LessSafeKey]) -> T) -> T {
-        work(&self.state_keys.read())
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 
+use jaco_core::ports::DataDisk;
 use jaco_core::ports::container_runtime::Disk;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
@@ -91,6 +92,23 @@ pub fn disk(directory: &Path) -> std::io::Result<Disk> {
         used,
         size: used + bytes(disk.blocks_available()),
     })
+}
+
+/// The daemon's data directory.
+pub struct DataDirectory(pub std::path::PathBuf);
+
+impl DataDisk for DataDirectory {
+    fn path(&self) -> String {
+        self.0.display().to_string()
+    }
+
+    fn usage(&self) -> Option<Disk> {
+        disk(&self.0).ok()
+    }
+
+    fn require_room(&self, bytes: u64) -> std::io::Result<()> {
+        require_room(&self.0, bytes)
+    }
 }
 
 /// How many watchers of files a user may have.

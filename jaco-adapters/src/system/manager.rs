@@ -8,16 +8,16 @@ pub fn ready() {
     notify(NotifyState::Ready);
 }
 
-/// Says for as long as the daemon runs that it still makes progress, if the manager wants to know.
-pub async fn keep_alive() {
-    let Some(timeout) = sd_notify::watchdog_enabled() else {
-        return;
-    };
-    let mut beats = tokio::time::interval(timeout / 3);
-    loop {
-        beats.tick().await;
+/// Resets the watchdog, if the unit has one.
+pub fn feed_watchdog() {
+    if sd_notify::watchdog_enabled().is_some() {
         notify(NotifyState::Watchdog);
     }
+}
+
+/// Returns true if a service manager started this process.
+pub fn is_present() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
 fn notify(state: NotifyState<'_>) {

@@ -125,9 +125,10 @@ impl ConnectionSlot {
     /// Ready once another connection has the slot.
     pub(crate) fn poll_lost(&self, cx: &Context<'_>) -> Poll<()> {
         self.waiting.register(cx.waker());
-        match self.is_lost.load(Ordering::Acquire) {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        if self.is_lost.load(Ordering::Acquire) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
         }
     }
 }
@@ -153,9 +154,10 @@ impl<S> LimitedStream<S> {
     }
 
     fn check(&self) -> io::Result<()> {
-        match self.slot.is_lost.load(Ordering::Acquire) {
-            true => Err(io::ErrorKind::ConnectionAborted.into()),
-            false => Ok(()),
+        if self.slot.is_lost.load(Ordering::Acquire) {
+            Err(io::ErrorKind::ConnectionAborted.into())
+        } else {
+            Ok(())
         }
     }
 

@@ -122,9 +122,10 @@ impl<K: Copy + Ord> Listeners<K> {
                 }
                 Err(error) => {
                     // A listener that is still closing may hold the address for a moment.
-                    let pause = match self.closing.is_empty() {
-                        true => retry_after(times),
-                        false => Duration::ZERO,
+                    let pause = if self.closing.is_empty() {
+                        retry_after(times)
+                    } else {
+                        Duration::ZERO
                     };
                     let failed = FailedListener {
                         why: error.to_string(),

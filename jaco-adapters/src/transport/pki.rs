@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::digest;
 use jaco_core::cluster::keys::CERTIFICATE_LIFETIME;
 use jaco_core::hash::hex;
+pub use jaco_core::ports::PkiError;
 use jaco_core::time::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
@@ -22,14 +23,6 @@ const CA_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
 const HEADER: &str = "-----BEGIN CERTIFICATE-----";
 /// Certificates are valid from a little before now, for hosts whose clocks differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
-
-/// A certificate or key that cannot be made, read or trusted.
-#[derive(Debug, thiserror::Error)]
-#[error("{what}: {reason}")]
-pub struct PkiError {
-    what: &'static str,
-    reason: String,
-}
 
 fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> PkiError {
     move |error| PkiError {

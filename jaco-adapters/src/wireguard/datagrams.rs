@@ -79,9 +79,10 @@ impl Datagrams {
         while !rest.is_empty() {
             let (run, after) = rest.split_at(run_length(rest));
             rest = after;
-            let sent = match self.in_runs && run.len() > 1 {
-                true => self.send_run(run).await,
-                false => self.send_each(run).await,
+            let sent = if self.in_runs && run.len() > 1 {
+                self.send_run(run).await
+            } else {
+                self.send_each(run).await
             };
             // Who is not reached for now is sent to again by the flows and the protocol.
             if let Err(error) = sent {

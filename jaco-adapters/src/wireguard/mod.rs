@@ -128,9 +128,10 @@ impl Mesh for WireGuardMesh {
             None => return Err(HostError::Failed("the mesh is not up".to_owned())),
         }
         state.endpoints.insert(peer.key, peer.endpoint);
-        match moved {
-            true => link::fit(&Links::open()?, INTERFACE, state.peers()).await,
-            false => Ok(()),
+        if moved {
+            link::fit(&Links::open()?, INTERFACE, state.peers()).await
+        } else {
+            Ok(())
         }
     }
 

@@ -221,9 +221,10 @@ fn an_upstream_that_does_not_keep_letters_is_asked_once_more() {
 fn an_upstream_that_finds_names_only_as_they_were_written_is_asked_so() {
     let upstream = Upstream::answering(|question, _| {
         let name = question.queries[0].name.to_ascii();
-        match name.starts_with("a-name-that-somebody-wrote") {
-            true => vec![found(question, [192, 0, 2, 1], 0)],
-            false => vec![absent(question, ResponseCode::NXDomain, 0)],
+        if name.starts_with("a-name-that-somebody-wrote") {
+            vec![found(question, [192, 0, 2, 1], 0)]
+        } else {
+            vec![absent(question, ResponseCode::NXDomain, 0)]
         }
     });
     let rig = Rig::new(&[upstream.address]);
@@ -243,9 +244,10 @@ fn a_forged_answer_in_other_letters_is_not_believed() {
         let mut bare = empty(question, ResponseCode::NXDomain);
         bare.queries.clear();
         let honest = found(question, [192, 0, 2, 1], 60);
-        match question.queries[0].name.eq_case(&blind.queries[0].name) {
-            true => vec![honest],
-            false => vec![bare, found(&blind, [6, 6, 6, 6], 60), honest],
+        if question.queries[0].name.eq_case(&blind.queries[0].name) {
+            vec![honest]
+        } else {
+            vec![bare, found(&blind, [6, 6, 6, 6], 60), honest]
         }
     });
     let rig = Rig::new(&[upstream.address]);
@@ -314,9 +316,10 @@ fn names_of_replicas_never_leave_the_node() {
 fn one_container_does_not_use_up_the_forwarder() {
     let upstream = Upstream::answering(|question, _| {
         let name = question.queries[0].name.to_ascii();
-        match name.starts_with("stuck") {
-            true => Vec::new(),
-            false => vec![found(question, [192, 0, 2, 1], 60)],
+        if name.starts_with("stuck") {
+            Vec::new()
+        } else {
+            vec![found(question, [192, 0, 2, 1], 60)]
         }
     });
     let rig = Rig::of(
@@ -362,9 +365,12 @@ fn a_question_that_many_ask_at_once_is_on_its_way_once() {
 
 #[test]
 fn a_server_from_before_edns_is_asked_without_it() {
-    let upstream = Upstream::answering(|question, _| match question.edns.is_some() {
-        true => vec![empty(question, ResponseCode::FormErr)],
-        false => vec![found(question, [192, 0, 2, 1], 60)],
+    let upstream = Upstream::answering(|question, _| {
+        if question.edns.is_some() {
+            vec![empty(question, ResponseCode::FormErr)]
+        } else {
+            vec![found(question, [192, 0, 2, 1], 60)]
+        }
     });
     let rig = Rig::new(&[upstream.address]);
     let asked = with_edns(question("old.example.com", A), 1_232);

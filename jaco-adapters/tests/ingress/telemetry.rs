@@ -185,9 +185,10 @@ fn answers_are_counted_by_route_and_status_over_changes_of_the_table() {
     let metrics = Metrics::new();
     metrics.add(rig.ingress.collector());
     let upstream = Upstream::answering(|request| {
-        Some(match request.first().contains("missing") {
-            true => "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".to_owned(),
-            false => ok("one"),
+        Some(if request.first().contains("missing") {
+            "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".to_owned()
+        } else {
+            ok("one")
         })
     });
     rig.route("a.test", "/api", &[&upstream]);

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use jaco_bin::daemon::lifecycle::{Args, Failure, run};
+use jaco_bin::daemon::lifecycle::{Args, DaemonError, run};
 use jaco_core::error::ErrorCode;
 
 /// ADR 0013.
@@ -13,7 +13,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     match run(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Config(report)) => {
+        Err(DaemonError::Config(report)) => {
             for violation in &report.violations {
                 let place = violation
                     .span
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
             eprintln!("hint: {}", ErrorCode::ConfigInvalid.hint());
             ExitCode::from(2)
         }
-        Err(Failure::Run(error)) => {
+        Err(DaemonError::Run(error)) => {
             eprintln!("Error: {error:#}");
             ExitCode::FAILURE
         }

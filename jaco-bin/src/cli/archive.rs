@@ -167,9 +167,10 @@ impl Saved {
                 (Some(path.to_owned()), Box::new(file))
             }
         };
-        let output = match is_compressed {
-            true => ArchiveOutput::Plain(output),
-            false => ArchiveOutput::Compressing(GzEncoder::new(output, Compression::fast())),
+        let output = if is_compressed {
+            ArchiveOutput::Plain(output)
+        } else {
+            ArchiveOutput::Compressing(GzEncoder::new(output, Compression::fast()))
         };
         Ok(Self { path, output })
     }

@@ -119,9 +119,10 @@ impl Contexts {
         }
         let is_first = self.list()?.contexts.is_empty();
         self.write(name, remote)?;
-        match is_first {
-            true => self.set_current(name),
-            false => Ok(()),
+        if is_first {
+            self.set_current(name)
+        } else {
+            Ok(())
         }
     }
 

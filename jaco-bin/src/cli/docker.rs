@@ -20,9 +20,10 @@ pub(super) fn build(build: &Build, name: &str) -> Result<(), Failure> {
     docker.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
     for (key, value) in &build.args {
         // Without a value, the builder takes that of its environment.
-        let argument = match value.is_empty() {
-            true => key.clone(),
-            false => format!("{key}={value}"),
+        let argument = if value.is_empty() {
+            key.clone()
+        } else {
+            format!("{key}={value}")
         };
         docker.args(["--build-arg", &argument]);
     }
@@ -50,9 +51,10 @@ pub(super) fn build(build: &Build, name: &str) -> Result<(), Failure> {
         docker.args(["--file", "-"]).stdin(Stdio::piped());
     } else if let Some(file) = &build.dockerfile {
         let is_below = !file.starts_with('/') && !build.context.contains("://");
-        let file = match is_below {
-            true => format!("{}/{file}", build.context),
-            false => file.clone(),
+        let file = if is_below {
+            format!("{}/{file}", build.context)
+        } else {
+            file.clone()
         };
         docker.args(["--file", &file]);
     }
@@ -109,9 +111,10 @@ pub(super) fn save(name: &str) -> Result<Box<dyn Archive>, Failure> {
         drop(stdout);
         let status = child.wait()?;
         copied?;
-        match status.success() {
-            true => Ok(()),
-            false => Err(io::Error::other("`docker save` failed: see above")),
+        if status.success() {
+            Ok(())
+        } else {
+            Err(io::Error::other("`docker save` failed: see above"))
         }
     }))
 }
@@ -127,16 +130,15 @@ fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
         let _ = io::Write::write_all(&mut stdin, input.as_bytes());
     }
     let status = child.wait().map_err(|error| missing(&error))?;
-    match status.success() {
-        true => Ok(()),
-        false => {
-            let command = docker
-                .get_args()
-                .next()
-                .unwrap_or_default()
-                .to_string_lossy();
-            Err(failed(format!("`docker {command}` failed: see above")))
-        }
+    if status.success() {
+        Ok(())
+    } else {
+        let command = docker
+            .get_args()
+            .next()
+            .unwrap_or_default()
+            .to_string_lossy();
+        Err(failed(format!("`docker {command}` failed: see above")))
     }
 }
 

@@ -101,20 +101,19 @@ fn with_compose(
         .or(discovered.split_first())
         .expect("one is there");
     let from_stdin = first == Path::new("-");
-    let compose = match from_stdin {
-        true => {
-            let mut bytes = Vec::new();
-            let text = std::io::stdin()
-                .take(MAX_MANIFEST as u64 + 1)
-                .read_to_end(&mut bytes)
-                .and_then(|_| decode_text(bytes).map_err(std::io::Error::other))
-                .map_err(|error| exit::file("read", Path::new("-"), &error))?;
-            Source {
-                name: "-".to_owned(),
-                text,
-            }
+    let compose = if from_stdin {
+        let mut bytes = Vec::new();
+        let text = std::io::stdin()
+            .take(MAX_MANIFEST as u64 + 1)
+            .read_to_end(&mut bytes)
+            .and_then(|_| decode_text(bytes).map_err(std::io::Error::other))
+            .map_err(|error| exit::file("read", Path::new("-"), &error))?;
+        Source {
+            name: "-".to_owned(),
+            text,
         }
-        false => source(first)?,
+    } else {
+        source(first)?
     };
     let overrides = others.iter().map(|path| source(path));
     Ok(Manifests {
@@ -202,9 +201,10 @@ fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Failure> {
         paths.find(|path| path.is_file())
     };
     let found = first(&COMPOSE_NAMES.map(str::to_owned)).ok_or_else(|| {
-        let place = match dir.as_os_str().is_empty() {
-            true => "this directory".to_owned(),
-            false => dir.display().to_string(),
+        let place = if dir.as_os_str().is_empty() {
+            "this directory".to_owned()
+        } else {
+            dir.display().to_string()
         };
         let names = COMPOSE_NAMES.join(", ");
         let message = format!("there is no compose file in {place}: looked for {names}");

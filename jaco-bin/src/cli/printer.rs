@@ -179,9 +179,12 @@ fn arranged(
     }
     table.set_header(header);
     for row in rows {
-        table.add_row(row.into_iter().map(|cell| match cell.is_empty() {
-            true => "-".to_owned(),
-            false => plain(&cell),
+        table.add_row(row.into_iter().map(|cell| {
+            if cell.is_empty() {
+                "-".to_owned()
+            } else {
+                plain(&cell)
+            }
         }));
     }
     for column in table.column_iter_mut() {

@@ -18,6 +18,7 @@ use jaco_core::backoff::Backoff;
 use jaco_core::cluster::keys::state_keys_in;
 use jaco_core::context::{self, Access, Named, Remote, Target};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::ports::Keyring;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::{Clock, Ids};
 use jaco_core::time::Timestamp;
@@ -308,9 +309,10 @@ where
             return Err(unknown.unwrap_or(error).into());
         }
         if !has_told {
-            match is_elsewhere {
-                true => eprintln!("{error}; retrying with another node"),
-                false => eprintln!("no leader, retrying"),
+            if is_elsewhere {
+                eprintln!("{error}; retrying with another node");
+            } else {
+                eprintln!("no leader, retrying");
             }
             has_told = true;
         }

@@ -67,9 +67,12 @@ impl Endpoints {
     }
 
     fn at(address: IpAddr, config: &Config) -> Self {
-        let listener = |wanted: SocketAddr| match wanted.ip().is_unspecified() {
-            true => SocketAddr::new(address, wanted.port()),
-            false => wanted,
+        let listener = |wanted: SocketAddr| {
+            if wanted.ip().is_unspecified() {
+                SocketAddr::new(address, wanted.port())
+            } else {
+                wanted
+            }
         };
         let listen = listener(config.listen);
         let advertise = config.advertise.clone();

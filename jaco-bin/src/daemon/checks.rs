@@ -8,20 +8,41 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::node::checks::{self, Check, CheckOutcome, Tables};
+use jaco_core::node::firewall::LocalFirewallInputs;
 use jaco_core::node::{bridges, mesh};
-use jaco_core::ports::{HostError, Probe, SelfCheck};
+use jaco_core::ports::{
+    BridgeNetworks, Firewall, HostError, HostNetwork, Mesh, Probe, RuntimeError, SelfCheck,
+};
 use jaco_core::view::check::CheckRow;
 
-use super::member::Member;
+use super::member::LocalMember;
+use super::services::hosts::Hosts;
+use super::signals::Signals;
 use super::wiring;
 
 /// How often, and at what interval, the host's tables are compared before a difference is reported.
 const TABLE_CHECKS: u32 = 10;
 const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The reason why the host's tables could not be read.
+#[derive(Debug, thiserror::Error)]
+enum ObserveError {
+    #[error(transparent)]
+    Host(#[from] HostError),
+    #[error(transparent)]
+    Engine(#[from] RuntimeError),
+}
+
 /// Checks one member's network.
 pub(super) struct MemberChecks {
-    pub(super) member: Arc<Member>,
+    pub(super) member: LocalMember,
+    pub(super) configured: LocalFirewallInputs,
+    pub(super) bridges: Arc<dyn BridgeNetworks>,
+    pub(super) mesh: Arc<dyn Mesh>,
+    pub(super) host: Arc<dyn HostNetwork>,
+    pub(super) firewall: Arc<dyn Firewall>,
+    pub(super) hosts: Arc<Hosts>,
+    pub(super) signals: Arc<Signals>,
     pub(super) probe: Arc<dyn Probe>,
 }
 
@@ -80,7 +101,11 @@ impl MemberChecks {
                 };
                 echoed.map_or_else(failed, |()| CheckOutcome::Fine)
             }
-            Check::Isolation => match self.member.isolation_ready().await {
+            Check::Isolation => match self
+                .signals
+                .isolation_ready(self.member.state().index)
+                .await
+            {
                 Ok(()) => CheckOutcome::Fine,
                 Err(error) => CheckOutcome::Failed(error.to_string()),
             },
@@ -95,30 +120,29 @@ impl MemberChecks {
             seen = match self.differences().await {
                 Ok(differences) if differences.is_empty() => return CheckOutcome::Fine,
                 Ok(differences) => CheckOutcome::Failed(differences.join("; ")),
-                Err(reason) => CheckOutcome::Failed(reason),
+                Err(reason) => CheckOutcome::Failed(reason.to_string()),
             };
             tokio::time::sleep(TABLE_CHECK_INTERVAL).await;
         }
         seen
     }
 
-    async fn differences(&self) -> Result<Vec<String>, String> {
+    async fn differences(&self) -> Result<Vec<String>, ObserveError> {
         let member = &self.member;
         let state = member.consensus.snapshot();
-        let hosts = member.hosts.addresses(&state).await;
-        let failed = |error: HostError| error.to_string();
-        let bridges = member.bridges.observe(&member.cluster).await;
+        let hosts = self.hosts.addresses(&state).await;
+        let bridges = self.bridges.observe(&member.cluster).await;
         let found = Tables {
-            peers: member.mesh.observe().await.map_err(failed)?,
-            routes: member.host.routes().await.map_err(failed)?,
-            bridges: bridges.map_err(|error| error.to_string())?,
-            ruleset: member.firewall.observe().await.map_err(failed)?,
+            peers: self.mesh.observe().await?,
+            routes: self.host.routes().await?,
+            bridges: bridges?,
+            ruleset: self.firewall.observe().await?,
         };
         let resolve = |host: &str| hosts.get(host).copied();
         Ok(checks::differences(
             &state,
             &member.name,
-            &member.local_rules(),
+            &member.local_rules(&self.configured),
             resolve,
             &found,
         ))

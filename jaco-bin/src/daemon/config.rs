@@ -16,7 +16,7 @@ use jaco_core::error::{Error, ErrorCode, Report, Span, Violation};
 use jaco_core::images::pruning;
 use jaco_core::manifest::settings::{self, Setting};
 use jaco_core::node::blocks::Block;
-use jaco_core::node::firewall::Local;
+use jaco_core::node::firewall::LocalFirewallInputs;
 use jaco_core::node::forward::{self, Upstreams};
 use jaco_core::node::trust::TrustedPeers;
 use jaco_core::node::workloads::Workloads;
@@ -74,7 +74,7 @@ pub struct Config {
     /// Who reaches the API and raft besides members and private networks.
     pub control_plane_allow: Vec<Block>,
     /// When images go that nothing needs.
-    pub images: pruning::Settings,
+    pub images: pruning::PruneSettings,
     pub audit_retention: usize,
     pub log_level: String,
     /// Where Prometheus finds what is measured; nowhere by default.
@@ -87,7 +87,7 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub struct Acme {
     /// What certificates are ordered with.
-    pub settings: certs::Settings,
+    pub settings: certs::CertSettings,
     /// A file with further roots for the CA's own certificate.
     pub root: Option<PathBuf>,
     /// The account at the CA that new ones are bound to.
@@ -96,8 +96,8 @@ pub struct Acme {
 
 impl Config {
     /// What the packet filter does on this node alone.
-    pub fn local_rules(&self) -> Local {
-        Local {
+    pub fn local_rules(&self) -> LocalFirewallInputs {
+        LocalFirewallInputs {
             deny: self.isolation_deny.clone(),
             control_ports: vec![self.listen.port(), self.cluster.port()],
             allow: self.control_plane_allow.clone(),
@@ -107,7 +107,7 @@ impl Config {
 
 /// What the environment adds (spec 11), so that reading it stays in one place.
 #[derive(Clone, Debug, Default)]
-pub struct Environment {
+pub struct HostEnvironment {
     pub data_dir: Option<PathBuf>,
     pub log_level: Option<String>,
     pub collector: Option<String>,
@@ -122,7 +122,7 @@ pub struct Environment {
 ///
 /// # Errors
 /// Every violation, each `config_invalid`.
-pub fn load(path: Option<&Path>, environment: &Environment) -> Result<Config, Report> {
+pub fn load(path: Option<&Path>, environment: &HostEnvironment) -> Result<Config, Report> {
     let text = match std::fs::read_to_string(path.unwrap_or(Path::new(DEFAULT_PATH))) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && path.is_none() => {
@@ -143,7 +143,7 @@ pub fn load(path: Option<&Path>, environment: &Environment) -> Result<Config, Re
 ///
 /// # Errors
 /// Every violation, each `config_invalid`, in file order.
-pub fn parse(text: &str, environment: &Environment) -> Result<Config, Report> {
+pub fn parse(text: &str, environment: &HostEnvironment) -> Result<Config, Report> {
     let (settings, mut report) = settings::read(text, FILE);
     for violation in &mut report.violations {
         violation.code = ErrorCode::ConfigInvalid;
@@ -176,7 +176,7 @@ pub fn parse(text: &str, environment: &Environment) -> Result<Config, Report> {
 }
 
 /// `None` when a value is wrong; every wrong one is in `errors`.
-fn check(file: File, environment: &Environment, errors: &mut Vec<Error>) -> Option<Config> {
+fn check(file: File, environment: &HostEnvironment, errors: &mut Vec<Error>) -> Option<Config> {
     let mut noted = |error: Error| errors.push(error);
     let acme = acme(&file).map_err(&mut noted).ok();
     let listen = address("listen_addr", &file.listen_addr);
@@ -237,7 +237,7 @@ fn check(file: File, environment: &Environment, errors: &mut Vec<Error>) -> Opti
     for (key, message) in file.workloads.violations() {
         noted(invalid(key, message));
     }
-    let isolation_deny = Local::read_deny(&file.isolation.deny);
+    let isolation_deny = LocalFirewallInputs::read_deny(&file.isolation.deny);
     let isolation_deny = isolation_deny.map_err(|message| invalid("isolation.deny", message));
     let isolation_deny = isolation_deny.map_err(&mut noted).ok();
     let control_plane_allow = allowed(&file.control_plane.allow).map_err(&mut noted).ok();
@@ -311,7 +311,7 @@ fn acme(file: &File) -> Result<Acme, Error> {
     }
     let skip_staging = file.acme_skip_staging;
     Ok(Acme {
-        settings: certs::Settings::new(file.acme_enabled, ca, mail, skip_staging),
+        settings: certs::CertSettings::new(file.acme_enabled, ca, mail, skip_staging),
         root: Some(file.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty()),
         bound_to: file.acme_eab.clone(),
     })
@@ -353,7 +353,7 @@ fn allowed(list: &[String]) -> Result<Vec<Block>, Error> {
 }
 
 /// Images are kept for an hour at least, and for the whole disk at most.
-fn images(images: &file::Images) -> Result<pruning::Settings, Error> {
+fn images(images: &file::ImagesSection) -> Result<pruning::PruneSettings, Error> {
     let in_units = |suffix, unit: u64| {
         let number = images.keep.strip_suffix(suffix)?.parse::<u64>().ok()?;
         number.checked_mul(unit)
@@ -371,7 +371,7 @@ fn images(images: &file::Images) -> Result<pruning::Settings, Error> {
             let message = format!("\"{}\" is not a percentage like 80%", images.disk);
             invalid("images.disk", message)
         })?;
-    Ok(pruning::Settings {
+    Ok(pruning::PruneSettings {
         keep: Duration::from_secs(keep),
         disk,
     })
@@ -401,7 +401,7 @@ fn status_interval(value: &Value) -> Result<Duration, Error> {
 }
 
 /// `forwarder_timeout` is the Go version's name, with its rules: any unit, and zero for unset.
-fn dns_timeout(dns: &file::Dns) -> Result<Duration, Error> {
+fn dns_timeout(dns: &file::DnsSection) -> Result<Duration, Error> {
     let value = &dns.forwarder_timeout;
     match duration(value) {
         Some(Duration::ZERO) => seconds("dns.timeout", &dns.timeout),

@@ -1,4 +1,4 @@
-//! When a daemon ends by itself: its node was removed, or its log failed (spec 04).
+//! When a daemon ends by itself: its node was removed, its log failed, or a loop crashed.
 
 use std::os::unix::process::CommandExt;
 use std::sync::Arc;
@@ -7,19 +7,32 @@ use std::time::Duration;
 use futures::future::join_all;
 use jaco_core::cluster::{ClusterState, members};
 use jaco_core::node::firewall::Ruleset;
+use jaco_core::ports::{ContainerRuntime, Firewall, MemberLog};
 
-use super::member::Member;
-use super::wiring::{NodeKeys, RaftConsensus, is_managed};
+use super::member::LocalMember;
+use super::services::bridges::BridgeService;
+use super::services::keys::KeyService;
+use super::wiring::{is_managed, manager};
 
 /// How often a node that hears of no leader asks the others whether it is still a member.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
+/// The exit code after a loop has crashed: `EX_SOFTWARE` of sysexits.h.
+const CRASH_EXIT_CODE: i32 = 70;
+
+/// The parts of a node that are cleaned up when it is removed.
+pub(super) struct Teardown {
+    pub(super) runtime: Arc<dyn ContainerRuntime>,
+    pub(super) bridges: Arc<BridgeService>,
+    pub(super) firewall: Arc<dyn Firewall>,
+    pub(super) keys: Arc<KeyService>,
+}
 
 /// Waits for this node's removal from the cluster. Then stops its containers, deletes its keys and
 /// its copy of the state, and restarts the daemon, uninitialized.
 pub(super) async fn when_removed(
-    member: Arc<Member>,
-    consensus: Arc<RaftConsensus>,
-    keys: Arc<NodeKeys>,
+    member: LocalMember,
+    consensus: Arc<dyn MemberLog>,
+    node: Teardown,
 ) {
     let mut was_member = false;
     loop {
@@ -31,7 +44,8 @@ pub(super) async fn when_removed(
         was_member |= is_member;
         let news = member.consensus.applied_after(state.index);
         let is_silent = tokio::time::timeout(ASK_INTERVAL, news).await.is_err();
-        if is_silent && !consensus.hears_leader() && is_refused(&member, &consensus, &state).await {
+        if is_silent && !consensus.hears_leader() && is_refused(&member, &*consensus, &state).await
+        {
             break;
         }
     }
@@ -41,32 +55,22 @@ pub(super) async fn when_removed(
     );
     // The others remove it from the raft group once it has this entry. Answer them first.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for container in member
+    for container in node
         .runtime
         .observe(&member.cluster)
         .await
         .unwrap_or_default()
     {
-        let _ = member.runtime.remove(&container.id).await;
+        let _ = node.runtime.remove(&container.id).await;
     }
-    for bridge in member
-        .bridges
-        .observe(&member.cluster)
-        .await
-        .unwrap_or_default()
-    {
-        let _ = member.bridges.remove(&bridge.engine_name).await;
-    }
-    if let Err(error) = member.host.ensure_engine_rules(&[]).await {
-        tracing::warn!(subsystem = "network", %error, "take the rules out of the engine's chains");
-    }
+    node.bridges.remove_all().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), member.consensus.shutdown()).await;
-    if let Err(error) = keys.leave() {
+    if let Err(error) = node.keys.leave() {
         tracing::error!(subsystem = "cluster", %error, "delete the membership");
     }
     // Last, because the driver would repair it. The leader of a cluster that this node joins next
     // must reach its control plane.
-    if let Err(error) = member.firewall.replace(&Ruleset::default()).await {
+    if let Err(error) = node.firewall.replace(&Ruleset::default()).await {
         tracing::warn!(subsystem = "firewall", %error, "empty the table");
     }
     restart();
@@ -74,17 +78,25 @@ pub(super) async fn when_removed(
 
 /// Whether the others have removed this node while it was cut off. It is not sent the entry that
 /// says so any more.
-async fn is_refused(member: &Member, consensus: &RaftConsensus, state: &ClusterState) -> bool {
-    let peers = consensus.peers();
+async fn is_refused(member: &LocalMember, consensus: &dyn MemberLog, state: &ClusterState) -> bool {
     let others = state.nodes.values().filter(|it| it.name != member.name);
-    let asked = others.map(|other| peers.is_revoked_by(&other.cluster_address));
+    let asked = others.map(|other| consensus.is_revoked_by(&other.cluster_address));
     let answers = join_all(asked).await;
     let refused_by = answers.iter().filter(|is_refused| **is_refused).count();
     members::was_removed(answers.len(), refused_by)
 }
 
+/// Restarts the daemon after a loop has crashed. A service manager must start the new process,
+/// because only it can pass on the ingress's sockets.
+pub(super) fn restart_after_crash() -> ! {
+    if manager::is_present() {
+        std::process::exit(CRASH_EXIT_CODE);
+    }
+    restart();
+}
+
 /// Replaces this process by a new daemon, or has the service manager do it.
-pub(super) fn restart() {
+pub(super) fn restart() -> ! {
     if is_managed() {
         std::process::exit(0);
     }
@@ -100,7 +112,7 @@ pub(super) fn restart() {
 
 /// Ends the daemon when its log fails: a member must not continue with a state that does not follow
 /// the log. The service manager starts it again.
-pub(super) async fn when_log_fails(consensus: Arc<RaftConsensus>) {
+pub(super) async fn when_log_fails(consensus: Arc<dyn MemberLog>) {
     let reason = consensus.ended().await;
     tracing::error!(
         subsystem = "raft",

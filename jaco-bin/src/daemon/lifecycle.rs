@@ -15,7 +15,8 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use super::config::{self, Config};
 use super::control_plane::Daemon;
-use super::wiring::manager;
+use super::supervisor::Supervisor;
+use super::wiring::{SystemClock, manager};
 use super::{exit, identity, stalled, wiring};
 
 /// The JACO daemon, which runs on every node of a cluster.
@@ -34,7 +35,7 @@ pub struct Args {
 }
 
 /// How `main` ends.
-pub enum Failure {
+pub enum DaemonError {
     /// The configuration breaks its schema.
     Config(Report),
     /// The daemon could not run.
@@ -45,33 +46,42 @@ pub enum Failure {
 ///
 /// # Errors
 /// When the configuration is wrong, or something that it needs cannot be had.
-pub fn run(args: &Args) -> Result<(), Failure> {
+pub fn run(args: &Args) -> Result<(), DaemonError> {
     let mut environment = wiring::environment();
     if args.log_level.is_some() {
         environment.log_level.clone_from(&args.log_level);
     }
-    let config = config::load(args.config.as_deref(), &environment).map_err(Failure::Config)?;
+    let config = config::load(args.config.as_deref(), &environment).map_err(DaemonError::Config)?;
     if args.check_config {
         println!("configuration is valid");
         return Ok(());
     }
     // Before there is another thread: it changes the environment.
     wiring::take_inherited_sockets();
-    let spans = wiring::spans(&config).map_err(Failure::Run)?;
+    let spans = wiring::spans(&config).map_err(DaemonError::Run)?;
     start_logging(&config.log_level, spans.as_ref());
     wiring::harden();
     wiring::use_small_pages();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Run(error.into()))?;
+        .map_err(|error| DaemonError::Run(error.into()))?;
     let served = runtime.block_on(serve(Arc::new(config)));
     // A file server that hangs does not keep the next daemon waiting.
     runtime.shutdown_timeout(LAST_FILES_TIMEOUT);
     if let Some(spans) = spans {
         spans.finish();
     }
-    served.map_err(Failure::Run)
+    if served.map_err(DaemonError::Run)? == StopReason::LoopCrashed {
+        exit::restart_after_crash();
+    }
+    Ok(())
+}
+
+#[derive(PartialEq, Eq)]
+enum StopReason {
+    Signal,
+    LoopCrashed,
 }
 
 /// Logs to the journal with fields, to a terminal as text, and else as JSON.
@@ -89,12 +99,11 @@ fn start_logging(level: &str, spans: Option<&wiring::Spans>) {
         return registry.with(journal.with_filter(filter)).init();
     }
     let text = fmt::layer().with_target(false).with_writer(std::io::stderr);
-    match std::io::IsTerminal::is_terminal(&std::io::stderr()) {
-        true => registry.with(text.with_filter(filter)).init(),
-        false => {
-            let json = text.json().flatten_event(true);
-            registry.with(json.with_filter(filter)).init();
-        }
+    if std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        registry.with(text.with_filter(filter)).init();
+    } else {
+        let json = text.json().flatten_event(true);
+        registry.with(json.with_filter(filter)).init();
     }
 }
 
@@ -103,9 +112,10 @@ const LAST_FILES_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long requests in flight may take when the daemon stops. A service manager waits 90 s.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
 
-async fn serve(config: Arc<Config>) -> anyhow::Result<()> {
+async fn serve(config: Arc<Config>) -> anyhow::Result<StopReason> {
     identity::prepare(&config).with_context(|| format!("prepare {}", config.data_dir.display()))?;
-    let daemon = Daemon::new(Arc::clone(&config));
+    let supervisor = Supervisor::new(&config.data_dir, Arc::new(SystemClock));
+    let daemon = Daemon::new(Arc::clone(&config), Arc::clone(&supervisor));
     let mut is_stalled = false;
     if identity::exists(&config) {
         let file = config.state_key.display();
@@ -122,7 +132,7 @@ async fn serve(config: Arc<Config>) -> anyhow::Result<()> {
             }
             Err(error) => {
                 daemon.stall(error);
-                stalled::begin(&config, &identity, &state_keys).await;
+                stalled::begin(&supervisor, &config, &identity, &state_keys).await;
                 is_stalled = true;
             }
         }
@@ -132,25 +142,30 @@ async fn serve(config: Arc<Config>) -> anyhow::Result<()> {
             "this node is not part of a cluster yet"
         );
     }
-    let socket = wiring::serve_local(&config, Arc::clone(&daemon) as Arc<dyn ControlPlane>).await?;
-    tokio::spawn(manager::keep_alive());
-    let member = daemon.member();
+    let socket = wiring::serve_local(
+        &supervisor,
+        &config,
+        Arc::clone(&daemon) as Arc<dyn ControlPlane>,
+    )
+    .await?;
+    let member = daemon.membership();
     tokio::spawn(async move {
         // The start of a member has succeeded once its containers are isolated (spec 11).
         if let Some(member) = member {
-            member.is_isolated().await;
+            member.signals.is_isolated().await;
         }
         manager::ready();
     });
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+    let reason = tokio::select! {
+        _ = terminate.recv() => StopReason::Signal,
+        _ = interrupt.recv() => StopReason::Signal,
+        () = supervisor.until_restart(manager::feed_watchdog) => StopReason::LoopCrashed,
         () = stalled::until_room(&config), if is_stalled => exit::restart(),
-    }
+    };
     tracing::info!(subsystem = "cluster", "stopping; containers go on");
-    if let Some(member) = daemon.member() {
+    if let Some(member) = daemon.membership() {
         let continued = member.volumes.end_pauses();
         let _ = tokio::time::timeout(Duration::from_secs(5), continued).await;
         member.ingress.leave(SHUTDOWN_GRACE).await;
@@ -159,5 +174,5 @@ async fn serve(config: Arc<Config>) -> anyhow::Result<()> {
     if let Some(socket) = socket {
         let _ = std::fs::remove_file(socket);
     }
-    Ok(())
+    Ok(reason)
 }

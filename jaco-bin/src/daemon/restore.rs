@@ -176,14 +176,13 @@ fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error>
     let own = own.map_err(|error| unreadable("state_key", &error))?;
     let path = config.state_key.display();
     let Some(named) = named else {
-        return match own.is_empty() {
-            false => Ok(own),
-            true => {
-                let message = format!(
-                    "{path} is missing: name the copy of the cluster's state key with --state-key"
-                );
-                Err(unreadable("state_key", &message))
-            }
+        return if own.is_empty() {
+            let message = format!(
+                "{path} is missing: name the copy of the cluster's state key with --state-key"
+            );
+            Err(unreadable("state_key", &message))
+        } else {
+            Ok(own)
         };
     };
     let named_keys = read_state_keys(named)?;

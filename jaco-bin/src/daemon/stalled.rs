@@ -11,17 +11,24 @@ use jaco_core::access::Author;
 use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::ports::{Consensus, ConsensusError};
+use jaco_core::ports::{Clock, Consensus, ConsensusError};
 
 use super::config::Config;
 use super::identity::{Identity, StateKeys};
+use super::services::blobs;
+use super::supervisor::Supervisor;
 use super::{drive, wiring};
 
 /// How often a full disk is checked.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Serves what this member served, as far as it can read it.
-pub(super) async fn begin(config: &Arc<Config>, identity: &Identity, state_keys: &StateKeys) {
+pub(super) async fn begin(
+    supervisor: &Arc<Supervisor>,
+    config: &Arc<Config>,
+    identity: &Identity,
+    state_keys: &StateKeys,
+) {
     tracing::error!(
         subsystem = "cluster",
         "cannot write to the data directory: this node stays out of the cluster until it can"
@@ -34,13 +41,21 @@ pub(super) async fn begin(config: &Arc<Config>, identity: &Identity, state_keys:
         }
     };
     // They may be what has filled it.
-    if let Err(error) = wiring::drop_contents(config, state_keys, &state).await {
+    let pruned = async {
+        blobs::prune(
+            &wiring::blob_store(config, state_keys)?,
+            &state,
+            wiring::SystemClock.now(),
+        )
+        .await
+    };
+    if let Err(error) = pruned.await {
         tracing::warn!(subsystem = "cluster", %error, "delete contents that nothing names");
     }
     let last = Arc::new(LastState(Arc::new(state)));
     let link = wiring::from_last_state(identity, state_keys, last);
-    match link.and_then(|link| wiring::member(config, identity, &link)) {
-        Ok(member) => drive::start_front_ends(&member),
+    match link.and_then(|link| wiring::node_components(config, identity, &link)) {
+        Ok(node) => drive::start_front_ends(supervisor, &node),
         Err(error) => {
             let error = format!("{error:#}");
             tracing::error!(subsystem = "ingress", error, "visitors cannot be served");

@@ -11,6 +11,7 @@ pub mod postgres;
 pub mod releases;
 pub mod replaced;
 pub mod ssh;
+pub mod traffic;
 pub mod transcript;
 
 use std::collections::BTreeMap;

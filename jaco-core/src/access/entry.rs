@@ -134,12 +134,13 @@ impl EntryCaller {
 
     /// What a revision is let in with. Entries without an author said nothing of that.
     pub(crate) fn granted(&self) -> Granted {
-        match self.is_named {
-            true => Granted {
+        if self.is_named {
+            Granted {
                 host: self.rights.allow_host,
                 privileged: self.rights.allow_privileged,
-            },
-            false => Granted::default(),
+            }
+        } else {
+            Granted::default()
         }
     }
 }

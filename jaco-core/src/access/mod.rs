@@ -125,9 +125,10 @@ impl Caller {
     /// # Errors
     /// `permission_denied`.
     pub fn require_all(&self, state: &ClusterState) -> Result<(), Error> {
-        match self.rights.may_deploy_all() {
-            true => Ok(()),
-            false => Err(denied(state, &self.identity, Role::Deploy, None)),
+        if self.rights.may_deploy_all() {
+            Ok(())
+        } else {
+            Err(denied(state, &self.identity, Role::Deploy, None))
         }
     }
 }
@@ -155,8 +156,9 @@ pub(crate) fn denied(
         Some(deployment) => error.with("deployment", deployment),
         None => error,
     };
-    match holders.is_empty() {
-        true => error.with("holders", "the unix socket of each node"),
-        false => error.with("holders", holders.join(", ")),
+    if holders.is_empty() {
+        error.with("holders", "the unix socket of each node")
+    } else {
+        error.with("holders", holders.join(", "))
     }
 }

@@ -71,9 +71,10 @@ pub struct Scope {
 impl Scope {
     /// A network of a deployment.
     pub fn new(deployment: &DeploymentName, network: &NetworkName) -> Self {
-        let owner = match network.is_shared() {
-            true => DeploymentName::new(""),
-            false => deployment.clone(),
+        let owner = if network.is_shared() {
+            DeploymentName::new("")
+        } else {
+            deployment.clone()
         };
         Self {
             deployment: owner,
@@ -84,9 +85,10 @@ impl Scope {
     /// Reads `<deployment>/<network>`.
     pub fn parse(text: &str) -> Option<Self> {
         let is_shared = NetworkName::from(text).is_shared();
-        let (deployment, network) = match is_shared {
-            true => ("", text),
-            false => text.split_once('/')?,
+        let (deployment, network) = if is_shared {
+            ("", text)
+        } else {
+            text.split_once('/')?
         };
         Some(Self::new(&deployment.into(), &network.into()))
     }
@@ -94,9 +96,10 @@ impl Scope {
 
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.network.is_shared() {
-            true => self.network.fmt(f),
-            false => write!(f, "{}/{}", self.deployment, self.network),
+        if self.network.is_shared() {
+            self.network.fmt(f)
+        } else {
+            write!(f, "{}/{}", self.deployment, self.network)
         }
     }
 }

@@ -40,9 +40,10 @@ pub fn sans(
         return invalid("hostname", format!("\"{name}\" is not a hostname"));
     }
     let from = joiner.from.map(|from| from.to_canonical().to_string());
-    let sans: Vec<String> = match token.sans.is_empty() {
-        true => from.into_iter().collect(),
-        false => token.sans.clone(),
+    let sans: Vec<String> = if token.sans.is_empty() {
+        from.into_iter().collect()
+    } else {
+        token.sans.clone()
     };
     let is_others = |san: &&String| {
         let mut members = state.nodes.values();

@@ -259,9 +259,10 @@ impl Receiver {
     /// Notes that it took a message, or why not.
     pub(super) fn note(&mut self, refusal: Option<&str>, now: Timestamp) {
         let Some(reason) = refusal else {
-            let begins = match self.paced_until.since(now) <= PACE * BURST {
-                true => self.paced_until.max(now),
-                false => now,
+            let begins = if self.paced_until.since(now) <= PACE * BURST {
+                self.paced_until.max(now)
+            } else {
+                now
             };
             self.paced_until = begins + PACE;
             self.told_at = Some(now);

@@ -53,15 +53,14 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
             let logins = state.registries.keys();
             let others = logins.filter(|login| login.host() == registry.host());
             let others: Vec<String> = others.map(ToString::to_string).collect();
-            match others.is_empty() {
-                true => Ok(()),
-                false => {
-                    let others = others.join(", ");
-                    unknown(
-                        "registry",
-                        format!("the login is for {others}, not for {registry}"),
-                    )
-                }
+            if others.is_empty() {
+                Ok(())
+            } else {
+                let others = others.join(", ");
+                unknown(
+                    "registry",
+                    format!("the login is for {others}, not for {registry}"),
+                )
             }
         }
         Command::ReceiverRemove { name } if !state.notifications.receivers.contains_key(name) => {

@@ -80,8 +80,9 @@ pub fn share(used: Resources, capacity: Resources) -> (u64, Dimension) {
     };
     let cpu = of(used.cpu_millis, capacity.cpu_millis);
     let memory = of(used.memory_bytes, capacity.memory_bytes);
-    match cpu >= memory {
-        true => (cpu, Dimension::Cpu),
-        false => (memory, Dimension::Memory),
+    if cpu >= memory {
+        (cpu, Dimension::Cpu)
+    } else {
+        (memory, Dimension::Memory)
     }
 }

@@ -159,9 +159,10 @@ fn choose(
             })
         })
     });
-    match runs {
-        true => Choice::Keep(None),
-        false => Choice::Ask,
+    if runs {
+        Choice::Keep(None)
+    } else {
+        Choice::Ask
     }
 }
 

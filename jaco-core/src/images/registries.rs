@@ -77,9 +77,10 @@ impl RegistryName {
     }
 
     fn of(host: &str, path: &str) -> Self {
-        let host = match HUB_ALIASES.contains(&host) {
-            true => DOCKER_HUB,
-            false => host,
+        let host = if HUB_ALIASES.contains(&host) {
+            DOCKER_HUB
+        } else {
+            host
         };
         match path {
             "" => Self(host.to_owned()),
@@ -169,15 +170,14 @@ const PRIVATE: [&str; 4] = [
 /// Why a registry did not give an image, with the command that may help.
 pub fn explained(image: &str, reason: &str) -> String {
     let said = reason.to_ascii_lowercase();
-    match PRIVATE.iter().any(|words| said.contains(words)) {
-        true => {
-            let repository = RegistryName::of_image(image);
-            format!(
-                "{reason}; if it is private: `jaco registry login {}`",
-                repository.host()
-            )
-        }
-        false => reason.to_owned(),
+    if PRIVATE.iter().any(|words| said.contains(words)) {
+        let repository = RegistryName::of_image(image);
+        format!(
+            "{reason}; if it is private: `jaco registry login {}`",
+            repository.host()
+        )
+    } else {
+        reason.to_owned()
     }
 }
 

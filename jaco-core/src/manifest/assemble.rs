@@ -236,9 +236,10 @@ fn engine_volumes(
         .iter_mut()
         .filter(|(_, volume)| volume.engine_name.is_empty())
     {
-        volume.engine_name = match volume.external {
-            true => key.clone(),
-            false => VolumeSpec::of(deployment, key).engine_name,
+        volume.engine_name = if volume.external {
+            key.clone()
+        } else {
+            VolumeSpec::of(deployment, key).engine_name
         };
     }
     volumes

@@ -27,9 +27,10 @@ pub struct Notice {
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.message.starts_with(&self.path) {
-            true => f.write_str(&self.message),
-            false => write!(f, "{}: {}", self.path, self.message),
+        if self.message.starts_with(&self.path) {
+            f.write_str(&self.message)
+        } else {
+            write!(f, "{}: {}", self.path, self.message)
         }
     }
 }
@@ -241,9 +242,10 @@ fn shortened(text: &str) -> String {
 
 /// What a message says wherever it is said.
 fn without_path(message: &str, path: &str) -> String {
-    match path.is_empty() {
-        true => message.to_owned(),
-        false => message.replace(path, ""),
+    if path.is_empty() {
+        message.to_owned()
+    } else {
+        message.replace(path, "")
     }
 }
 

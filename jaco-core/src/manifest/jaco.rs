@@ -282,11 +282,12 @@ fn service(view: View<'_>) -> Option<Override> {
 /// An absolute path in a container, as mounts have them.
 fn container_path(view: View<'_>) -> Option<String> {
     let path = string(view)?;
-    match path.starts_with('/') {
-        true => Some(without_slash(&path)),
-        false => view.invalid(format!(
+    if path.starts_with('/') {
+        Some(without_slash(&path))
+    } else {
+        view.invalid(format!(
             "{path:?} must be an absolute path in the container"
-        )),
+        ))
     }
 }
 

@@ -292,9 +292,10 @@ pub(crate) fn volume_target(node: &YamlNode) -> Option<String> {
 /// `HOST=ADDRESS` and `HOST:ADDRESS` are the same.
 fn host_address(node: &YamlNode) -> Option<String> {
     let text = node.as_text()?;
-    Some(match text.contains('=') {
-        true => text.to_owned(),
-        false => text.replacen(':', "=", 1),
+    Some(if text.contains('=') {
+        text.to_owned()
+    } else {
+        text.replacen(':', "=", 1)
     })
 }
 

@@ -30,9 +30,10 @@ pub(crate) fn join(directory: &str, path: &str) -> String {
 /// Like [`join`], and still recognisable as a path where a bare word would be a volume's name.
 pub(crate) fn join_explicit(directory: &str, path: &str) -> String {
     let joined = join(directory, path);
-    match joined.starts_with(['/', '.']) || is_in_home(path) {
-        true => joined,
-        false => format!("./{joined}"),
+    if joined.starts_with(['/', '.']) || is_in_home(path) {
+        joined
+    } else {
+        format!("./{joined}")
     }
 }
 

@@ -183,12 +183,13 @@ fn nothing_to_dial(interfaces: &[Interface]) -> String {
     };
     let v6 = nics.flat_map(|nic| &nic.addresses).filter(is_global);
     let v6: Vec<String> = v6.map(ToString::to_string).collect();
-    match v6.is_empty() {
-        true => "this host has no address that other hosts could dial".to_owned(),
-        false => format!(
+    if v6.is_empty() {
+        "this host has no address that other hosts could dial".to_owned()
+    } else {
+        format!(
             "this host has IPv6 addresses only ({}), and nodes reach each other over IPv4",
             v6.join(", ")
-        ),
+        )
     }
 }
 

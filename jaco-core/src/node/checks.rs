@@ -205,13 +205,15 @@ pub fn row(node: &NodeName, check: &Check, seen: &CheckOutcome) -> CheckRow {
             // The answer has the addresses on all networks that the container shares.
             let ok = found.contains(address);
             let found: Vec<String> = found.iter().map(Ipv4Addr::to_string).collect();
-            let found = match found.is_empty() {
-                true => "nothing".to_owned(),
-                false => found.join(", "),
+            let found = if found.is_empty() {
+                "nothing".to_owned()
+            } else {
+                found.join(", ")
             };
-            let detail = match ok {
-                true => format!("{name} is {address}"),
-                false => format!("{name} is {address}, the answer was {found}"),
+            let detail = if ok {
+                format!("{name} is {address}")
+            } else {
+                format!("{name} is {address}, the answer was {found}")
             };
             (ok, detail)
         }

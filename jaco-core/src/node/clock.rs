@@ -50,9 +50,10 @@ impl ClockOffset {
     pub fn seconds(&self) -> i64 {
         let least = self.samples.iter().min().copied();
         let seconds = least.filter(|_| self.samples.len() == SAMPLES).unwrap_or(0) / 1_000;
-        match seconds.abs() < TOLERATED_SECONDS {
-            true => 0,
-            false => seconds,
+        if seconds.abs() < TOLERATED_SECONDS {
+            0
+        } else {
+            seconds
         }
     }
 }

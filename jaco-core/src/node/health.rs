@@ -42,15 +42,16 @@ pub use ProbeHistory as Probe;
 impl ProbeHistory {
     /// Takes in one more probe.
     pub fn note(&mut self, answered: bool) {
-        *self = match answered {
-            true => Self {
+        *self = if answered {
+            Self {
                 hits: self.hits.saturating_add(1),
                 misses: 0,
-            },
-            false => Self {
+            }
+        } else {
+            Self {
                 hits: 0,
                 misses: self.misses.saturating_add(1),
-            },
+            }
         };
     }
 

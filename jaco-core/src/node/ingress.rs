@@ -144,9 +144,10 @@ fn dots(segment: &str) -> Option<usize> {
         let escaped = rest
             .get(..3)
             .is_some_and(|it| it.eq_ignore_ascii_case("%2e"));
-        rest = match escaped {
-            true => &rest[3..],
-            false => rest.strip_prefix('.')?,
+        rest = if escaped {
+            &rest[3..]
+        } else {
+            rest.strip_prefix('.')?
         };
         count += 1;
     }

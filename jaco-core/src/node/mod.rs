@@ -31,6 +31,7 @@ pub mod replacement;
 pub mod report;
 pub mod resolv_conf;
 pub mod stop_timing;
+pub mod supervision;
 pub mod trust;
 pub mod unnamed_volumes;
 pub mod usage;

@@ -91,9 +91,10 @@ pub fn verdict(reply: Result<WebhookReply, String>) -> Result<(), String> {
     let word = text.trim();
     let is_plain = word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
     Err(
-        match is_plain && word.contains('_') && word.len() <= MAX_WORD {
-            true => format!("it answers {status}, {word}"),
-            false => format!("it answers {status}"),
+        if is_plain && word.contains('_') && word.len() <= MAX_WORD {
+            format!("it answers {status}, {word}")
+        } else {
+            format!("it answers {status}")
         },
     )
 }

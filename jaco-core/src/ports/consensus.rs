@@ -64,6 +64,25 @@ pub trait Consensus: Send + Sync + 'static {
     async fn shutdown(&self);
 }
 
+/// The maintenance of one member's copy of the log.
+#[async_trait]
+pub trait MemberLog: Consensus {
+    /// Waits until the log fails, and returns the reason. [`Consensus::shutdown`] is not a failure.
+    async fn ended(&self) -> String;
+
+    /// Seals the log and its snapshot with the newest state key. Both stay readable on failure.
+    async fn reseal(&self) -> std::io::Result<()>;
+
+    /// Returns true if this member leads or has recently heard from the leader.
+    fn hears_leader(&self) -> bool;
+
+    /// Returns true if a reachable member could not decode this command in the log.
+    async fn is_too_new(&self, command: &Command) -> bool;
+
+    /// Returns true if the member at this address rejects this one as removed.
+    async fn is_revoked_by(&self, address: &str) -> bool;
+}
+
 /// A follower that has been silent for this long may be down, and would not take over leadership.
 const SUCCESSOR_MAX_SILENCE: Duration = Duration::from_secs(1);
 

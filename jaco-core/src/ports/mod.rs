@@ -3,6 +3,8 @@
 //! Traits are object-safe and used as `Arc<dyn Port>`. Contract suites, which every implementation
 //! must pass, are in `jaco-testkit/src/contract`.
 
+pub mod backup_store;
+pub mod blob_store;
 pub mod bridge_networks;
 pub mod certificate_authority;
 pub mod clock;
@@ -20,6 +22,8 @@ pub mod ingress_proxy;
 pub mod mailer;
 pub mod mesh;
 pub mod meter;
+pub mod node_api;
+pub mod node_pki;
 pub mod probe;
 pub mod project_files;
 pub mod sealer;
@@ -29,10 +33,12 @@ pub mod volume_store;
 pub mod web_probe;
 pub mod webhook;
 
+pub use backup_store::{BackupStore, BackupStoreError};
+pub use blob_store::{BlobStore, DataDisk};
 pub use bridge_networks::BridgeNetworks;
 pub use certificate_authority::CertificateAuthority;
 pub use clock::Clock;
-pub use consensus::{Consensus, ConsensusError};
+pub use consensus::{Consensus, ConsensusError, MemberLog};
 pub use container_exec::ContainerExec;
 pub use container_logs::ContainerLogs;
 pub use container_runtime::{ContainerRuntime, RuntimeError};
@@ -46,9 +52,11 @@ pub use ingress_proxy::IngressProxy;
 pub use mailer::Mailer;
 pub use mesh::Mesh;
 pub use meter::{Measured, Meter};
+pub use node_api::{NodeApi, NodeError, NodeStorage};
+pub use node_pki::{NodePki, PkiError};
 pub use probe::Probe;
 pub use project_files::{FileError, ListedFile, ProjectFiles};
-pub use sealer::{SealError, Sealer};
+pub use sealer::{Keyring, SealError, Sealer};
 pub use self_check::SelfCheck;
 pub use system_probe::SystemProbe;
 pub use volume_store::VolumeStore;

@@ -34,6 +34,18 @@ pub trait Sealer: Send + Sync + 'static {
     }
 }
 
+/// A sealer whose state keys can be replaced.
+pub trait Keyring: Sealer {
+    /// Seals with `newest` from now on, and opens with all of these keys.
+    fn use_keys(&self, newest: &[u8; 32], others: &[[u8; 32]]);
+
+    /// Returns a record sealed with the newest key, or `None` if it already is.
+    ///
+    /// # Errors
+    /// If none of the keys opens it.
+    fn reseal(&self, name: &str, sealed: &[u8]) -> Result<Option<Vec<u8>>, SealError>;
+}
+
 /// The bytes were not sealed under this name with this key, or are damaged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot open sealed record \"{name}\": wrong state key, or the bytes were changed")]

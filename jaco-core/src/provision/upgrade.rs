@@ -69,9 +69,10 @@ pub fn upgrades(visits: &[Visit], release: &Release) -> Result<Vec<Upgrade>, Vec
         };
         order.sort_by_key(is_leader);
     }
-    match found.is_empty() {
-        true => Ok(order),
-        false => Err(found),
+    if found.is_empty() {
+        Ok(order)
+    } else {
+        Err(found)
     }
 }
 

@@ -90,13 +90,14 @@ pub fn pending(
         .iter()
         .filter_map(|(node, verdict)| verdict.as_ref().map(|why| format!("{node}: {why}")))
         .collect();
-    let message = match reasons.is_empty() {
-        true => "the cluster has no node".to_owned(),
-        false => format!(
+    let message = if reasons.is_empty() {
+        "the cluster has no node".to_owned()
+    } else {
+        format!(
             "no node can take a replica of \"{}\" ({})",
             name.base(),
             reasons.join("; ")
-        ),
+        )
     };
     Some(Cause {
         code,

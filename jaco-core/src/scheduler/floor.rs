@@ -107,9 +107,10 @@ fn floor(deployment: &Deployment, service: &ServiceName, spec: &ServiceSpec) -> 
     let rollout = deployment.rollouts.get(service);
     let rolls_back = rollout
         .is_some_and(|rollout| rollout.is_rollback && rollout.status == RolloutStatus::InProgress);
-    let parallelism = match rolls_back {
-        true => spec.rollback.parallelism,
-        false => spec.update.parallelism,
+    let parallelism = if rolls_back {
+        spec.rollback.parallelism
+    } else {
+        spec.update.parallelism
     };
     match parallelism {
         // Zero in the file means all at once.

@@ -280,19 +280,21 @@ impl<'a> Update<'a> {
                 let nothing = "; no revision before this one worked, so there is no rollback";
                 cause.message.push_str(nothing);
             }
-            return Some(match back && kept {
-                true => Step::RollBack {
+            return Some(if back && kept {
+                Step::RollBack {
                     deployment: deployment.name.clone(),
                     service: self.name.clone(),
                     started_at: rollout.started_at,
                     cause,
-                },
-                false => end(RolloutStatus::Paused, Some(cause)),
+                }
+            } else {
+                end(RolloutStatus::Paused, Some(cause))
             });
         }
-        let status = match rollout.is_rollback {
-            true => RolloutStatus::RolledBack,
-            false => RolloutStatus::Completed,
+        let status = if rollout.is_rollback {
+            RolloutStatus::RolledBack
+        } else {
+            RolloutStatus::Completed
         };
         is_done.then(|| end(status, None))
     }

@@ -75,9 +75,10 @@ impl Timetable {
 
 impl ScheduledRun {
     fn at(&self, now: Timestamp) -> Option<Timestamp> {
-        match self.is_wrong(now) {
-            true => Some(now),
-            false => self.next,
+        if self.is_wrong(now) {
+            Some(now)
+        } else {
+            self.next
         }
     }
 

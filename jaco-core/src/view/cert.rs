@@ -105,9 +105,10 @@ fn row(certificate: &Certificate, now: Timestamp) -> CertRow {
 }
 
 fn words(failure: &CertFailure) -> String {
-    let limit = match failure.rate_limited {
-        true => "rate limited by the CA: ",
-        false => "",
+    let limit = if failure.rate_limited {
+        "rate limited by the CA: "
+    } else {
+        ""
     };
     format!("{}: {limit}{}", failure.stage, failure.reason)
 }

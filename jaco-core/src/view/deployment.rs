@@ -58,9 +58,10 @@ pub fn detail(
     let deployment = state.deployment(name)?;
     let row = status(state, Some(name), None)?.deployments.remove(0);
     let bundle = &deployment.revision().bundle;
-    let compose = match show_secrets {
-        true => crate::manifest::shown(bundle),
-        false => crate::manifest::redacted(bundle, contents),
+    let compose = if show_secrets {
+        crate::manifest::shown(bundle)
+    } else {
+        crate::manifest::redacted(bundle, contents)
     };
     Ok(DeploymentDetail {
         row,

@@ -166,12 +166,13 @@ fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
         [one] => format!("without {}, the cluster takes no changes", one.name),
         _ => "one more loss, and the cluster takes no changes".to_owned(),
     };
-    let advice = match down.is_empty() {
-        true => "add nodes until there are three".to_owned(),
-        false => format!(
+    let advice = if down.is_empty() {
+        "add nodes until there are three".to_owned()
+    } else {
+        format!(
             "bring back {}, or remove it and add another node",
             names(&down)
-        ),
+        )
     };
     let topic = Topic::of(ProblemKind::NoSpareVote, "");
     Some(Problem::new(topic, problem, advice))
@@ -262,9 +263,10 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
     });
     let (service, rollout) = failed.max_by_key(|(_, rollout)| rollout.started_at)?;
     let name = &deployment.name;
-    let outcome = match rollout.is_rollback {
-        true => "was rolled back",
-        false => "has stopped",
+    let outcome = if rollout.is_rollback {
+        "was rolled back"
+    } else {
+        "has stopped"
     };
     let cause = rollout.cause.as_ref();
     let cause = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
@@ -368,9 +370,10 @@ fn of_node(node: &Node) -> Vec<Problem> {
     }
     for (limit, text) in &report.host {
         let (problem, advice) = text.split_once("; ").unwrap_or((text, ""));
-        let kind = match host::is_disk(limit) {
-            true => ProblemKind::DiskFull,
-            false => ProblemKind::HostLimit,
+        let kind = if host::is_disk(limit) {
+            ProblemKind::DiskFull
+        } else {
+            ProblemKind::HostLimit
         };
         tell(kind, limit, problem, advice);
     }

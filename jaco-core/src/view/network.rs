@@ -41,9 +41,10 @@ pub struct AddressRow {
 /// # Errors
 /// `deployment_not_found`, `validation_failed` when the deployment has no such network.
 pub fn detail(state: &ClusterState, scope: &Scope) -> Result<NetworkDetail, Error> {
-    let deployment = match scope.network.is_shared() {
-        true => None,
-        false => Some(state.deployment(&scope.deployment)?),
+    let deployment = if scope.network.is_shared() {
+        None
+    } else {
+        Some(state.deployment(&scope.deployment)?)
     };
     let subnet = state
         .subnets

@@ -64,9 +64,10 @@ impl ReplicaRow {
 /// Returns the state of a replica as users see it. On a node that does not answer, it is pending
 /// until the node is back or the replica is started elsewhere.
 pub(super) fn visible_state(state: &ClusterState, replica: &Replica) -> ReplicaState {
-    match is_out_of_sight(state, replica) {
-        true => ReplicaState::Pending,
-        false => replica.state(),
+    if is_out_of_sight(state, replica) {
+        ReplicaState::Pending
+    } else {
+        replica.state()
     }
 }
 

@@ -61,9 +61,10 @@ pub(super) fn take_for_root(name: &str) -> Result<()> {
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, private, None::<&str>)?;
     let root = Path::new(ROOT);
-    let hierarchies = match root.join("cgroup.controllers").exists() {
-        true => vec![root.to_owned()],
-        false => MEASURED.map(|controller| root.join(controller)).to_vec(),
+    let hierarchies = if root.join("cgroup.controllers").exists() {
+        vec![root.to_owned()]
+    } else {
+        MEASURED.map(|controller| root.join(controller)).to_vec()
     };
     for hierarchy in hierarchies {
         let group = hierarchy.join(name);

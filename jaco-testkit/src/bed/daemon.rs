@@ -47,6 +47,31 @@ pub struct Daemon {
 }
 
 impl Daemon {
+    /// The names of its loops.
+    pub const LOOPS: [&str; 21] = [
+        "audit",
+        "backups",
+        "blobs",
+        "certs",
+        "clock",
+        "dns",
+        "engine_events",
+        "firewall",
+        "heartbeat",
+        "images",
+        "ingress",
+        "keys",
+        "membership",
+        "mesh",
+        "network",
+        "notify",
+        "published",
+        "runtime",
+        "scheduler",
+        "usage",
+        "volumes",
+    ];
+
     /// Describes the daemon of host `index`, whose files are in `directory`.
     pub(super) fn new(state: &State, index: usize, directory: &Path, docker_socket: &Path) -> Self {
         let layout = &state.layout;
@@ -243,6 +268,13 @@ impl Daemon {
     /// The last `count` lines of its output.
     pub fn log_tail(&self, count: usize) -> String {
         self.process.log_tail(count)
+    }
+
+    /// Makes the next pass of a loop `panic` or `hang`. Needs a debug build of `jacod`.
+    pub fn inject_fault(&self, name: &str, fault: &str) -> Result<()> {
+        let request = self.data().join("inject-fault");
+        fs::write(&request, format!("{name} {fault}"))?;
+        poll_until(START_TIMEOUT, "jacod reads the fault", || !request.exists())
     }
 
     /// Freezes the daemon (SIGSTOP): connections stay open, nothing answers.

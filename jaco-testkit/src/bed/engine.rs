@@ -104,9 +104,10 @@ impl Engine {
             .arg(format!("unix://{}", self.socket().display()))
             .args(["--cgroup-parent", &format!("/{}", self.cgroup)])
             .args(&self.flags);
-        match self.certificate.exists() {
-            true => command.env("SSL_CERT_FILE", &self.certificate),
-            false => command.args(["--insecure-registry", &self.registry]),
+        if self.certificate.exists() {
+            command.env("SSL_CERT_FILE", &self.certificate)
+        } else {
+            command.args(["--insecure-registry", &self.registry])
         };
         self.process.start(&self.namespace, command)?;
         let mut alive = true;
@@ -158,9 +159,10 @@ impl Engine {
     /// Runs the docker command against this engine.
     pub fn docker(&self, arguments: &[&str]) -> Result<Output> {
         let packaged = Path::new("/usr/bin/docker");
-        let mut command = Command::new(match packaged.exists() && self.programs.is_none() {
-            true => packaged,
-            false => Path::new("docker"),
+        let mut command = Command::new(if packaged.exists() && self.programs.is_none() {
+            packaged
+        } else {
+            Path::new("docker")
         });
         command
             .env("DOCKER_HOST", format!("unix://{}", self.socket().display()))

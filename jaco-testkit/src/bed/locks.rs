@@ -20,15 +20,17 @@ impl Locks {
     /// Waits for the machine and for the name.
     pub(super) fn take(name: &str, is_shared: bool) -> Result<Self> {
         let machine = open("machine")?;
-        let is_free = match is_shared {
-            true => machine.try_lock_shared().is_ok(),
-            false => machine.try_lock().is_ok(),
+        let is_free = if is_shared {
+            machine.try_lock_shared().is_ok()
+        } else {
+            machine.try_lock().is_ok()
         };
         if !is_free {
             eprintln!("the machine is used by another bed; waiting for it");
-            match is_shared {
-                true => machine.lock_shared()?,
-                false => machine.lock()?,
+            if is_shared {
+                machine.lock_shared()?;
+            } else {
+                machine.lock()?;
             }
         }
         let own = open(name)?;

@@ -9,7 +9,7 @@ use jaco_core::access::Author;
 use jaco_core::cluster::{Applied, ClusterState, Command, Entry, Proposal, apply};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::ConsensusStatus;
-use jaco_core::ports::{Clock, Consensus, ConsensusError};
+use jaco_core::ports::{Clock, Consensus, ConsensusError, MemberLog};
 use parking_lot::{Mutex, MutexGuard};
 
 /// The real state machine without a log; reads and writes fail when told.
@@ -150,5 +150,29 @@ impl Consensus for FakeConsensus {
         let mut shared = self.shared.lock();
         shared.failure = Some(ConsensusError::Failed("stopped".to_owned()));
         shared.status.leader = None;
+    }
+}
+
+/// There is no disk and no other member.
+#[async_trait]
+impl MemberLog for FakeConsensus {
+    async fn ended(&self) -> String {
+        std::future::pending().await
+    }
+
+    async fn reseal(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn hears_leader(&self) -> bool {
+        self.status().leader.is_some()
+    }
+
+    async fn is_too_new(&self, _: &Command) -> bool {
+        false
+    }
+
+    async fn is_revoked_by(&self, _: &str) -> bool {
+        false
     }
 }

@@ -12,6 +12,8 @@ pub mod host_network;
 pub mod ids;
 mod images;
 pub mod ingress_proxy;
+pub mod keys;
+pub mod storage;
 pub mod web;
 
 pub use bridge_networks::FakeBridges;
@@ -25,4 +27,6 @@ pub use host_network::FakeHost;
 pub use ids::FakeIds;
 pub use images::Behaviour;
 pub use ingress_proxy::FakeIngress;
+pub use keys::{FakeKeyring, FakePki};
+pub use storage::{FakeBackupStore, FakeBlobStore, FakeDisk};
 pub use web::{FakeLookup, FakeWeb};

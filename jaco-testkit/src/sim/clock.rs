@@ -33,9 +33,10 @@ pub struct HostClock {
 impl HostClock {
     /// The daemon's time.
     pub fn now(&mut self, step: u64) -> Timestamp {
-        let leap = match step < self.leaps_until {
-            true => LEAP,
-            false => Duration::ZERO,
+        let leap = if step < self.leaps_until {
+            LEAP
+        } else {
+            Duration::ZERO
         };
         let running = Duration::from_millis((step - self.started) * STEP_MILLIS);
         self.time.read(truth(step) + self.ahead + leap, running)

@@ -261,9 +261,10 @@ impl Engine {
             return;
         }
         pulls.succeeded(&image);
-        let of_image = match image.contains(WITH_VOLUME) {
-            true => vec!["/var/lib/data".to_owned()],
-            false => Vec::new(),
+        let of_image = if image.contains(WITH_VOLUME) {
+            vec!["/var/lib/data".to_owned()]
+        } else {
+            Vec::new()
         };
         let paths = unnamed_volumes::paths(service, &of_image);
         host.unnamed.assign(host.state, &wanted.replica, &paths);

@@ -88,9 +88,10 @@ impl Simulation {
     pub(super) fn append(&mut self, leader: Id, command: Command) -> bool {
         let at = self.now(leader);
         let node = &mut self.nodes[leader];
-        match node.is_disk_full {
-            true => node.crash(&mut self.random),
-            false => node.raft.append(system(at, command)),
+        if node.is_disk_full {
+            node.crash(&mut self.random);
+        } else {
+            node.raft.append(system(at, command));
         }
         node.up
     }

@@ -339,9 +339,10 @@ impl Cluster for Api {
         };
         let plan = BackupPlan {
             destination,
-            rhythm: match request.cron.is_empty() {
-                true => Rhythm::Every(request.every_seconds),
-                false => Rhythm::Cron(request.cron),
+            rhythm: if request.cron.is_empty() {
+                Rhythm::Every(request.every_seconds)
+            } else {
+                Rhythm::Cron(request.cron)
             },
             keep: request.keep,
         };

@@ -30,7 +30,7 @@ use tonic::{Request, Response, Streaming, async_trait};
 use super::streams::JsonStream;
 use super::turns::{MANIFEST_TURNS, ManifestExecutor};
 use super::{Api, backlog, given, refuse};
-use crate::api::archive::Received;
+use crate::api::archive::ReceivedArchive;
 use crate::api::calls::GetKinds;
 use crate::api::convert::{JsonReply, answer, document};
 use crate::transport::Reply;
@@ -120,7 +120,7 @@ impl Deploy for Api {
         // The answer begins at once: an image may take longer than a call may be silent.
         tokio::spawn(async move {
             let _turn = turns.acquire_owned().await;
-            let pushed = control_plane.push_image(image, Box::new(Received(pieces)));
+            let pushed = control_plane.push_image(image, Box::new(ReceivedArchive(pieces)));
             let pushed = pushed.await.map_err(refuse);
             let _ = sender
                 .send(pushed.and_then(|pushed| document(&pushed)))

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{Api, refuse};
 use crate::api::convert::invalid;
-use crate::api::exec::{Outputs, Received, outputs, request};
+use crate::api::exec::{Outputs, ReceivedInput, outputs, request};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::exec_server::Exec;
@@ -44,7 +44,7 @@ impl Exec for Api {
             port,
         };
         self.write(&caller, entry).await?;
-        let input = Box::new(Received(input));
+        let input = Box::new(ReceivedInput(input));
         let running = self.control_plane.exec(&replica.id, &wanted, input);
         let running = running.await.map_err(|error| {
             let message = format!("{}: {error}", replica.id);
@@ -67,7 +67,7 @@ impl Exec for Api {
         };
         let (deployment, service) = (DeploymentName::new(deployment), ServiceName::new(service));
         self.require(&caller, Role::Deploy, &deployment).await?;
-        let (wanted, input) = (request(&start), Box::new(Received(input)));
+        let (wanted, input) = (request(&start), Box::new(ReceivedInput(input)));
         let api = self.clone();
         let begun = async move {
             let target = (deployment, service);

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Streaming, async_trait};
 use super::archives::Messages;
 use super::streams::JsonStream;
 use super::{Api, given, refuse};
-use crate::api::archive::Received;
+use crate::api::archive::ReceivedArchive;
 use crate::api::convert::{JsonReply, answer, document};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
@@ -72,7 +72,7 @@ impl Volume for Api {
         let control_plane = Arc::clone(&self.control_plane);
         // The answer begins at once: a volume may take longer than a call may be silent.
         tokio::spawn(async move {
-            let archive = Box::new(Received(pieces));
+            let archive = Box::new(ReceivedArchive(pieces));
             let filled = control_plane.fill_volume(&caller, &wanted, archive).await;
             let filled = filled.map_err(refuse).and_then(|row| document(&row));
             let _ = sender.send(filled).await;

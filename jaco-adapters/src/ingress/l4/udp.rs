@@ -202,9 +202,10 @@ impl Port {
         let limits = &self.context.limits;
         let mut flows = self.flows.borrow_mut();
         flows.retain(|_, flow| {
-            let limit = match flow.is_answered.get() {
-                true => limits.idle,
-                false => limits.unanswered,
+            let limit = if flow.is_answered.get() {
+                limits.idle
+            } else {
+                limits.unanswered
             };
             flow.used.get().elapsed() < limit
         });

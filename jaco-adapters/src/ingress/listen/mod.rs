@@ -13,7 +13,7 @@ use socket2::Socket;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::shutdown::InFlight;
+use super::shutdown::ActiveRequests;
 pub use fd_store::FdStore;
 pub(super) use fd_store::close_unclaimed;
 use purpose::Purpose;
@@ -31,7 +31,7 @@ pub(super) struct OpenedListener {
 /// Accepts until the listener is closed. Its connections live on.
 pub(super) async fn accept(
     opened: OpenedListener,
-    in_flight: &InFlight,
+    in_flight: &ActiveRequests,
     fd_store: &FdStore,
     serve: impl Fn(TcpStream, SocketAddr),
 ) {

@@ -245,9 +245,10 @@ impl RequestAttempts<'_> {
         fresh: bool,
     ) -> Result<UpstreamResponse, FailedAttempt> {
         let limits = &self.context.limits;
-        let idle = match fresh {
-            true => None,
-            false => self.context.pool.take(upstream.address),
+        let idle = if fresh {
+            None
+        } else {
+            self.context.pool.take(upstream.address)
         };
         let was_reused = idle.is_some();
         let mut connection = match idle {

@@ -12,7 +12,7 @@ use super::headers;
 use super::upgrade::UpgradeTunnel;
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::limits::IngressLimits;
-use crate::ingress::shutdown::{Began, InFlight};
+use crate::ingress::shutdown::{ActiveRequests, Began};
 
 /// Who is at the other end of a connection.
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ pub(crate) struct ClientConnection {
     pub(super) is_trusted: bool,
     pub(super) is_tls: bool,
     pub(crate) activity: Rc<Activity>,
-    in_flight: Arc<InFlight>,
+    in_flight: Arc<ActiveRequests>,
     /// Set by a request whose upstream switched to another protocol.
     pub(crate) tunnel: RefCell<Option<UpgradeTunnel>>,
     /// For responses of upstreams; made by the first request.
@@ -41,7 +41,7 @@ pub(crate) struct ClientConnection {
 pub(crate) struct RequestInProgress(Rc<ClientConnection>, Began);
 
 impl ClientConnection {
-    pub(crate) fn new(in_flight: Arc<InFlight>, peer: ClientPeer, is_tls: bool) -> Self {
+    pub(crate) fn new(in_flight: Arc<ActiveRequests>, peer: ClientPeer, is_tls: bool) -> Self {
         Self {
             address: headers::value(format_args!("{}", peer.address.ip().to_canonical()), 45),
             is_trusted: peer.is_trusted,

@@ -88,12 +88,11 @@ pub(super) fn to_upstream(
     if let Some(host) = forwarded.host {
         headers.insert(HOST, host);
     }
-    let addresses = match forwarded.is_trusted {
-        true => appended(headers, forwarded.client),
-        false => {
-            remove_identity(headers);
-            forwarded.client.clone()
-        }
+    let addresses = if forwarded.is_trusted {
+        appended(headers, forwarded.client)
+    } else {
+        remove_identity(headers);
+        forwarded.client.clone()
     };
     headers.insert(X_FORWARDED_FOR, addresses);
     let proto = if forwarded.is_tls { "https" } else { "http" };

@@ -55,9 +55,12 @@ pub(super) async fn handle(
     {
         entry.error = Some(error.text().trim_end().into());
     }
-    let mut response = forwarded.unwrap_or_else(|error| match kind.grpc {
-        true => responses::grpc_error(error),
-        false => responses::error(error),
+    let mut response = forwarded.unwrap_or_else(|error| {
+        if kind.grpc {
+            responses::grpc_error(error)
+        } else {
+            responses::error(error)
+        }
     });
     // hyper closes a connection on which the rest of a request stands before the next one.
     let is_unread = upload.is_some_and(|upload| !upload.has_ended());

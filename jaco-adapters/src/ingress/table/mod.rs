@@ -137,9 +137,10 @@ impl Table {
 
     /// The counts of a route of this table; none if requests are not counted.
     pub(super) fn counts(&self, route: &Route) -> Option<&Arc<RouteCounts>> {
-        match self.counts.is_empty() {
-            true => None,
-            false => self.counts.get(&address_of(route)),
+        if self.counts.is_empty() {
+            None
+        } else {
+            self.counts.get(&address_of(route))
         }
     }
 

@@ -126,9 +126,10 @@ impl UpstreamUse {
 
     /// Remembers whether the replica answered HTTP/2.
     pub(crate) fn set_http2(&self, is_spoken: bool) {
-        let known = match is_spoken {
-            true => H2C,
-            false => self.state.after(HTTP2_RETRY_AFTER),
+        let known = if is_spoken {
+            H2C
+        } else {
+            self.state.after(HTTP2_RETRY_AFTER)
         };
         // Mostly it is known already, and a store would take the cache line from other workers.
         if self.state.http1_until.load(Ordering::Relaxed) != known {

@@ -128,9 +128,10 @@ impl HttpBody for WatchedBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let frame = match self.rest.is_empty() {
-            true => Pin::new(&mut self.body).poll_frame(cx),
-            false => Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.rest))))),
+        let frame = if self.rest.is_empty() {
+            Pin::new(&mut self.body).poll_frame(cx)
+        } else {
+            Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.rest)))))
         };
         let frame = frame.map_ok(|frame| self.piece(frame));
         if let Some(stream) = &self.stream {

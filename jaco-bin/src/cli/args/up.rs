@@ -51,9 +51,10 @@ pub(in crate::cli) struct Down {
 
 /// Nothing that `ssh` could take for an option. Returns the URL.
 pub(super) fn host(text: &str) -> Result<String, InvalidArgument> {
-    let url = match text.contains("://") {
-        true => text.to_owned(),
-        false => format!("ssh://{text}"),
+    let url = if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("ssh://{text}")
     };
     match Remote::parse(&url) {
         Ok(Remote::Ssh(urls)) if urls.len() == 1 => Ok(url),

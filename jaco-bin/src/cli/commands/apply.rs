@@ -28,13 +28,15 @@ pub(in crate::cli) async fn run(context: &Context, args: &Apply) -> Result<(), F
 
 /// Shows what it does, and returns what the cluster has done.
 pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
-    let images = match args.build {
-        true => build::images(context, args).await?,
-        false => BTreeMap::new(),
+    let images = if args.build {
+        build::images(context, args).await?
+    } else {
+        BTreeMap::new()
     };
-    let builds = match args.build {
-        true => Builds::Done(&images),
-        false => Builds::Refused,
+    let builds = if args.build {
+        Builds::Done(&images)
+    } else {
+        Builds::Refused
     };
     let mut bundle = resolve(context, &args.jaco, &args.files, args.strict, builds)?;
     let client = client(&context.global)?;
@@ -51,12 +53,13 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     }
     tell(context, &planned.notices);
     if args.dry_run {
-        context
-            .printer
-            .document(&planned, |planned| match planned.changed {
-                true => format!("Would apply revision: {}\n", planned.revision),
-                false => format!("Nothing would change: revision {}\n", planned.revision),
-            })?;
+        context.printer.document(&planned, |planned| {
+            if planned.changed {
+                format!("Would apply revision: {}\n", planned.revision)
+            } else {
+                format!("Nothing would change: revision {}\n", planned.revision)
+            }
+        })?;
         return Ok(planned);
     }
     let name = planned.deployment.as_str();
@@ -71,9 +74,10 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     if context.printer.is_table() {
         context.printer.document(&applied, revision_line)?;
     }
-    let converged = match wait {
-        true => Some(converge(context, &applied, args.timeout).await?),
-        false => None,
+    let converged = if wait {
+        Some(converge(context, &applied, args.timeout).await?)
+    } else {
+        None
     };
     if let Some(Ok(status)) = &converged {
         tell_volumes(context, &planned.changes, status);
@@ -92,9 +96,10 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
 }
 
 fn revision_line(applied: &AppliedRevision) -> String {
-    match applied.changed {
-        true => format!("Applied revision: {}\n", applied.revision),
-        false => format!("Applied revision: {} (unchanged)\n", applied.revision),
+    if applied.changed {
+        format!("Applied revision: {}\n", applied.revision)
+    } else {
+        format!("Applied revision: {} (unchanged)\n", applied.revision)
     }
 }
 
@@ -136,9 +141,10 @@ pub(super) fn describe(change: &Change) -> String {
         _ => key.clone(),
     };
     let keys: Vec<String> = change.keys.iter().map(key).collect();
-    let keys = match keys.is_empty() {
-        true => String::new(),
-        false => format!(" ({})", keys.join(", ")),
+    let keys = if keys.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", keys.join(", "))
     };
     format!("{sign} {} {}{keys}", change.kind, change.name)
 }

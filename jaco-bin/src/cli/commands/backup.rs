@@ -39,10 +39,11 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
     if let Some(warning) = args.endpoint.as_deref().and_then(cleartext_warning) {
         context.printer.note(&warning);
     }
-    let secret_key = match destination.starts_with("s3://") {
+    let secret_key = if destination.starts_with("s3://") {
         // Never an argument: others could read it there.
-        true => file::typed("Secret access key (not shown): ")?,
-        false => Vec::new(),
+        file::typed("Secret access key (not shown): ")?
+    } else {
+        Vec::new()
     };
     let request = messages::ScheduleBackupsRequest {
         secret_key: String::from_utf8_lossy(&secret_key).trim().to_owned(),

@@ -81,9 +81,10 @@ async fn tell_next(context: &Context, applied: &AppliedRevision) -> Result<(), F
         let path = route.path.trim_end_matches('/');
         let url = format!("{scheme}://{}{path}/", route.domain);
         let mut missing = status.certs.iter().filter(|cert| cert.not_after.is_none());
-        let later = match missing.any(|cert| cert.domain == route.domain) {
-            true => " once it has a certificate, which `jaco cert list` shows",
-            false => "",
+        let later = if missing.any(|cert| cert.domain == route.domain) {
+            " once it has a certificate, which `jaco cert list` shows"
+        } else {
+            ""
         };
         let note = format!("{} is at {url}{later}", route.service);
         context.printer.note(&note);

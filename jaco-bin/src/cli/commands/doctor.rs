@@ -15,9 +15,10 @@ pub(in crate::cli) async fn run(context: &Context) -> Result<(), Failure> {
     let request = messages::ReadRequest { consistent };
     let diagnosis: Diagnosis = with_retries(|| client.diagnose(request)).await?;
     context.printer.document(&diagnosis, render)?;
-    match diagnosis.findings.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Silent(FOUND)),
+    if diagnosis.findings.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Silent(FOUND))
     }
 }
 
@@ -28,8 +29,9 @@ pub(super) fn render(diagnosis: &Diagnosis) -> String {
         format!("{place}{problem}\n  -> {}\n", finding.advice)
     });
     let text: String = findings.collect();
-    match text.is_empty() {
-        true => "No problems found\n".to_owned(),
-        false => plain(&text),
+    if text.is_empty() {
+        "No problems found\n".to_owned()
+    } else {
+        plain(&text)
     }
 }

@@ -103,10 +103,11 @@ async fn attach(
     if is_typed || has_input {
         read_input(sender.clone());
     }
-    match has_terminal {
-        true => follow_size(sender)?,
+    if has_terminal {
+        follow_size(sender)?;
+    } else {
         // The input ends once nobody can send more.
-        false => drop(sender),
+        drop(sender);
     }
     let raw = has_terminal.then(RawMode::new).transpose()?;
     while let Some(part) = next {
@@ -119,9 +120,10 @@ async fn attach(
                 Err(_) => Err(Failure::Silent(1)),
             };
         }
-        let written = match part.stderr {
-            true => write(&mut io::stderr(), &part.data),
-            false => write(&mut io::stdout(), &part.data),
+        let written = if part.stderr {
+            write(&mut io::stderr(), &part.data)
+        } else {
+            write(&mut io::stdout(), &part.data)
         };
         written.map_err(|_| Failure::Silent(0))?;
         next = output.next().await;

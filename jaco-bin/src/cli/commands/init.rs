@@ -26,9 +26,10 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
     let profiles = &args.files.profiles;
     let mut starter = begin(context, &manifests, profiles, args.domain.as_deref())?;
     if !starter.without_domain.is_empty() {
-        let domain = match args.is_trial {
-            true => Some(trial(context).await?),
-            false => ask(&starter, "fill it in later")?,
+        let domain = if args.is_trial {
+            Some(trial(context).await?)
+        } else {
+            ask(&starter, "fill it in later")?
         };
         if domain.is_some() {
             starter = begin(context, &manifests, profiles, domain.as_deref())?;
@@ -41,9 +42,10 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
         "withheld_routes": starter.withheld_routes().collect::<Vec<_>>(),
     });
     context.printer.document(&answer, |_| {
-        let next = match starter.without_domain.is_empty() {
-            true => "Next: `jaco validate`, then `jaco apply jaco.yaml`.",
-            false => "Put your domain in it, then run `jaco validate`.",
+        let next = if starter.without_domain.is_empty() {
+            "Next: `jaco validate`, then `jaco apply jaco.yaml`."
+        } else {
+            "Put your domain in it, then run `jaco validate`."
         };
         format!("Wrote {JACO}. {next}\n")
     })

@@ -55,9 +55,10 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
             } else {
                 String::new()
             };
-            let text = match on_terminal {
-                true => plain(&line.text),
-                false => line.text.clone(),
+            let text = if on_terminal {
+                plain(&line.text)
+            } else {
+                line.text.clone()
             };
             format!("[{}] {at}{text}\n", origin(&line))
         })?;

@@ -20,9 +20,10 @@ async fn check(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let checked: NetworkCheck = with_retries(|| client.check_network(messages::Empty {})).await?;
     context.printer.document(&checked, render)?;
-    match checked.ok {
-        true => Ok(()),
-        false => Err(Failure::Silent(FAILED)),
+    if checked.ok {
+        Ok(())
+    } else {
+        Err(Failure::Silent(FAILED))
     }
 }
 

@@ -63,13 +63,12 @@ async fn issue(
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let answer = with_retries(|| client.issue_join_token(request.clone())).await?;
-    let ca = match show_ca {
-        true => {
-            let read = messages::ReadRequest { consistent: false };
-            let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
-            status.ca_cert.unwrap_or_default()
-        }
-        false => String::new(),
+    let ca = if show_ca {
+        let read = messages::ReadRequest { consistent: false };
+        let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+        status.ca_cert.unwrap_or_default()
+    } else {
+        String::new()
     };
     let line = format!(
         "jaco node join --peer {} --token {}",

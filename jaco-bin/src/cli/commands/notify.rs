@@ -44,9 +44,10 @@ pub(in crate::cli) async fn run(context: &Context, command: NotifyCommand) -> Re
             let tests: ReceiverTests =
                 with_retries(|| client.test_receivers(request.clone())).await?;
             context.printer.document(&tests, render_tests)?;
-            match tests.receivers.iter().any(|test| test.error.is_some()) {
-                true => Err(Failure::Silent(FOUND)),
-                false => Ok(()),
+            if tests.receivers.iter().any(|test| test.error.is_some()) {
+                Err(Failure::Silent(FOUND))
+            } else {
+                Ok(())
             }
         }
     }
@@ -76,8 +77,9 @@ fn render_tests(tests: &ReceiverTests) -> String {
         Some(reason) => format!("{}: {reason}\n", test.name),
     });
     let text: String = lines.collect();
-    match text.is_empty() {
-        true => "Nobody is notified: run `jaco notify add`\n".to_owned(),
-        false => plain(&text),
+    if text.is_empty() {
+        "Nobody is notified: run `jaco notify add`\n".to_owned()
+    } else {
+        plain(&text)
     }
 }

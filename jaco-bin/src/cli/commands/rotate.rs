@@ -54,12 +54,13 @@ pub(super) fn line(rotation: &Rotation) -> String {
         .map(|node| node.as_str())
         .collect();
     let key = name(rotation.key);
-    match names.is_empty() {
-        true => format!("the {key} is being replaced\n"),
-        false => format!(
+    if names.is_empty() {
+        format!("the {key} is being replaced\n")
+    } else {
+        format!(
             "the {key} is being replaced; waits for {}\n",
             names.join(", ")
-        ),
+        )
     }
 }
 

@@ -152,12 +152,13 @@ async fn starts(daemon: &Path, version: Version) -> Result<(), WrongVersion> {
             String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned()
         }
     };
-    match told.lines().next() == Some(&*format!("jacod {version}")) {
-        true => Ok(()),
-        false => Err(WrongVersion {
+    if told.lines().next() == Some(&*format!("jacod {version}")) {
+        Ok(())
+    } else {
+        Err(WrongVersion {
             expected: version,
             output: told.trim().to_owned(),
-        }),
+        })
     }
 }
 

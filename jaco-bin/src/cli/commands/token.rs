@@ -70,9 +70,12 @@ fn render(list: &TokenList) -> String {
         ];
         let extra = extra.iter().filter(|(has, _)| *has).map(|(_, name)| *name);
         let extra: Vec<&str> = extra.collect();
-        let or = |words: Vec<&str>, none: &str| match words.is_empty() {
-            true => none.to_owned(),
-            false => words.join(","),
+        let or = |words: Vec<&str>, none: &str| {
+            if words.is_empty() {
+                none.to_owned()
+            } else {
+                words.join(",")
+            }
         };
         row![
             token.name,

@@ -40,15 +40,14 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
 
     let goal = Goal::choose(context, &candidates, args.name).await?;
     let plan: Vec<String> = candidates.iter().filter_map(|it| it.plan(&goal)).collect();
-    match plan.is_empty() {
-        true => {
-            let note = format!(
-                "These hosts are nodes of cluster \"{}\" already",
-                goal.cluster()
-            );
-            context.printer.note(&note);
-        }
-        false => confirm(context, &plan, args.yes)?,
+    if plan.is_empty() {
+        let note = format!(
+            "These hosts are nodes of cluster \"{}\" already",
+            goal.cluster()
+        );
+        context.printer.note(&note);
+    } else {
+        confirm(context, &plan, args.yes)?;
     }
     // All downloads are verified before any host changes.
     let mut packages = Vec::new();

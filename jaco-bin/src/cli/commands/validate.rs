@@ -89,8 +89,9 @@ fn host_access(output: &ValidateOutput) -> String {
         })
     });
     let rows: Vec<_> = rows.collect();
-    match rows.is_empty() {
-        true => String::new(),
-        false => table(&["SERVICE", "ACCESS", "SETTING", "NEEDS"], rows) + "\n",
+    if rows.is_empty() {
+        String::new()
+    } else {
+        table(&["SERVICE", "ACCESS", "SETTING", "NEEDS"], rows) + "\n"
     }
 }

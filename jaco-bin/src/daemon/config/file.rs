@@ -26,7 +26,7 @@ pub(super) struct File {
     pub(super) wg_port: u16,
     pub(super) ipam_pool: String,
     pub(super) mesh_pool: String,
-    pub(super) dns: Dns,
+    pub(super) dns: DnsSection,
     pub(super) node_labels: BTreeMap<String, String>,
     pub(super) node_status_interval: Value,
     pub(super) node_unreachable_after: String,
@@ -36,14 +36,14 @@ pub(super) struct File {
     pub(super) acme_eab: Option<ExternalAccount>,
     pub(super) acme_enabled: bool,
     pub(super) acme_skip_staging: bool,
-    pub(super) ingress: Ingress,
-    pub(super) isolation: Isolation,
-    pub(super) control_plane: ControlPlane,
+    pub(super) ingress: IngressSection,
+    pub(super) isolation: IsolationSection,
+    pub(super) control_plane: ControlPlaneSection,
     pub(super) workloads: Workloads,
     pub(super) audit_retention: usize,
     pub(super) log_level: String,
     pub(super) metrics_addr: String,
-    pub(super) images: Images,
+    pub(super) images: ImagesSection,
 }
 
 /// The key `acme_eab`: the account that an operator has at a CA.
@@ -67,7 +67,7 @@ impl fmt::Debug for ExternalAccount {
 /// The key `dns`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Dns {
+pub(super) struct DnsSection {
     pub(super) forwarders: Vec<String>,
     pub(super) timeout: String,
     pub(super) forwarder_timeout: Value,
@@ -76,25 +76,25 @@ pub(super) struct Dns {
 /// The key `ingress`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Ingress {
+pub(super) struct IngressSection {
     pub(super) trusted_proxies: Vec<TrustedProxy>,
 }
 
 /// The key `isolation`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Isolation {
+pub(super) struct IsolationSection {
     pub(super) deny: Vec<String>,
 }
 
 /// The key `control_plane`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ControlPlane {
+pub(super) struct ControlPlaneSection {
     pub(super) allow: Vec<String>,
 }
 
-impl Default for Isolation {
+impl Default for IsolationSection {
     /// Where clouds hand out the credentials of a host.
     fn default() -> Self {
         Self {
@@ -103,7 +103,7 @@ impl Default for Isolation {
     }
 }
 
-impl Default for Dns {
+impl Default for DnsSection {
     fn default() -> Self {
         Self {
             forwarders: Vec::new(),
@@ -129,7 +129,7 @@ impl Default for File {
             wg_port: 51820,
             ipam_pool: "10.244.0.0/16".to_owned(),
             mesh_pool: "10.245.0.0/24".to_owned(),
-            dns: Dns::default(),
+            dns: DnsSection::default(),
             node_labels: BTreeMap::new(),
             node_status_interval: Value::from(0),
             node_unreachable_after: "5s".to_owned(),
@@ -139,14 +139,14 @@ impl Default for File {
             acme_eab: None,
             acme_enabled: true,
             acme_skip_staging: false,
-            ingress: Ingress::default(),
-            isolation: Isolation::default(),
-            control_plane: ControlPlane::default(),
+            ingress: IngressSection::default(),
+            isolation: IsolationSection::default(),
+            control_plane: ControlPlaneSection::default(),
             workloads: Workloads::default(),
             audit_retention: 10_000,
             log_level: "info".to_owned(),
             metrics_addr: String::new(),
-            images: Images::default(),
+            images: ImagesSection::default(),
         }
     }
 }
@@ -154,12 +154,12 @@ impl Default for File {
 /// The key `images`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Images {
+pub(super) struct ImagesSection {
     pub(super) keep: String,
     pub(super) disk: String,
 }
 
-impl Default for Images {
+impl Default for ImagesSection {
     fn default() -> Self {
         Self {
             keep: "14d".to_owned(),

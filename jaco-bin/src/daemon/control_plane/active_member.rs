@@ -7,23 +7,79 @@ use jaco_core::access::Caller;
 use jaco_core::cluster::{Applied, Command, Outcome, precheck};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
-use jaco_core::ports::{Consensus, ConsensusError, SelfCheck};
+use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::{
+    Consensus, ConsensusError, ContainerRuntime, IngressProxy, MemberLog, NodeApi, NodeError,
+    Sealer,
+};
 
-use crate::daemon::member::Member;
-use crate::daemon::wiring::MemberServices;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::backups::BackupService;
+use crate::daemon::services::blobs::BlobService;
+use crate::daemon::services::images::ImageService;
+use crate::daemon::services::keys::KeyService;
+use crate::daemon::services::notifier::Notifier;
+use crate::daemon::services::uploads::Uploads;
+use crate::daemon::services::volumes::VolumeService;
+use crate::daemon::signals::Signals;
+use crate::daemon::wiring::{MemberStorage, NodeComponents};
 
-pub(super) struct ActiveMember {
-    pub(super) services: MemberServices,
-    pub(super) member: Arc<Member>,
-    pub(super) checks: Arc<dyn SelfCheck>,
+/// The services that API calls and the shutdown use.
+pub(in crate::daemon) struct ActiveMember {
+    pub(crate) member: LocalMember,
+    pub(crate) consensus: Arc<dyn MemberLog>,
+    pub(crate) sealer: Arc<dyn Sealer>,
+    pub(crate) runtime: Arc<dyn ContainerRuntime>,
+    pub(crate) ingress: Arc<dyn IngressProxy>,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) images: Arc<ImageService>,
+    pub(crate) volumes: Arc<VolumeService>,
+    pub(crate) notifier: Arc<Notifier>,
+    pub(crate) keys: Arc<KeyService>,
+    pub(crate) blobs: Arc<BlobService>,
+    pub(crate) uploads: Uploads,
+    pub(crate) backups: Arc<BackupService>,
+    local: Arc<dyn NodeApi>,
+    dial: Dial<dyn NodeApi>,
 }
 
 impl ActiveMember {
+    pub(super) fn new(node: NodeComponents, storage: MemberStorage) -> Self {
+        Self {
+            member: node.member,
+            consensus: storage.log(),
+            sealer: node.sealer,
+            runtime: node.runtime,
+            ingress: node.ingress,
+            signals: node.signals,
+            images: node.images,
+            volumes: node.volumes,
+            notifier: node.notifier,
+            keys: storage.keys,
+            blobs: storage.blobs,
+            uploads: storage.uploads,
+            backups: storage.backups,
+            local: node.api,
+            dial: storage.link.dial,
+        }
+    }
+
+    /// Returns the API of a node, which may be this one.
+    pub(super) fn node(&self, name: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError> {
+        if *name == self.member.name {
+            return Ok(Arc::clone(&self.local));
+        }
+        match self.member.state().node(name) {
+            Ok(node) => (self.dial)(&node.cluster_address),
+            Err(error) => Err(NodeError::Failed(error.to_string())),
+        }
+    }
+
     /// Commits a command once. An unknown outcome comes with the id that the log knows it by.
     pub(super) async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
         let command = caller.once(command);
-        precheck::check(&self.services.consensus.snapshot(), caller, &command)?;
-        if command.is_optional_record() && self.services.consensus.is_too_new(&command).await {
+        precheck::check(&self.consensus.snapshot(), caller, &command)?;
+        if command.is_optional_record() && self.consensus.is_too_new(&command).await {
             tracing::warn!(
                 subsystem = "audit",
                 identity = %caller.identity,
@@ -36,7 +92,7 @@ impl ActiveMember {
             Command::Once { id, .. } => Some(id.clone()),
             _ => None,
         };
-        let written = self.services.consensus.write(&caller.author, command).await;
+        let written = self.consensus.write(&caller.author, command).await;
         written.map_err(|error| match (Error::from(error), id) {
             (error, Some(id)) if error.code == ErrorCode::OutcomeUnknown => {
                 error.with("write_id", id)

@@ -9,8 +9,8 @@ use jaco_core::cluster::command::NewNode;
 use jaco_core::cluster::{Command, Outcome};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
+use jaco_core::ports::Clock;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest, StateCalls};
-use jaco_core::ports::{Clock, Consensus};
 
 use super::Daemon;
 use crate::daemon::wiring::{self, SystemClock};
@@ -53,7 +53,7 @@ impl Daemon {
             .cluster
             .as_ref()
             .ok_or_else(|| Error::internal("no cluster"))?;
-        let keys = &membership.services.keys;
+        let keys = &membership.keys;
         let ca_key = keys.ca_key(cluster).map_err(Error::internal)?;
         let hostname = request.hostname.as_str();
         let (leaf, serial) =
@@ -67,11 +67,7 @@ impl Daemon {
         };
         let author = Author::Member(self.node());
         let command = Command::NodeJoin { token_hash, node };
-        let written = membership
-            .services
-            .consensus
-            .write(&author, command)
-            .await??;
+        let written = membership.consensus.write(&author, command).await??;
         let Outcome::Admitted { member } = written else {
             return Err(Error::internal("a member number was expected"));
         };

@@ -21,7 +21,7 @@ use jaco_core::ports::control_plane::{
     Admission, AdmissionRequest, ClusterCalls, DeploymentCalls, Formed, IssuedJoinToken,
     JoinRequest, JoinTokenRequest, StateCalls,
 };
-use jaco_core::ports::{Clock, Consensus, Ids, Sealer};
+use jaco_core::ports::{Clock, Ids};
 use jaco_core::secret::Secret;
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::image::ImageList;
@@ -61,7 +61,7 @@ impl ClusterCalls for Daemon {
         };
         identity::clear(config).map_err(Error::internal)?;
         let state_keys = self.state_keys()?;
-        let services = wiring::open(config, &identity, &state_keys)
+        let storage = wiring::open(config, &identity, &state_keys)
             .await
             .map_err(Error::internal)?;
         let token = SystemIds.secret();
@@ -69,21 +69,18 @@ impl ClusterCalls for Daemon {
             id: ClusterId::new(&cluster_id),
             name,
             ca_cert,
-            ca_key_sealed: hex(&services.sealer.seal(CA_KEY, ca_key.as_bytes())),
+            ca_key_sealed: hex(&storage.link.sealer.seal(CA_KEY, ca_key.as_bytes())),
             ipam_pool: config.ipam_pool,
             mesh_pool: config.mesh_pool,
             node: self.new_node(&endpoints, serial, key_hash),
             token_hash: sha256_hex(token.as_bytes()),
         };
         let node = NodeName::new(&config.hostname);
-        services
-            .consensus
-            .initialize(&node, &endpoints.cluster_address())
-            .await?;
+        storage.initialize(&endpoints.cluster_address()).await?;
         let command = Command::ClusterInit(Box::new(init));
-        write_when_led(&*services.consensus, node, command).await??;
-        identity::save(config, &identity, &*services.sealer).map_err(Error::internal)?;
-        self.activate(identity, services)
+        write_when_led(&*storage.log(), node, command).await??;
+        identity::save(config, &identity, &*storage.link.sealer).map_err(Error::internal)?;
+        self.activate(identity, storage)
             .await
             .map_err(Error::internal)?;
         let state_key_path = config.state_key.display().to_string();
@@ -137,11 +134,11 @@ impl ClusterCalls for Daemon {
             ca_cert,
             address: Some(endpoints.address),
         };
-        let services = wiring::open(config, &identity, &state_keys)
+        let storage = wiring::open(config, &identity, &state_keys)
             .await
             .map_err(Error::internal)?;
-        identity::save(config, &identity, &*services.sealer).map_err(Error::internal)?;
-        self.activate(identity, services)
+        identity::save(config, &identity, &*storage.link.sealer).map_err(Error::internal)?;
+        self.activate(identity, storage)
             .await
             .map_err(Error::internal)
     }
@@ -156,7 +153,7 @@ impl ClusterCalls for Daemon {
         invitation: JoinTokenRequest,
     ) -> Result<IssuedJoinToken, Error> {
         let membership = self.member_or_refuse()?;
-        let state = membership.services.consensus.snapshot();
+        let state = membership.consensus.snapshot();
         let cluster = state.cluster.as_ref();
         let cluster = cluster.ok_or_else(|| Error::internal("no cluster"))?;
         let (ca_hash, _) = wiring::authority_of(&cluster.ca_cert)?;
@@ -172,7 +169,7 @@ impl ClusterCalls for Daemon {
             ttl: invitation.ttl,
         };
         self.write(caller, command).await?;
-        let state = membership.services.consensus.snapshot();
+        let state = membership.consensus.snapshot();
         Ok(IssuedJoinToken {
             token: credential.reveal().into(),
             peer: state.node(&self.node())?.api_address.clone(),
@@ -181,7 +178,7 @@ impl ClusterCalls for Daemon {
     }
 
     async fn images(&self, prune: bool) -> Result<ImageList, Error> {
-        self.all_images(prune).await
+        Ok(self.member_or_refuse()?.all_images(prune).await)
     }
 
     async fn log_in_to_registry(
@@ -198,13 +195,13 @@ impl ClusterCalls for Daemon {
             username,
             password,
         };
-        let checked = membership.member.runtime.check_login(&login).await;
+        let checked = membership.runtime.check_login(&login).await;
         checked.map_err(|error| {
             let (user, host) = (&login.username, registry.host());
             let message = format!("cannot log in to {host} as \"{user}\": {error}");
             Error::new(error.code(), message).with("registry", &registry)
         })?;
-        let sealer = &membership.services.sealer;
+        let sealer = &membership.sealer;
         let sealed = sealer.seal(&registry.record(), login.password.as_bytes());
         let command = Command::RegistryLogin {
             registry,
@@ -219,7 +216,7 @@ impl ClusterCalls for Daemon {
         let begin = Command::BackupBegun;
         membership.write(caller, begin).await?;
         let state = self.state(true).await?;
-        let archive = membership.services.backups.archive(state).await?;
+        let archive = membership.backups.archive(state).await?;
         let caller = Caller {
             // The last write is another one than that which the caller has named.
             write_id: None,
@@ -241,10 +238,10 @@ impl ClusterCalls for Daemon {
         let membership = self.member_or_refuse()?;
         plan.check()?;
         if let Destination::Bucket(bucket) = &mut plan.destination {
-            let sealer = &membership.services.sealer;
+            let sealer = &membership.sealer;
             bucket.secret_key_sealed = hex(&sealer.seal(SECRET_KEY, secret_key.as_bytes()));
         }
-        let tried = membership.services.backups.try_out(&plan.destination).await;
+        let tried = membership.backups.check(&plan.destination).await;
         tried.map_err(|reason| {
             let (node, destination) = (self.node(), &plan.destination);
             let message = format!("{node} cannot keep a backup in {destination}: {reason}");
@@ -256,14 +253,10 @@ impl ClusterCalls for Daemon {
 
     async fn check_network(&self) -> Result<NetworkCheck, Error> {
         let membership = self.member_or_refuse()?;
-        let state = membership.services.consensus.snapshot();
-        let (me, peers) = (self.node(), membership.services.consensus.peers());
-        let asked = state.nodes.values().map(|node| async {
-            if node.name == me {
-                return membership.checks.check().await;
-            }
-            let rows = wiring::remote_check(&peers, &node.cluster_address).await;
-            rows.unwrap_or_else(|reason| vec![checks::silent(&node.name, &reason)])
+        let state = membership.consensus.snapshot();
+        let asked = state.nodes.keys().map(|name| async {
+            let rows = async { membership.node(name)?.check_network().await }.await;
+            rows.unwrap_or_else(|error| vec![checks::silent(name, &error.to_string())])
         });
         Ok(NetworkCheck::of(join_all(asked).await.concat()))
     }

@@ -13,11 +13,11 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
+use jaco_core::ports::Clock;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
-use jaco_core::ports::{Clock, Consensus};
 use jaco_core::view;
-use jaco_core::view::changes::Applied;
+use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 
 use super::Daemon;
@@ -46,14 +46,14 @@ impl DeploymentCalls for Daemon {
         hashes: BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Error> {
         let membership = self.member_or_refuse()?;
-        let state = membership.services.consensus.snapshot();
-        let contents = &membership.services.contents;
+        let state = membership.consensus.snapshot();
+        let contents = &membership.blobs;
         let by = &caller.identity;
         contents.missing(&state, by, deployment, hashes).await
     }
 
     async fn send(&self, caller: &Caller, bytes: Vec<u8>) -> Result<(), Error> {
-        let contents = Arc::clone(&self.member_or_refuse()?.services.contents);
+        let contents = Arc::clone(&self.member_or_refuse()?.blobs);
         contents.send(&caller.identity, bytes).await.map(drop)
     }
 
@@ -67,7 +67,7 @@ impl DeploymentCalls for Daemon {
         let membership = self.member_or_refuse()?;
         let state = self.state(false).await?;
         let size = bytes.len() as u64;
-        let contents = &membership.services.contents;
+        let contents = &membership.blobs;
         let hash = contents.store_one(&state, &caller.identity, bytes).await?;
         let command = Command::FileSet {
             kind,
@@ -83,7 +83,7 @@ impl DeploymentCalls for Daemon {
         caller: &Caller,
         bundle: Bundle,
         options: DeployOptions,
-    ) -> Result<Applied, Error> {
+    ) -> Result<AppliedRevision, Error> {
         let membership = self.member_or_refuse()?;
         let (mut bundle, mut spec) = parsed(bundle).await?;
         // Which digests stay is in the revision before, which this node may not have yet.
@@ -94,7 +94,7 @@ impl DeploymentCalls for Daemon {
         found?;
         take_bytes(&mut bundle.contents);
         if !options.dry_run {
-            let contents = &membership.services.contents;
+            let contents = &membership.blobs;
             contents
                 .store_for(&state, &caller.identity, &mut spec)
                 .await?;
@@ -122,12 +122,12 @@ impl DeploymentCalls for Daemon {
         } else {
             membership.write(caller, command).await?
         };
-        Applied::new(outcome, changes, notices)
+        AppliedRevision::new(outcome, changes, notices)
     }
 
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {
         let membership = self.member_or_refuse()?;
-        Ok(membership.services.contents.uploads.held().await)
+        Ok(membership.uploads.held().await)
     }
 
     async fn push_image(

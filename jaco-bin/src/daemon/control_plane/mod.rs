@@ -21,14 +21,15 @@ use parking_lot::{Mutex, RwLock};
 use super::address::Endpoints;
 use super::config::Config;
 use super::identity::{self, Identity};
-use super::member::Member;
-use super::wiring::{self, MemberServices};
+use super::supervisor::{Supervisor, without_deadline};
+use super::wiring::{self, MemberStorage};
 use super::{drive, exit};
 use active_member::ActiveMember;
 
 /// One daemon, whether it is a member or not.
 pub(super) struct Daemon {
     config: Arc<Config>,
+    supervisor: Arc<Supervisor>,
     membership: RwLock<Option<Arc<ActiveMember>>>,
     /// Held while a cluster is formed or joined, so that only one such attempt runs.
     changing: tokio::sync::Mutex<()>,
@@ -46,9 +47,10 @@ pub(super) struct Daemon {
 
 impl Daemon {
     /// A daemon that is not a member yet.
-    pub(super) fn new(config: Arc<Config>) -> Arc<Self> {
+    pub(super) fn new(config: Arc<Config>, supervisor: Arc<Supervisor>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             config,
+            supervisor,
             membership: RwLock::new(None),
             changing: tokio::sync::Mutex::new(()),
             attempts: Mutex::default(),
@@ -59,7 +61,7 @@ impl Daemon {
         })
     }
 
-    fn membership(&self) -> Option<Arc<ActiveMember>> {
+    pub(super) fn membership(&self) -> Option<Arc<ActiveMember>> {
         self.membership.read().clone()
     }
 
@@ -76,43 +78,43 @@ impl Daemon {
         })
     }
 
-    /// The member, for the life cycle.
-    pub(super) fn member(&self) -> Option<Arc<Member>> {
-        self.membership()
-            .map(|membership| Arc::clone(&membership.member))
-    }
-
     /// Starts everything that a member does.
     pub(super) async fn activate(
         &self,
         identity: Identity,
-        services: MemberServices,
+        storage: MemberStorage,
     ) -> anyhow::Result<()> {
         let endpoints = Endpoints::restore(&self.config, identity.address).await?;
-        let member = wiring::member(&self.config, &identity, &services.link())?;
+        let node = wiring::node_components(&self.config, &identity, &storage.link)?;
         let daemon = self.this.upgrade().context("the daemon is stopping")?;
-        let checks = wiring::checks(&member);
-        let served = Arc::clone(&checks);
-        wiring::serve_remote(&endpoints, &services, &member, served, daemon).await?;
-        wiring::serve_metrics(&self.config, &services);
+        let (supervisor, local) = (&self.supervisor, Arc::clone(&node.api));
+        wiring::serve_remote(
+            supervisor,
+            &endpoints,
+            &storage,
+            local,
+            Arc::clone(&daemon) as _,
+        )
+        .await?;
+        wiring::serve_metrics(supervisor, &self.config, &storage);
         identity::publish_ca(&self.config, &identity);
-        drive::start(&member, &services);
-        tokio::spawn(exit::when_log_fails(Arc::clone(&services.consensus)));
-        let removed = exit::when_removed(
-            Arc::clone(&member),
-            Arc::clone(&services.consensus),
-            Arc::clone(&services.keys),
+        drive::start(supervisor, &node, &storage);
+        supervisor.spawn_forever("raft", exit::when_log_fails(storage.log()));
+        let teardown = exit::Teardown {
+            runtime: Arc::clone(&node.runtime),
+            bridges: Arc::clone(&node.bridges),
+            firewall: Arc::clone(&node.firewall),
+            keys: Arc::clone(&storage.keys),
+        };
+        let removed = exit::when_removed(node.member.clone(), storage.log(), teardown);
+        *self.membership.write() = Some(Arc::new(ActiveMember::new(node, storage)));
+        supervisor.spawn_forever("removal", removed);
+        // It waits for a leader.
+        supervisor.spawn_task(
+            "one_off_recovery",
+            "",
+            without_deadline(daemon.end_abandoned_at_last()),
         );
-        let membership = Arc::new(ActiveMember {
-            services,
-            member,
-            checks,
-        });
-        *self.membership.write() = Some(membership);
-        if let Some(daemon) = self.this.upgrade() {
-            tokio::spawn(daemon.end_abandoned_at_last());
-        }
-        tokio::spawn(removed);
         Ok(())
     }
 

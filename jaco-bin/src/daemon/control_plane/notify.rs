@@ -27,12 +27,12 @@ impl NotifyCalls for Daemon {
         let membership = self.member_or_refuse()?;
         incidents::check_receiver(&name, kind, &address)?;
         let member = &membership.member;
-        let sealed = member
+        let sealed = membership
             .sealer
             .seal(&incidents::record(&name), address.as_bytes());
         let address_sealed = hex(&sealed);
         let body = notify::test(&member.state(), kind, member.clock.now());
-        let tested = member.tell(&name, &address_sealed, body).await;
+        let tested = membership.notifier.send(&name, &address_sealed, body).await;
         tested.map_err(|reason| {
             let message = format!("\"{name}\" did not take a test message: {reason}");
             Error::new(ErrorCode::ValidationFailed, message).with("field", "address")
@@ -58,10 +58,13 @@ impl NotifyCalls for Daemon {
         let chosen = chosen.filter(|(it, _)| name.as_ref().is_none_or(|name| name == *it));
         let tests = chosen.map(|(name, receiver)| async {
             let body = notify::test(&state, receiver.kind, member.clock.now());
-            let tested = member.tell(name, &receiver.address_sealed, body).await;
+            let tested = membership
+                .notifier
+                .send(name, &receiver.address_sealed, body)
+                .await;
             ReceiverTest {
                 name: name.clone(),
-                error: tested.err(),
+                error: tested.err().map(|error| error.to_string()),
             }
         });
         let receivers = join_all(tests).await;

@@ -42,7 +42,7 @@ impl Daemon {
             attendant: self.node(),
         };
         let (caller, name) = (caller.clone(), deployment.clone());
-        let consensus = Arc::clone(&membership.services.consensus) as Arc<dyn Consensus>;
+        let consensus = Arc::clone(&membership.consensus) as Arc<dyn Consensus>;
         let node = self.node();
         // On its own, since a caller who leaves now still leaves a container behind.
         let begun = tokio::spawn(async move {
@@ -88,7 +88,7 @@ impl Daemon {
                 let all = deployment.one_offs.values();
                 for one_off in all.filter(|it| it.attendant.as_ref() == Some(&self.node())) {
                     drop(Attendance {
-                        consensus: Arc::clone(&membership.services.consensus) as _,
+                        consensus: Arc::clone(&membership.consensus) as _,
                         node: self.node(),
                         deployment: deployment.name.clone(),
                         replica: one_off.replica.clone(),

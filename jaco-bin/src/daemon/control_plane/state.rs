@@ -13,11 +13,10 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::control_plane::StateCalls;
-use jaco_core::ports::{Consensus, RuntimeError};
+use jaco_core::ports::{NodeApi, RuntimeError};
 use tokio::net::TcpStream;
 
 use super::Daemon;
-use crate::daemon::wiring;
 
 /// A node that does not accept a connection in this time counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,14 +30,14 @@ impl StateCalls for Daemon {
     async fn state(&self, consistent: bool) -> Result<Arc<ClusterState>, Error> {
         let membership = self.member_or_refuse()?;
         if consistent {
-            membership.services.consensus.catch_up().await?;
+            membership.consensus.catch_up().await?;
         }
-        Ok(membership.services.consensus.snapshot())
+        Ok(membership.consensus.snapshot())
     }
 
     fn consensus(&self) -> ConsensusStatus {
         self.membership()
-            .map(|membership| membership.services.consensus.status())
+            .map(|membership| membership.consensus.status())
             .unwrap_or_default()
     }
 
@@ -46,7 +45,7 @@ impl StateCalls for Daemon {
         let Some(membership) = self.membership() else {
             return BTreeSet::new();
         };
-        let state = membership.services.consensus.snapshot();
+        let state = membership.consensus.snapshot();
         let others = state.nodes.values().filter(|node| node.name != self.node());
         let unreachable = others.map(async |node| {
             let connected = TcpStream::connect(&node.cluster_address);
@@ -58,14 +57,14 @@ impl StateCalls for Daemon {
 
     async fn changed_after(&self, index: u64) {
         match self.membership() {
-            Some(membership) => membership.services.consensus.applied_after(index).await,
+            Some(membership) => membership.consensus.applied_after(index).await,
             None => std::future::pending().await,
         }
     }
 
     async fn contents(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
         match self.membership() {
-            Some(membership) => membership.services.contents.read(hashes).await,
+            Some(membership) => membership.blobs.read(hashes).await,
             None => BTreeMap::new(),
         }
     }
@@ -76,19 +75,10 @@ impl StateCalls for Daemon {
         request: &ExecRequest,
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, RuntimeError> {
-        let unreachable = |error: Error| RuntimeError::Unreachable(error.to_string());
-        let membership = self.member_or_refuse().map_err(unreachable)?;
-        let state = membership.services.consensus.snapshot();
-        let home = &state.replica(replica).map_err(unreachable)?.node;
-        let containers = match *home == self.node() {
-            true => Arc::clone(&membership.member.exec),
-            false => {
-                let node = state.node(home).map_err(unreachable)?;
-                let peers = membership.services.consensus.peers();
-                wiring::remote_exec(&peers, &node.cluster_address)?
-            }
-        };
-        containers.exec(replica, request, input).await
+        self.node_of(replica)?
+            .containers()
+            .exec(replica, request, input)
+            .await
     }
 
     async fn logs(
@@ -96,15 +86,19 @@ impl StateCalls for Daemon {
         replica: &ReplicaId,
         options: &LogOptions,
     ) -> Result<Box<dyn LogLines>, RuntimeError> {
+        self.node_of(replica)?.logs().open(replica, options).await
+    }
+}
+
+impl Daemon {
+    /// Returns the API of the node that runs a replica.
+    fn node_of(&self, replica: &ReplicaId) -> Result<Arc<dyn NodeApi>, RuntimeError> {
         let unreachable = |error: Error| RuntimeError::Unreachable(error.to_string());
         let membership = self.member_or_refuse().map_err(unreachable)?;
-        let state = membership.services.consensus.snapshot();
-        let home = &state.replica(replica).map_err(unreachable)?.node;
-        if *home == self.node() {
-            return membership.member.logs.open(replica, options).await;
-        }
-        let node = state.node(home).map_err(unreachable)?;
-        let peers = membership.services.consensus.peers();
-        wiring::remote_logs(&peers, &node.cluster_address, replica, options).await
+        let state = membership.member.state();
+        let node = &state.replica(replica).map_err(unreachable)?.node;
+        membership
+            .node(node)
+            .map_err(|error| RuntimeError::Unreachable(error.to_string()))
     }
 }

@@ -13,7 +13,6 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::node::containers;
-use jaco_core::ports::Consensus;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
@@ -21,7 +20,6 @@ use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{self, Wanted, ownership};
 
 use super::Daemon;
-use super::active_member::ActiveMember;
 use crate::daemon::wiring;
 
 /// How long a volume is waited for whose containers are being stopped.
@@ -39,8 +37,8 @@ impl VolumeCalls for Daemon {
             Err(_) => self.state(false).await?,
         };
         let asked = state.nodes.keys().map(async |node| {
-            let volumes = match self.volumes_of(&membership, &state, node) {
-                Ok(volumes) => volumes.list().await,
+            let volumes = match membership.node(node) {
+                Ok(node) => node.volumes().list().await,
                 Err(error) => Err(error.to_string()),
             };
             (node.clone(), volumes)
@@ -71,16 +69,15 @@ impl VolumeCalls for Daemon {
         let (id, volumes) = self.take(caller, &row, VolumeAccess::Backup).await?;
         let archive = volumes.read(&id, options.live).await;
         let archive = archive.map_err(|reason| failed(&id, &reason))?;
-        match options.sealed {
-            true => {
-                let sealer = &self.member_or_refuse()?.member.sealer;
-                Ok(wiring::seal_archive(
-                    &**sealer,
-                    row.deployment.as_str(),
-                    archive,
-                ))
-            }
-            false => Ok(archive),
+        if options.sealed {
+            let sealer = &self.member_or_refuse()?.sealer;
+            Ok(wiring::seal_archive(
+                &**sealer,
+                row.deployment.as_str(),
+                archive,
+            ))
+        } else {
+            Ok(archive)
         }
     }
 
@@ -90,14 +87,15 @@ impl VolumeCalls for Daemon {
         wanted: &Wanted,
         archive: Box<dyn Archive>,
     ) -> Result<VolumeRow, Error> {
-        let member = Arc::clone(&self.member_or_refuse()?.member);
+        let membership = self.member_or_refuse()?;
         let state = self.state(true).await?;
         let (asker, seen) = (caller.clone(), Arc::clone(&state));
         let may_open = Box::new(move |owner: &str| {
             let owner = DeploymentName::new(owner);
             asker.require(&seen, Role::Deploy, Some(&owner)).is_ok()
         });
-        let (archive, damage) = wiring::open_archive(Arc::clone(&member.sealer), may_open, archive);
+        let (archive, damage) =
+            wiring::open_archive(Arc::clone(&membership.sealer), may_open, archive);
         let (node, key, volume) = volumes::destination(&state, wanted)?;
         let row = VolumeRow {
             deployment: wanted.deployment.clone(),
@@ -107,7 +105,12 @@ impl VolumeCalls for Daemon {
             node,
         };
         let (id, volumes) = self.take(caller, &row, VolumeAccess::Restore).await?;
-        let volume = containers::owned(&member.cluster, &row.deployment, &row.volume, &volume);
+        let volume = containers::owned(
+            &membership.member.cluster,
+            &row.deployment,
+            &row.volume,
+            &volume,
+        );
         let filled = volumes.fill(&id, &volume, archive).await;
         damage.check()?;
         filled.map_err(|reason| failed(&id, &reason))?;
@@ -145,7 +148,7 @@ impl Daemon {
         let membership = self.member_or_refuse()?;
         let live = state.nodes.values().filter(|node| node.is_live());
         let lists = live.map(async |node| {
-            let volumes = self.volumes_of(&membership, state, &node.name).ok()?;
+            let volumes = membership.node(&node.name).ok()?.volumes();
             let listed = tokio::time::timeout(LIST_TIMEOUT, volumes.list()).await;
             let rows = listed.ok()?.ok()?.into_iter();
             let ids: Vec<_> = rows.map(|it| row(state, &node.name, it).id()).collect();
@@ -159,21 +162,6 @@ impl Daemon {
             }
         }
         Ok(())
-    }
-
-    /// The volumes of a node, be it this one or another.
-    fn volumes_of(
-        &self,
-        membership: &ActiveMember,
-        state: &ClusterState,
-        node: &NodeName,
-    ) -> Result<Arc<dyn NodeVolumes>, Error> {
-        if *node == self.node() {
-            return Ok(Arc::clone(&membership.member.volumes) as _);
-        }
-        let address = &state.node(node)?.cluster_address;
-        let peers = membership.services.consensus.peers();
-        wiring::remote_volumes(&peers, address).map_err(Error::internal)
     }
 
     /// Commits that a node has a volume now, or has it no more.
@@ -205,8 +193,10 @@ impl Daemon {
             access,
         };
         membership.write(caller, command).await?;
-        let state = membership.services.consensus.snapshot();
-        let volumes = self.volumes_of(&membership, &state, &row.node)?;
+        let volumes = membership
+            .node(&row.node)
+            .map_err(Error::internal)?
+            .volumes();
         Ok((id, volumes))
     }
 

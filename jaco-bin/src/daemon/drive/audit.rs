@@ -1,26 +1,36 @@
 //! Audit: copies each event to the daemon's log. The state keeps only the newest events, so a
 //! caller could push older ones out of it.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::node::intervals::RESYNC_INTERVAL;
 use serde_json::json;
 
-use crate::daemon::member::Member;
+use crate::daemon::supervisor::{LoopSpec, Reconciler};
 
-/// Logs the events after the log index `logged`, for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>, mut logged: u64) {
-    loop {
-        member.consensus.applied_after(logged).await;
-        let state = member.state();
-        if state.index == logged {
-            // Consensus has shut down.
-            return;
-        }
+pub(super) struct AuditLoop {
+    /// The newest log index whose events were copied.
+    pub(super) logged: u64,
+}
+
+#[async_trait]
+impl Reconciler for AuditLoop {
+    const SPEC: LoopSpec = LoopSpec::new("audit", "audit");
+    type Error = Infallible;
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
         let newest_first = state.audit.iter().rev();
-        let new: Vec<_> = newest_first.take_while(|it| it.index > logged).collect();
+        let new: Vec<_> = newest_first
+            .take_while(|it| it.index > self.logged)
+            .collect();
         for event in new.into_iter().rev() {
             tracing::info!(target: "audit", subsystem = "audit", "{}", json!(event));
         }
-        logged = state.index;
+        self.logged = state.index;
+        Ok(RESYNC_INTERVAL)
     }
 }

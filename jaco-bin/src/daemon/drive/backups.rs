@@ -1,46 +1,61 @@
 //! Backups: takes those that the schedule wants of this node.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::job::due;
 use jaco_core::node::intervals::{BACKUP_INTERVAL, BACKUP_TIMEOUT};
 
-use crate::daemon::member::Member;
-use crate::daemon::wiring::Backups;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::backups::{BackupError, BackupService};
+use crate::daemon::supervisor::{LoopSpec, Reconciler, Wake, without_deadline};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>, backups: Arc<Backups>) {
-    let due = |state: &ClusterState| {
-        let is_leader = member.consensus.status().is_leader();
-        due(state, &member.name, is_leader)
+pub(super) struct BackupLoop {
+    pub(super) member: LocalMember,
+    pub(super) backups: Arc<BackupService>,
+}
+
+#[async_trait]
+impl Reconciler for BackupLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        ..LoopSpec::new("backups", "cluster")
     };
-    loop {
-        tokio::time::sleep(BACKUP_INTERVAL).await;
-        if due(&member.state()).is_none() {
-            continue;
+    type Error = Infallible;
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let member = &self.member;
+        let due =
+            |state: &ClusterState| due(state, &member.name, member.consensus.status().is_leader());
+        if due(state).is_none() {
+            return Ok(BACKUP_INTERVAL);
         }
         // After a start, it may have been taken long ago.
         member.caught_up().await;
         let state = member.state();
         let Some(job) = due(&state) else {
-            continue;
+            return Ok(BACKUP_INTERVAL);
         };
-        let taken = tokio::time::timeout(BACKUP_TIMEOUT, backups.take(&job, state)).await;
-        let taken = taken.unwrap_or_else(|_| Err("it takes longer than an hour".to_owned()));
-        match &taken {
-            Ok((bytes, _)) => {
-                tracing::info!(
-                    subsystem = "cluster",
-                    file = job.name,
-                    bytes,
-                    "backup taken"
-                );
+        let backup = tokio::time::timeout(BACKUP_TIMEOUT, self.backups.take(&job, state));
+        // A failure is committed: the schedule has its own back-off and its own finding.
+        let outcome = match without_deadline(backup)
+            .await
+            .unwrap_or(Err(BackupError::Timeout))
+        {
+            Ok(taken) => {
+                let (file, bytes) = (&job.name, taken.bytes);
+                tracing::info!(subsystem = "cluster", file, bytes, "backup taken");
+                Ok((bytes, taken.prune_error.map(|error| error.to_string())))
             }
             Err(reason) => {
-                tracing::warn!(subsystem = "cluster", reason, "the scheduled backup fails");
+                tracing::warn!(subsystem = "cluster", %reason, "the scheduled backup fails");
+                Err(reason.to_string())
             }
-        }
-        member.write_at_last(job.outcome(taken)).await;
+        };
+        member.write_at_last(job.outcome(outcome)).await;
+        Ok(BACKUP_INTERVAL)
     }
 }

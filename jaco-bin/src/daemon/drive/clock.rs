@@ -1,27 +1,49 @@
 //! Clock: compares this host's with the leader's.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
 use jaco_core::node::clock::ClockOffset;
 use jaco_core::node::intervals::RESYNC_INTERVAL;
+use jaco_core::node::supervision::COMPUTE_DEADLINE;
+use jaco_core::ports::Clock;
 
-use crate::daemon::member::Member;
+use crate::daemon::signals::Signals;
+use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    // What is read again after a start is old.
-    member.caught_up().await;
-    let mut offset = ClockOffset::default();
-    let mut seen = member.state().index;
-    loop {
-        member.changed_after(seen, RESYNC_INTERVAL).await;
-        let state = member.state();
-        if state.index > seen {
-            seen = state.index;
-            offset.take(state.clock, member.clock.now());
-            let seconds = offset.seconds();
-            member.clock_offset.store(seconds, Ordering::Relaxed);
+pub(super) struct ClockLoop {
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) offset: ClockOffset,
+    /// The log index of the last pass.
+    pub(super) seen: Option<u64>,
+}
+
+#[async_trait]
+impl Reconciler for ClockLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        reads: Reads::CurrentState,
+        deadline: COMPUTE_DEADLINE,
+        ..LoopSpec::new("clock", "cluster")
+    };
+    type Error = Infallible;
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        // Only an entry that has just arrived carries the leader's current time.
+        if self
+            .seen
+            .replace(state.index)
+            .is_some_and(|seen| state.index > seen)
+        {
+            self.offset.take(state.clock, self.clock.now());
+            self.signals
+                .clock_offset
+                .store(self.offset.seconds(), Ordering::Relaxed);
         }
+        Ok(RESYNC_INTERVAL)
     }
 }

@@ -1,30 +1,53 @@
 //! DNS: publishes this node's zones whenever they differ.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
-use jaco_core::node::dns;
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::id::NodeName;
+use jaco_core::node::dns::{self, Zones};
 use jaco_core::node::intervals::RESYNC_INTERVAL;
+use jaco_core::node::supervision::COMPUTE_DEADLINE;
+use jaco_core::ports::DnsResponder;
 
-use crate::daemon::member::Member;
+use crate::daemon::config::Config;
+use crate::daemon::signals::Signals;
+use crate::daemon::supervisor::{LoopSpec, Reconciler};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    for warning in &member.config.dns_upstreams.warnings {
-        tracing::warn!(subsystem = "dns", "{warning}");
-    }
-    let mut published = None;
-    loop {
-        let state = member.state();
-        let zones = dns::zones(&state, &member.name);
-        let zones = Arc::new(zones.without(&member.config.isolation_deny));
-        if published.as_ref() != Some(&zones) {
-            member.dns.publish(Arc::clone(&zones));
-            published = Some(zones);
+pub(super) struct DnsLoop {
+    pub(super) node: NodeName,
+    pub(super) config: Arc<Config>,
+    pub(super) dns: Arc<dyn DnsResponder>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) published: Option<Arc<Zones>>,
+}
+
+#[async_trait]
+impl Reconciler for DnsLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        deadline: COMPUTE_DEADLINE,
+        ..LoopSpec::new("dns", "dns")
+    };
+    type Error = Infallible;
+
+    async fn prepare(&mut self) {
+        for warning in &self.config.dns_upstreams.warnings {
+            tracing::warn!(subsystem = "dns", "{warning}");
         }
-        member.published.dns.send_replace(state.index);
-        for (address, reason) in member.dns.failed_listeners() {
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let zones = Arc::new(dns::zones(state, &self.node).without(&self.config.isolation_deny));
+        if self.published.as_ref() != Some(&zones) {
+            self.dns.publish(Arc::clone(&zones));
+            self.published = Some(zones);
+        }
+        self.signals.resolved_at.send_replace(state.index);
+        for (address, reason) in self.dns.failed_listeners() {
             tracing::error!(subsystem = "dns", address, reason, "cannot listen");
         }
-        member.changed_after(state.index, RESYNC_INTERVAL).await;
+        Ok(RESYNC_INTERVAL)
     }
 }

@@ -1,73 +1,91 @@
-//! Heartbeat: tells the cluster what this node and its engine are, whenever that changes.
+//! Heartbeat: reports this node, its engine and its loops to the cluster whenever they change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use jaco_core::cluster::Command;
+use async_trait::async_trait;
 use jaco_core::cluster::node::NodeReport;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::advertise::outward;
 use jaco_core::node::host::{self, HostLimits};
 use jaco_core::node::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, REPORT_INTERVAL};
+use jaco_core::ports::{ContainerRuntime, IngressProxy};
+use tokio::sync::watch;
 
-use crate::daemon::member::{HostFacts, Member};
-use crate::daemon::wiring::{self, NodeKeys};
+use crate::daemon::config::Config;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::keys::KeyService;
+use crate::daemon::signals::{NetworkFacts, Signals};
+use crate::daemon::supervisor::{LoopSpec, Reconciler, Supervisor, Wake};
+use crate::daemon::wiring;
 use crate::failed_upgrade;
 
 /// A host whose network does not come up in this time is reported as it is.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>, own: Arc<NodeKeys>) {
-    let mut facts = member.facts.subscribe();
-    // A daemon that starts again would else be taken for one without a mesh for a moment.
-    let known = facts.wait_for(HostFacts::are_known);
-    let _ = tokio::time::timeout(NETWORK_TIMEOUT, known).await.is_ok();
-    let mut addresses = BTreeSet::new();
-    let program = std::env::current_exe().unwrap_or_default();
-    let (mut problems, mut looked_at) = (BTreeMap::new(), None::<Instant>);
-    loop {
-        let engine = match member.runtime.describe().await {
-            Ok(engine) => Some(engine),
-            Err(error) => {
-                tracing::debug!(subsystem = "runtime", %error, "the engine does not answer");
-                None
-            }
-        };
-        match wiring::interfaces().await {
-            Ok(interfaces) => addresses = outward(&interfaces),
-            Err(error) => tracing::debug!(subsystem = "network", %error, "list interfaces"),
-        }
-        if looked_at.is_none_or(|at| at.elapsed() >= HOST_INTERVAL) {
-            // An engine that does not answer is told of at once.
-            let disk = match &engine {
-                Some(_) => member.runtime.disk().await.ok(),
-                None => None,
-            };
-            let nftables = member.runtime.is_on_nftables().await;
-            problems = host::problems(&HostLimits {
-                is_engine_on_nftables: nftables.unwrap_or_default(),
-                clock_offset: member.clock_offset.load(Ordering::Relaxed),
-                ..wiring::host_limits(&member.config, disk)
-            });
-            looked_at = Some(Instant::now());
-        }
-        let known_facts = facts.borrow_and_update().clone();
+pub(super) struct HeartbeatLoop {
+    pub(super) member: LocalMember,
+    pub(super) config: Arc<Config>,
+    pub(super) runtime: Arc<dyn ContainerRuntime>,
+    pub(super) ingress: Arc<dyn IngressProxy>,
+    pub(super) keys: Arc<KeyService>,
+    pub(super) supervisor: Arc<Supervisor>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) network: watch::Receiver<NetworkFacts>,
+    /// Hex SHA-256 of the public key of this node's certificate.
+    pub(super) key_hash: String,
+    /// The path of `jacod` at its start; an upgrade may replace the file.
+    pub(super) program: PathBuf,
+    pub(super) host: HostSurvey,
+}
+
+#[async_trait]
+impl Reconciler for HeartbeatLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        ..LoopSpec::new("heartbeat", "cluster")
+    };
+    type Error = Infallible;
+
+    async fn prepare(&mut self) {
+        // Otherwise a restarted daemon would briefly report that it has no mesh.
+        let known = self.network.wait_for(NetworkFacts::are_known);
+        let _ = tokio::time::timeout(NETWORK_TIMEOUT, known).await;
+    }
+
+    async fn woken(&mut self) {
+        let _ = self.network.changed().await;
+    }
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let engine = self.runtime.describe().await.ok();
+        self.survey_host(engine.is_some()).await;
+        let (member, config) = (&self.member, &self.config);
+        let mut problems = self
+            .supervisor
+            .status()
+            .problems(engine.is_some(), member.clock.now());
+        problems.extend(self.host.problems.clone());
+        let network = self.network.borrow_and_update().clone();
         let report = NodeReport {
             engine,
-            labels: member.config.node_labels.clone(),
+            labels: config.node_labels.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            mesh: known_facts.mesh,
-            isolation: known_facts.isolation,
-            key_hash: member.key_hash.clone(),
-            keys: own.held(),
-            workloads: member.config.workloads.allowed(),
-            addresses: addresses.clone(),
-            metrics_port: member.config.metrics.map(|address| address.port()),
-            closed: member.ingress.failed_listeners().into_iter().collect(),
-            host: problems.clone(),
-            failed_upgrade: program.parent().and_then(failed_upgrade::read),
+            mesh: network.mesh,
+            isolation: network.isolation,
+            key_hash: self.key_hash.clone(),
+            keys: self.keys.held(),
+            workloads: config.workloads.allowed(),
+            addresses: self.host.addresses.clone(),
+            metrics_port: config.metrics.map(|address| address.port()),
+            closed: self.ingress.failed_listeners().into_iter().collect(),
+            host: problems,
+            failed_upgrade: self.program.parent().and_then(failed_upgrade::read),
         };
         let state = member.state();
         let known = state.nodes.get(&member.name);
@@ -75,11 +93,46 @@ pub(crate) async fn run(member: Arc<Member>, own: Arc<NodeKeys>) {
             let (node, report) = (member.name.clone(), Box::new(report));
             member.write(Command::NodeReport { node, report }).await;
         }
-        let limit = if known.is_some() {
+        Ok(if known.is_some() {
             REPORT_INTERVAL
         } else {
             FIRST_REPORT_INTERVAL
+        })
+    }
+}
+
+/// The last known addresses and problems of the host.
+#[derive(Default)]
+pub(super) struct HostSurvey {
+    addresses: BTreeSet<IpAddr>,
+    problems: BTreeMap<String, String>,
+    checked_at: Option<Instant>,
+}
+
+impl HeartbeatLoop {
+    async fn survey_host(&mut self, is_engine_up: bool) {
+        match wiring::interfaces().await {
+            Ok(interfaces) => self.host.addresses = outward(&interfaces),
+            Err(error) => tracing::debug!(subsystem = "network", %error, "list interfaces"),
+        }
+        if self
+            .host
+            .checked_at
+            .is_some_and(|at| at.elapsed() < HOST_INTERVAL)
+        {
+            return;
+        }
+        // Another timeout would delay the report that the engine is down.
+        let disk = if is_engine_up {
+            self.runtime.disk().await.ok()
+        } else {
+            None
         };
-        let _ = tokio::time::timeout(limit, facts.changed()).await;
+        self.host.problems = host::problems(&HostLimits {
+            is_engine_on_nftables: self.runtime.is_on_nftables().await.unwrap_or_default(),
+            clock_offset: self.signals.clock_offset.load(Ordering::Relaxed),
+            ..wiring::host_limits(&self.config, disk)
+        });
+        self.host.checked_at = Some(Instant::now());
     }
 }

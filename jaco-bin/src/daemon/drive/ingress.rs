@@ -1,44 +1,72 @@
 //! Ingress: publishes this node's route table whenever it differs.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
-use jaco_core::node::ingress;
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::node::ingress::{self, RouteTable};
 use jaco_core::node::intervals::RESYNC_INTERVAL;
+use jaco_core::node::supervision::COMPUTE_DEADLINE;
+use jaco_core::ports::IngressProxy;
 
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
+use crate::daemon::signals::Signals;
+use crate::daemon::supervisor::{LoopSpec, Reconciler};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    let mut published = None;
-    let mut was_cut_off = false;
-    let mut failed = Vec::new();
-    loop {
-        let state = member.state();
-        let hears_leader = member.consensus.status().leader.is_some();
-        let is_cut_off = ingress::is_cut_off(&state, hears_leader, member.clock.now());
-        let mut table = ingress::table(&state, &member.name);
+pub(super) struct IngressLoop {
+    pub(super) member: LocalMember,
+    pub(super) ingress: Arc<dyn IngressProxy>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) published: Option<Arc<RouteTable>>,
+    pub(super) was_cut_off: bool,
+    /// The listeners whose failure was logged, with the reason.
+    pub(super) failed: Vec<(String, String)>,
+}
+
+#[async_trait]
+impl Reconciler for IngressLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        deadline: COMPUTE_DEADLINE,
+        ..LoopSpec::new("ingress", "ingress")
+    };
+    type Error = Infallible;
+
+    async fn prepare(&mut self) {
+        // A connection to another node that starts before the mesh is up never arrives.
+        self.signals.mesh_restored.notified().await;
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let hears_leader = self.member.consensus.status().leader.is_some();
+        let is_cut_off = ingress::is_cut_off(state, hears_leader, self.member.clock.now());
+        let mut table = ingress::table(state, &self.member.name);
         if is_cut_off {
             table = table.without_tls();
         }
-        if is_cut_off && !was_cut_off {
+        if is_cut_off && !self.was_cut_off {
             tracing::error!(
                 subsystem = "ingress",
                 "no majority has answered for a day: domains with TLS are not served here any \
                  more. Bring the other members back, or remove this node's data if it left"
             );
         }
-        was_cut_off = is_cut_off;
+        self.was_cut_off = is_cut_off;
         let table = Arc::new(table);
-        if published.as_ref() != Some(&table) {
-            member.ingress.publish(Arc::clone(&table));
-            published = Some(table);
+        if self.published.as_ref() != Some(&table) {
+            self.ingress.publish(Arc::clone(&table));
+            self.published = Some(table);
         }
-        member.published.ingress.send_replace(state.index);
-        let fail = member.ingress.failed_listeners();
-        for (address, reason) in fail.iter().filter(|listener| !failed.contains(*listener)) {
+        self.signals.routed_at.send_replace(state.index);
+        let fail = self.ingress.failed_listeners();
+        for (address, reason) in fail
+            .iter()
+            .filter(|listener| !self.failed.contains(*listener))
+        {
             tracing::error!(subsystem = "ingress", address, reason, "cannot listen");
         }
-        failed = fail;
-        member.changed_after(state.index, RESYNC_INTERVAL).await;
+        self.failed = fail;
+        Ok(RESYNC_INTERVAL)
     }
 }

@@ -1,37 +1,54 @@
 //! Membership: on the leader, keeps the raft group equal to the members in the state.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
-use jaco_core::cluster::Command;
-use jaco_core::cluster::members::{self, Action, CaughtUp};
+use async_trait::async_trait;
+use jaco_core::cluster::members::{self, CaughtUp, MembershipAction};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::intervals::MEMBERSHIP_INTERVAL;
 
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
+use crate::daemon::supervisor::{LoopSpec, Reconciler, Wake, without_deadline};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    tracing::info!(subsystem = "cluster", "membership reconciler started");
-    let mut caught_up = CaughtUp::default();
-    loop {
-        let status = member.consensus.status();
-        if status.is_leader() {
-            let now = member.clock.now();
-            caught_up.update(&status, now);
-            let limit = member.config.node_unreachable_after;
-            let actions = members::plan(&member.state(), &status, &caught_up, limit, now);
-            for action in actions {
-                execute(&member, action).await;
-            }
-        } else {
-            caught_up = CaughtUp::default();
+pub(super) struct MembershipLoop {
+    pub(super) member: LocalMember,
+    pub(super) unreachable_after: Duration,
+    pub(super) caught_up: CaughtUp,
+}
+
+#[async_trait]
+impl Reconciler for MembershipLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        ..LoopSpec::new("membership", "cluster")
+    };
+    type Error = Infallible;
+
+    async fn prepare(&mut self) {
+        tracing::info!(subsystem = "cluster", "membership reconciler started");
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let status = self.member.consensus.status();
+        if !status.is_leader() {
+            self.caught_up = CaughtUp::default();
+            return Ok(MEMBERSHIP_INTERVAL);
         }
-        tokio::time::sleep(MEMBERSHIP_INTERVAL).await;
+        let now = self.member.clock.now();
+        self.caught_up.update(&status, now);
+        for action in members::plan(state, &status, &self.caught_up, self.unreachable_after, now) {
+            // A change of the raft group waits until a majority is reachable.
+            without_deadline(execute(&self.member, action)).await;
+        }
+        Ok(MEMBERSHIP_INTERVAL)
     }
 }
 
-async fn execute(member: &Member, action: Action) {
+async fn execute(member: &LocalMember, action: MembershipAction) {
     let done = match action {
-        Action::AddLearner {
+        MembershipAction::AddLearner {
             member: id,
             node,
             address,
@@ -39,7 +56,7 @@ async fn execute(member: &Member, action: Action) {
             tracing::info!(subsystem = "cluster", %node, "adding member to the raft group");
             member.consensus.add_learner(id, node, address).await
         }
-        Action::ChangeVoters {
+        MembershipAction::ChangeVoters {
             voters,
             promoted,
             removed,
@@ -49,7 +66,7 @@ async fn execute(member: &Member, action: Action) {
             }
             member.consensus.change_members(voters, removed).await
         }
-        Action::SetCondition { node, condition } => {
+        MembershipAction::SetCondition { node, condition } => {
             let command = Command::NodeCondition {
                 node: node.clone(),
                 condition,

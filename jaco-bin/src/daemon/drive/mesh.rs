@@ -1,92 +1,103 @@
 //! Mesh: keeps this node's WireGuard peers and routes what placement asks for.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
 use jaco_core::node::intervals::{MESH_RESTORE_TIMEOUT, MESH_RETRY_AFTER};
-use jaco_core::node::mesh::{self, Mesh, PeerAction, RouteAction};
-use jaco_core::ports::HostError;
+use jaco_core::node::mesh::{self, DesiredMesh, PeerAction, RouteAction};
+use jaco_core::node::supervision::TASK_DEADLINE;
+use jaco_core::ports::{HostError, HostNetwork, Mesh};
 
 use super::resync::Resync;
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::hosts::Hosts;
+use crate::daemon::signals::Signals;
+use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler};
 
-/// Brings the mesh up as the last known state has it: a connection to another node that is begun
-/// without it never gets there. Removes nothing, since that state may be old.
-pub(crate) async fn restore(member: &Member) {
-    let restored = async {
-        let state = member.state();
-        let hosts = member.hosts.addresses(&state).await;
-        let wanted = mesh::desired(&state, &member.name, |host| hosts.get(host).copied());
-        let Some(wanted) = wanted else {
-            return Ok(());
-        };
-        reconcile(member, &wanted, false).await
+pub(super) struct MeshLoop {
+    pub(super) member: LocalMember,
+    pub(super) mesh: Arc<dyn Mesh>,
+    pub(super) host: Arc<dyn HostNetwork>,
+    pub(super) hosts: Arc<Hosts>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) resync: Resync,
+    pub(super) applied: Option<DesiredMesh>,
+}
+
+#[async_trait]
+impl Reconciler for MeshLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        reads: Reads::CurrentState,
+        retry_after: MESH_RETRY_AFTER,
+        // A pass may run iptables several times for every bridge.
+        deadline: TASK_DEADLINE,
+        ..LoopSpec::new("mesh", "mesh")
     };
-    match tokio::time::timeout(MESH_RESTORE_TIMEOUT, restored).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(subsystem = "mesh", %error, "not restored"),
-        Err(_) => tracing::debug!(subsystem = "mesh", "not restored in time"),
+    type Error = HostError;
+
+    /// Brings up the mesh of the last known state. Removes nothing, since that state may be old.
+    async fn prepare(&mut self) {
+        let restored = async {
+            match self.desired(&self.member.state()).await {
+                Some(wanted) => self.apply(&wanted, false).await,
+                None => Ok(()),
+            }
+        };
+        match tokio::time::timeout(MESH_RESTORE_TIMEOUT, restored).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(subsystem = "mesh", %error, "not restored"),
+            Err(_) => tracing::debug!(subsystem = "mesh", "not restored in time"),
+        }
+        self.signals.mesh_restored.notify_one();
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, HostError> {
+        if self.resync.is_due() {
+            self.applied = None;
+            // Hosts that are names may have moved.
+            self.hosts.refresh();
+        }
+        if let Some(wanted) = self.desired(state).await
+            && self.applied.as_ref() != Some(&wanted)
+        {
+            self.applied = None;
+            self.apply(&wanted, true).await?;
+            self.applied = Some(wanted);
+        }
+        Ok(self.resync.left())
     }
 }
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    member.caught_up().await;
-    let mut applied = None;
-    let mut complaint = None;
-    let mut resync = Resync::new();
-    loop {
-        let state = member.state();
-        let hosts = member.hosts.addresses(&state).await;
-        let wanted = mesh::desired(&state, &member.name, |host| hosts.get(host).copied());
-        let mut limit = resync.left();
-        if let Some(wanted) = wanted.filter(|wanted| applied.as_ref() != Some(wanted)) {
-            match reconcile(&member, &wanted, true).await {
-                Ok(()) => {
-                    applied = Some(wanted);
-                    complaint = None;
-                }
-                Err(error) => {
-                    limit = limit.min(MESH_RETRY_AFTER);
-                    if complaint.as_ref() != Some(&error) {
-                        tracing::warn!(subsystem = "mesh", %error, "the mesh is incomplete");
-                        complaint = Some(error);
-                    }
-                }
+impl MeshLoop {
+    async fn desired(&self, state: &ClusterState) -> Option<DesiredMesh> {
+        let hosts = self.hosts.addresses(state).await;
+        mesh::desired(state, &self.member.name, |host| hosts.get(host).copied())
+    }
+
+    async fn apply(&self, wanted: &DesiredMesh, is_current: bool) -> Result<(), HostError> {
+        let end = self.mesh.ensure(wanted.address).await;
+        let end = end.inspect_err(|_| self.signals.set_mesh(None))?;
+        self.signals.set_mesh(Some(end));
+        for action in mesh::diff_peers(wanted, &self.mesh.observe().await?) {
+            tracing::debug!(subsystem = "mesh", ?action, "peer");
+            match action {
+                PeerAction::Set(peer) => self.mesh.set(&peer).await?,
+                PeerAction::Remove(key) if is_current => self.mesh.remove(key).await?,
+                PeerAction::Remove(_) => {}
             }
         }
-        member.changed_after(state.index, limit).await;
-        if resync.is_due() {
-            applied = None;
-            // Hosts that are names may have moved.
-            member.hosts.refresh();
+        for action in mesh::diff_routes(wanted, &self.host.routes().await?) {
+            match action {
+                RouteAction::Add(to) => self.host.add_route(to, wanted.address).await?,
+                RouteAction::Remove(to) if is_current => self.host.remove_route(to).await?,
+                RouteAction::Remove(_) => {}
+            }
         }
-    }
-}
-
-async fn reconcile(member: &Member, wanted: &Mesh, is_current: bool) -> Result<(), HostError> {
-    let end = member.mesh.ensure(wanted.address).await;
-    let end = end.inspect_err(|_| member.set_mesh(None))?;
-    member.set_mesh(Some(end));
-    for action in mesh::diff_peers(wanted, &member.mesh.observe().await?) {
-        tracing::debug!(subsystem = "mesh", ?action, "peer");
-        match action {
-            PeerAction::Set(peer) => member.mesh.set(&peer).await?,
-            PeerAction::Remove(key) if is_current => member.mesh.remove(key).await?,
-            PeerAction::Remove(_) => {}
+        if is_current {
+            self.host.ensure_engine_rules(&wanted.engine_rules).await?;
         }
+        Ok(())
     }
-    for action in mesh::diff_routes(wanted, &member.host.routes().await?) {
-        match action {
-            RouteAction::Add(to) => member.host.add_route(to, wanted.address).await?,
-            RouteAction::Remove(to) if is_current => member.host.remove_route(to).await?,
-            RouteAction::Remove(_) => {}
-        }
-    }
-    if is_current {
-        member
-            .host
-            .ensure_engine_rules(&wanted.engine_rules)
-            .await?;
-    }
-    Ok(())
 }

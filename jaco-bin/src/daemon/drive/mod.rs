@@ -1,15 +1,15 @@
-//! The drivers: each waits for a change, takes a snapshot of the state, asks the core what to do,
-//! does it through ports, and reports the result. None of them decides anything.
+//! The drivers: loops that take a snapshot of the state, ask the core what to do, act through
+//! ports, and report the result. This file gives each loop the ports that it uses.
 
 mod audit;
 mod backups;
+mod blobs;
 mod certs;
+mod cleanup;
 mod clock;
-mod contents;
 mod dns;
 mod firewall;
 mod heartbeat;
-mod images;
 mod ingress;
 mod keys;
 mod membership;
@@ -24,40 +24,222 @@ mod usage;
 
 use std::sync::Arc;
 
-use super::member::Member;
-use super::wiring::MemberServices;
+use super::supervisor::{Supervisor, TaskSet, without_deadline};
+use super::wiring::{MemberStorage, NodeComponents};
+use resync::Resync;
 
-/// Starts every driver of a member. They run for as long as the daemon does.
-pub(super) fn start(member: &Arc<Member>, services: &MemberServices) {
-    start_front_ends(member);
-    let member = || Arc::clone(member);
-    let node_keys = || Arc::clone(&services.keys);
-    let store = || Arc::clone(&services.contents);
-    tokio::spawn(audit::run(member(), member().state().index));
-    tokio::spawn(scheduler::run(member()));
-    tokio::spawn(membership::run(member()));
-    tokio::spawn(heartbeat::run(member(), node_keys()));
-    tokio::spawn(runtime::run(member(), store()));
-    tokio::spawn(network::run(member()));
-    tokio::spawn(firewall::run(member()));
-    tokio::spawn(published::run(member()));
-    tokio::spawn(usage::run(member()));
-    tokio::spawn(clock::run(member()));
-    tokio::spawn(certs::run(member()));
-    tokio::spawn(keys::run(member(), node_keys()));
-    tokio::spawn(contents::run(member(), store()));
-    tokio::spawn(images::run(member()));
-    tokio::spawn(notify::run(member()));
-    tokio::spawn(backups::run(member(), Arc::clone(&services.backups)));
+/// Starts every loop of a member.
+pub(super) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
+    start_front_ends(supervisor, node);
+    start_leader_loops(supervisor, node);
+    start_container_loops(supervisor, node, storage);
+    start_reporting_loops(supervisor, node, storage);
+    start_storage_loops(supervisor, storage);
 }
 
-/// Starts the drivers that serve visitors and containers. They need nothing but a state.
-pub(super) fn start_front_ends(member: &Arc<Member>) {
-    tokio::spawn(dns::run(Arc::clone(member)));
-    let member = Arc::clone(member);
-    tokio::spawn(async move {
-        mesh::restore(&member).await;
-        tokio::spawn(ingress::run(Arc::clone(&member)));
-        mesh::run(member).await;
-    });
+/// Starts the loops that serve clients and containers. They work without a writable disk.
+pub(super) fn start_front_ends(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
+    let member = &node.member;
+    let dns = dns::DnsLoop {
+        node: member.name.clone(),
+        config: Arc::clone(&node.config),
+        dns: Arc::clone(&node.dns),
+        signals: Arc::clone(&node.signals),
+        published: None,
+    };
+    supervisor.spawn_loop(member, dns);
+    let mesh = mesh::MeshLoop {
+        member: member.clone(),
+        mesh: Arc::clone(&node.mesh),
+        host: Arc::clone(&node.host),
+        hosts: Arc::clone(&node.hosts),
+        signals: Arc::clone(&node.signals),
+        resync: Resync::new(),
+        applied: None,
+    };
+    supervisor.spawn_loop(member, mesh);
+    let ingress = ingress::IngressLoop {
+        member: member.clone(),
+        ingress: Arc::clone(&node.ingress),
+        signals: Arc::clone(&node.signals),
+        published: None,
+        was_cut_off: false,
+        failed: Vec::new(),
+    };
+    supervisor.spawn_loop(member, ingress);
+}
+
+/// Starts the loops that act only while this node leads.
+fn start_leader_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
+    let member = &node.member;
+    let scheduler = scheduler::SchedulerLoop {
+        member: member.clone(),
+        config: Arc::clone(&node.config),
+        meter: Arc::clone(&node.meter),
+        planner: Default::default(),
+    };
+    supervisor.spawn_loop(member, scheduler);
+    let membership = membership::MembershipLoop {
+        member: member.clone(),
+        unreachable_after: node.config.node_unreachable_after,
+        caught_up: Default::default(),
+    };
+    supervisor.spawn_loop(member, membership);
+    let cert = certs::CertLoop {
+        issuer: Arc::new(certs::CertIssuer {
+            member: member.clone(),
+            authority: Arc::clone(&node.authority),
+            lookup: Arc::clone(&node.lookup),
+            web: Arc::clone(&node.web),
+            sealer: Arc::clone(&node.sealer),
+            meter: Arc::clone(&node.meter),
+        }),
+        settings: node.config.acme.settings.clone(),
+        tasks: TaskSet::new(supervisor, "cert_order"),
+        warned: Default::default(),
+    };
+    supervisor.spawn_loop(member, cert);
+    let notify = notify::NotifyLoop {
+        member: member.clone(),
+        notifier: Arc::clone(&node.notifier),
+        tasks: TaskSet::new(supervisor, "notify_delivery"),
+        watch: None,
+    };
+    supervisor.spawn_loop(member, notify);
+}
+
+fn start_container_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+) {
+    let member = &node.member;
+    let shared = Arc::default();
+    let engine_event = runtime::EngineEventLoop {
+        member: member.clone(),
+        runtime: Arc::clone(&node.runtime),
+        shared: Arc::clone(&shared),
+        events: None,
+    };
+    supervisor.spawn_loop(member, engine_event);
+    let runtime = runtime::RuntimeLoop {
+        tasks: Arc::new(runtime::ReplicaTasks {
+            member: member.clone(),
+            config: Arc::clone(&node.config),
+            shared,
+            supervisor: Arc::clone(supervisor),
+            signals: Arc::clone(&node.signals),
+            runtime: Arc::clone(&node.runtime),
+            logs: Arc::clone(&node.logs),
+            system: Arc::clone(&node.system),
+            meter: Arc::clone(&node.meter),
+            images: Arc::clone(&node.images),
+            blobs: Arc::clone(&storage.blobs),
+            bridges: Arc::clone(&node.bridges),
+            volumes: Arc::clone(&node.volumes),
+            unnamed: Arc::clone(&node.unnamed),
+        }),
+        reported_term: 0,
+    };
+    supervisor.spawn_loop(member, runtime);
+    let network = network::NetworkLoop {
+        member: member.clone(),
+        bridges: Arc::clone(&node.bridges),
+        resync: Resync::new(),
+        applied: None,
+    };
+    supervisor.spawn_loop(member, network);
+    let firewall = firewall::FirewallLoop {
+        member: member.clone(),
+        configured: node.config.local_rules(),
+        firewall: Arc::clone(&node.firewall),
+        hosts: Arc::clone(&node.hosts),
+        signals: Arc::clone(&node.signals),
+        resync: Resync::new(),
+        verified: None,
+        is_suspect: true,
+    };
+    supervisor.spawn_loop(member, firewall);
+    let image = cleanup::ImageLoop {
+        images: Arc::clone(&node.images),
+    };
+    supervisor.spawn_loop(member, image);
+    let volume = cleanup::VolumeLoop {
+        member: member.clone(),
+        unnamed: Arc::clone(&node.unnamed),
+    };
+    supervisor.spawn_loop(member, volume);
+    let volumes = Arc::clone(&node.volumes);
+    // It retries for as long as Docker is down.
+    let recovery = without_deadline(async move { volumes.clean_up().await });
+    supervisor.spawn_task("volume_recovery", "", recovery);
+}
+
+fn start_reporting_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+) {
+    let member = &node.member;
+    let heartbeat = heartbeat::HeartbeatLoop {
+        member: member.clone(),
+        config: Arc::clone(&node.config),
+        runtime: Arc::clone(&node.runtime),
+        ingress: Arc::clone(&node.ingress),
+        keys: Arc::clone(&storage.keys),
+        supervisor: Arc::clone(supervisor),
+        signals: Arc::clone(&node.signals),
+        network: node.signals.network.subscribe(),
+        key_hash: node.key_hash.clone(),
+        program: std::env::current_exe().unwrap_or_default(),
+        host: Default::default(),
+    };
+    supervisor.spawn_loop(member, heartbeat);
+    let published = published::PublishedLoop {
+        member: member.clone(),
+        ingress: Arc::clone(&node.ingress),
+        dns: Arc::clone(&node.dns),
+        signals: Arc::clone(&node.signals),
+    };
+    supervisor.spawn_loop(member, published);
+    let usage = usage::UsageLoop {
+        member: member.clone(),
+        interval: node.config.node_status_interval,
+        system: Arc::clone(&node.system),
+        runtime: Arc::clone(&node.runtime),
+        ingress: Arc::clone(&node.ingress),
+        earlier: None,
+    };
+    supervisor.spawn_loop(member, usage);
+    let clock = clock::ClockLoop {
+        clock: Arc::clone(&member.clock),
+        signals: Arc::clone(&node.signals),
+        offset: Default::default(),
+        seen: None,
+    };
+    supervisor.spawn_loop(member, clock);
+    let audit = audit::AuditLoop {
+        logged: member.state().index,
+    };
+    supervisor.spawn_loop(member, audit);
+}
+
+fn start_storage_loops(supervisor: &Arc<Supervisor>, storage: &MemberStorage) {
+    let member = &storage.link.member;
+    let key = keys::KeyLoop {
+        keys: Arc::clone(&storage.keys),
+    };
+    supervisor.spawn_loop(member, key);
+    let blob = blobs::BlobLoop {
+        blobs: Arc::clone(&storage.blobs),
+        uploads: storage.uploads.clone(),
+        resync: Resync::new(),
+        synced: None,
+    };
+    supervisor.spawn_loop(member, blob);
+    let backup = backups::BackupLoop {
+        member: member.clone(),
+        backups: Arc::clone(&storage.backups),
+    };
+    supervisor.spawn_loop(member, backup);
 }

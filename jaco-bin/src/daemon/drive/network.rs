@@ -1,81 +1,55 @@
 //! Network: keeps the engine networks and bridges that replicas of this node need, and removes
 //! those that none needs any more. New ones are made on the way to a container's start.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use jaco_core::node::bridges::{self, Action};
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::node::bridges::{self, Bridge};
 use jaco_core::node::intervals::BRIDGES_RETRY_AFTER;
 use jaco_core::ports::RuntimeError;
 
 use super::resync::Resync;
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::bridges::BridgeService;
+use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    member.caught_up().await;
-    let mut applied = None;
-    let mut resync = Resync::new();
-    loop {
-        let state = member.state();
-        let needed = bridges::desired(&state, &member.name);
-        let mut limit = resync.left();
-        if applied.as_ref() != Some(&needed) {
-            if reconcile(&member).await {
-                applied = Some(needed);
-            } else {
-                limit = limit.min(BRIDGES_RETRY_AFTER);
-            }
-        }
-        member.changed_after(state.index, limit).await;
-        if resync.is_due() {
-            applied = None;
-        }
-    }
+pub(super) struct NetworkLoop {
+    pub(super) member: LocalMember,
+    pub(super) bridges: Arc<BridgeService>,
+    pub(super) resync: Resync,
+    pub(super) applied: Option<BTreeMap<String, Bridge>>,
 }
 
-/// True when nothing is left to do.
-async fn reconcile(member: &Member) -> bool {
-    let mut done = match remove_surplus(member).await {
-        Ok(done) => done,
-        Err(error) => {
-            tracing::debug!(subsystem = "network", %error, "list engine networks");
-            return false;
-        }
+#[async_trait]
+impl Reconciler for NetworkLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        reads: Reads::CurrentState,
+        retry_after: BRIDGES_RETRY_AFTER,
+        ..LoopSpec::new("network", "network")
     };
-    let desired = bridges::desired(&member.state(), &member.name);
-    for bridge in desired.values() {
-        if let Err(error) = member.ensure_bridge(bridge).await {
-            tracing::debug!(subsystem = "network", ?bridge.interface, %error, "prepare bridge");
-            done = false;
-        }
-    }
-    done
-}
+    type Error = RuntimeError;
 
-/// Removes the engine networks that this node does not need, or not with their settings. Returns
-/// whether none is left.
-async fn remove_surplus(member: &Member) -> Result<bool, RuntimeError> {
-    // Not `write()`: the start of a container may hold the lock for minutes while a hook runs, and
-    // a writer that waits would block every later start.
-    let alone = member.bridge_use.try_write();
-    let observed = member.bridges.observe(&member.cluster).await?;
-    // Read after the networks were listed, so that none of them is newer than the state.
-    let desired = bridges::desired(&member.state(), &member.name);
-    let mut done = true;
-    for action in bridges::diff(&desired, &observed) {
-        let Action::Remove(name) = action else {
-            continue;
-        };
-        // A container may be starting on one that was not needed a moment ago. None starts on one
-        // with the wrong settings: that must go at once, because starts fail until it is replaced.
-        if alone.is_err() && !desired.contains_key(&name) {
-            done = false;
-            continue;
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, RuntimeError> {
+        let member = &self.member;
+        let needed = bridges::desired(state, &member.name);
+        if !self.resync.is_due() && self.applied.as_ref() == Some(&needed) {
+            return Ok(self.resync.left());
         }
-        if let Err(error) = member.bridges.remove(&name).await {
-            tracing::debug!(subsystem = "network", network = name, %error, "remove a network");
-            done = false;
+        self.applied = None;
+        let is_clean = self.bridges.remove_surplus().await?;
+        // One bridge that fails must not hold up the others.
+        let mut result = Ok(());
+        for bridge in bridges::desired(&member.state(), &member.name).values() {
+            result = result.and(self.bridges.ensure(bridge).await);
         }
+        result?;
+        if !is_clean {
+            return Ok(BRIDGES_RETRY_AFTER);
+        }
+        self.applied = Some(needed);
+        Ok(self.resync.left())
     }
-    Ok(done)
 }

@@ -1,61 +1,78 @@
-//! Notifications: on the leader, finds out what is wrong, and tells receivers of it.
+//! Notifications: on the leader, detects incidents and notifies the receivers.
 
-use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
 use jaco_core::id::ReceiverName;
 use jaco_core::node::intervals::NOTIFY_INTERVAL;
 use jaco_core::notify::{Delivery, Watch, due};
-use tokio::task::{Id, JoinSet};
 
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::notifier::Notifier;
+use crate::daemon::supervisor::{LoopSpec, Reconciler, TaskSet, Wake};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    let mut watch = None;
-    // The receiver that each task writes to.
-    let mut busy: BTreeMap<Id, ReceiverName> = BTreeMap::new();
-    let mut tasks = JoinSet::new();
-    loop {
-        tokio::time::sleep(NOTIFY_INTERVAL).await;
-        while let Some(done) = tasks.try_join_next_with_id() {
-            let task = match done {
-                Ok((task, ())) => task,
-                Err(error) => {
-                    tracing::error!(subsystem = "cluster", %error, "a notification ended");
-                    error.id()
-                }
-            };
-            busy.remove(&task);
-        }
+pub(super) struct NotifyLoop {
+    pub(super) member: LocalMember,
+    pub(super) notifier: Arc<Notifier>,
+    pub(super) tasks: TaskSet<ReceiverName>,
+    /// Present while this node leads.
+    pub(super) watch: Option<Watch>,
+}
+
+#[async_trait]
+impl Reconciler for NotifyLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        min_interval: NOTIFY_INTERVAL,
+        ..LoopSpec::new("notify", "cluster")
+    };
+    type Error = Infallible;
+
+    async fn woken(&mut self) {
+        self.tasks.finished().await;
+    }
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let member = &self.member;
         let consensus = member.consensus.status();
         if !consensus.is_leader() {
-            watch = None;
-            continue;
+            self.watch = None;
+            return Ok(NOTIFY_INTERVAL);
         }
-        if watch.is_none() {
-            // What the leader before has told is not told again.
+        if self.watch.is_none() {
+            // Notifications of the previous leader must not be repeated.
             member.caught_up().await;
         }
         let now = member.clock.now();
-        let watch = watch.get_or_insert_with(Watch::default);
-        if let Some(news) = watch.look(&member.state(), &consensus, now) {
+        if let Some(news) =
+            self.watch
+                .get_or_insert_default()
+                .look(&member.state(), &consensus, now)
+        {
             member.write_as_leader(news).await;
         }
-        let busy_receivers = busy.values().cloned().collect();
-        for delivery in due(&member.state(), &busy_receivers, now) {
+        for delivery in due(&member.state(), self.tasks.busy(), now) {
             let receiver = delivery.receiver.clone();
-            let task = tasks.spawn(send(Arc::clone(&member), delivery));
-            busy.insert(task.id(), receiver);
+            self.tasks.spawn(
+                receiver,
+                send(member.clone(), Arc::clone(&self.notifier), delivery),
+            );
         }
+        Ok(NOTIFY_INTERVAL)
     }
 }
 
 /// Sends a message and notes it. Until that is committed, the receiver gets no other one.
-async fn send(member: Arc<Member>, delivery: Delivery) {
+async fn send(member: LocalMember, notifier: Arc<Notifier>, delivery: Delivery) {
     let receiver = &delivery.receiver;
     let (address, body) = (&delivery.address_sealed, delivery.body.clone());
-    let sent = member.tell(receiver, address, body).await;
+    let sent = notifier
+        .send(receiver, address, body)
+        .await
+        .map_err(|error| error.to_string());
     if let Err(reason) = &sent {
         tracing::warn!(subsystem = "cluster", %receiver, reason, "a notification was not taken");
     }

@@ -1,54 +1,70 @@
 //! Scheduler: on the leader, from each new state to the next steps.
 
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::intervals::{self, LEADERSHIP_INTERVAL, PLAN_DEBOUNCE};
-use jaco_core::ports::Measured;
+use jaco_core::ports::{Measured, Meter};
 use jaco_core::scheduler::{Planner, decide, traced_services};
 use serde_json::json;
 
-use crate::daemon::member::Member;
+use crate::daemon::config::Config;
+use crate::daemon::member::LocalMember;
+use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler};
 use crate::daemon::wiring::{SPANS, continue_trace};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    let mut planner = Planner::default();
-    // A leader that comes back within its term may lack what it committed itself.
-    member.caught_up().await;
-    loop {
-        let status = member.consensus.status();
-        let state = member.state();
-        let mut limit = LEADERSHIP_INTERVAL;
-        let now = member.clock.now();
-        let is_new = state.led_term != status.term || state.is_ahead_of(now);
-        if status.is_leader() && is_new {
-            announce(&member, status.term).await;
-        } else if status.is_leader() {
-            let begun = Instant::now();
-            // A large plan takes longer than a heartbeat of raft may wait.
-            let basis = Arc::clone(&state);
-            let work = move || (decide(&mut planner, &basis, now), planner);
-            let Ok((steps, used)) = tokio::task::spawn_blocking(work).await else {
-                // The daemon is stopping, or the panic was reported on that thread.
-                return;
-            };
-            planner = used;
-            if !steps.is_empty() {
-                commit(&member, &state, steps).await;
-            }
-            member.meter.record(Measured::Reconcile(begun.elapsed()));
-            limit = intervals::wait(planner.due(now), now);
+pub(super) struct SchedulerLoop {
+    pub(super) member: LocalMember,
+    pub(super) config: Arc<Config>,
+    pub(super) meter: Arc<dyn Meter>,
+    pub(super) planner: Planner,
+}
+
+#[async_trait]
+impl Reconciler for SchedulerLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        // A leader that comes back within its term may lack what it committed itself.
+        reads: Reads::CurrentState,
+        debounce: PLAN_DEBOUNCE,
+        ..LoopSpec::new("scheduler", "scheduler")
+    };
+    type Error = Infallible;
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let member = &self.member;
+        let (status, now) = (member.consensus.status(), member.clock.now());
+        if !status.is_leader() {
+            return Ok(LEADERSHIP_INTERVAL);
         }
-        member.changed_after(state.index, limit).await;
-        tokio::time::sleep(PLAN_DEBOUNCE).await;
+        if state.led_term != status.term || state.is_ahead_of(now) {
+            announce(member, &self.config, status.term).await;
+            return Ok(LEADERSHIP_INTERVAL);
+        }
+        let begun = Instant::now();
+        // A large plan takes longer than a heartbeat of raft may wait.
+        let (basis, mut planner) = (Arc::clone(state), std::mem::take(&mut self.planner));
+        let work = move || (decide(&mut planner, &basis, now), planner);
+        let (steps, planner) = match tokio::task::spawn_blocking(work).await {
+            Ok(planned) => planned,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The daemon is stopping.
+            Err(_) => return Ok(LEADERSHIP_INTERVAL),
+        };
+        self.planner = planner;
+        if !steps.is_empty() {
+            commit(member, state, steps).await;
+        }
+        self.meter.record(Measured::Reconcile(begun.elapsed()));
+        Ok(intervals::wait(self.planner.due(now), now))
     }
 }
 
 /// Commits a plan, and logs its steps.
-async fn commit(member: &Member, state: &ClusterState, steps: Vec<Step>) {
+async fn commit(member: &LocalMember, state: &ClusterState, steps: Vec<Step>) {
     let traced = traced_services(state, &steps, member.clock.now());
     let span = |((deployment, service), trace)| {
         let name = format!("scheduler.reconcile.{service}");
@@ -70,8 +86,7 @@ async fn commit(member: &Member, state: &ClusterState, steps: Vec<Step>) {
 
 /// Commits that this node leads, with the settings that the leader gives. Once that is applied, so
 /// is everything that was in the log before.
-async fn announce(member: &Member, term: u64) {
-    let config = &member.config;
+async fn announce(member: &LocalMember, config: &Config, term: u64) {
     tracing::info!(subsystem = "raft", term, "this node leads");
     member
         .write_as_leader(Command::Lead {

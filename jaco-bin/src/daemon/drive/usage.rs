@@ -2,54 +2,75 @@
 //! `node_status_interval`.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
 use jaco_core::node::containers;
 use jaco_core::node::usage::{self, Sample};
-use tokio::time::MissedTickBehavior;
+use jaco_core::ports::{ContainerRuntime, IngressProxy, SystemProbe};
 
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
+use crate::daemon::supervisor::{LoopSpec, Reconciler, Wake, report_progress};
 
-/// Runs for as long as the daemon is a member.
-pub(crate) async fn run(member: Arc<Member>) {
-    let interval = member.config.node_status_interval;
-    let mut ticks = tokio::time::interval(interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut earlier: Option<Sample> = None;
-    loop {
-        ticks.tick().await;
-        let Some(later) = sample(&member).await else {
-            tracing::debug!(subsystem = "runtime", "the kernel tells no counters");
-            continue;
+pub(super) struct UsageLoop {
+    pub(super) member: LocalMember,
+    pub(super) interval: Duration,
+    pub(super) system: Arc<dyn SystemProbe>,
+    pub(super) runtime: Arc<dyn ContainerRuntime>,
+    pub(super) ingress: Arc<dyn IngressProxy>,
+    pub(super) earlier: Option<Sample>,
+}
+
+#[async_trait]
+impl Reconciler for UsageLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        ..LoopSpec::new("usage", "runtime")
+    };
+    type Error = Infallible;
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let (member, begun) = (&self.member, Instant::now());
+        let Some(later) = self.sample(state).await else {
+            tracing::debug!(subsystem = "runtime", "the kernel provides no counters");
+            return Ok(self.interval);
         };
-        if let Some(earlier) = &earlier {
+        if let Some(earlier) = &self.earlier {
             let desired = containers::desired(&member.state(), &member.name);
-            let told = usage::report(&member.name, &desired, [earlier, &later], interval);
-            if let Some(command) = told {
-                member.write(command).await;
+            if let Some(report) =
+                usage::report(&member.name, &desired, [earlier, &later], self.interval)
+            {
+                member.write(report).await;
             }
         }
-        earlier = Some(later);
+        self.earlier = Some(later);
+        Ok(self.interval.saturating_sub(begun.elapsed()))
     }
 }
 
-async fn sample(member: &Member) -> Option<Sample> {
-    let host = member.system.counters()?;
-    let at = member.clock.now();
-    let routes = member.ingress.responses();
-    let desired = containers::desired(&member.state(), &member.name);
-    let mut containers = BTreeMap::new();
-    // One after the other: a reading takes the engine little, and nobody waits for it.
-    for id in usage::measured(&desired) {
-        // One that ended meanwhile is left out.
-        if let Ok(used) = member.runtime.usage(id).await {
-            containers.insert(id.to_owned(), used);
+impl UsageLoop {
+    async fn sample(&self, state: &ClusterState) -> Option<Sample> {
+        let host = self.system.counters()?;
+        let at = self.member.clock.now();
+        let routes = self.ingress.responses();
+        let desired = containers::desired(state, &self.member.name);
+        let mut containers = BTreeMap::new();
+        // One after the other: a reading takes the engine little, and nobody waits for it.
+        for id in usage::measured(&desired) {
+            report_progress();
+            // One that ended meanwhile is left out.
+            if let Ok(used) = self.runtime.usage(id).await {
+                containers.insert(id.to_owned(), used);
+            }
         }
+        Some(Sample {
+            at,
+            host,
+            containers,
+            routes,
+        })
     }
-    Some(Sample {
-        at,
-        host,
-        containers,
-        routes,
-    })
 }

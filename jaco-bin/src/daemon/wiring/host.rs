@@ -10,9 +10,10 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::node::advertise::Interface;
 use jaco_core::node::host::HostLimits;
 use jaco_core::node::listeners::ConnectionLimits;
+use jaco_core::ports::Keyring;
 use jaco_core::ports::container_runtime::Disk;
 
-use crate::daemon::config::{Config, Environment};
+use crate::daemon::config::{Config, HostEnvironment};
 
 /// Keeps keys out of core dumps, and raises the limit of open files.
 pub(in crate::daemon) fn harden() {
@@ -46,7 +47,7 @@ pub(in crate::daemon) fn sealer(state_keys: &[[u8; 32]]) -> AesSealer {
 }
 
 /// The environment variables and files that the configuration depends on.
-pub(in crate::daemon) fn environment() -> Environment {
+pub(in crate::daemon) fn environment() -> HostEnvironment {
     let path = |name: &str| {
         std::env::var_os(name)
             .filter(|v| !v.is_empty())
@@ -56,7 +57,7 @@ pub(in crate::daemon) fn environment() -> Environment {
         .map(|dir| Path::new(&dir).join("state.key"))
         .filter(|file| file.exists());
     let text = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    Environment {
+    HostEnvironment {
         data_dir: path("JACO_DATA_DIR"),
         log_level: text("JACO_LOG"),
         collector: text("JACO_OTLP_ENDPOINT"),
@@ -72,16 +73,17 @@ pub(super) const REHEARSAL_DIR: &str = "rehearsal";
 /// Removes what a test of a backup has left that was cut off: a full disk may need the room.
 fn clear_rehearsal(config: &Config) {
     if let Err(reason) = clear(&config.data_dir.join(REHEARSAL_DIR)) {
-        tracing::warn!(subsystem = "cluster", reason, "remove a restored backup");
+        tracing::warn!(subsystem = "cluster", %reason, "remove a restored backup");
     }
 }
 
 /// Removes a directory, if it is there.
-pub(super) fn clear(directory: &Path) -> Result<(), String> {
+pub(super) fn clear(directory: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(format!("{}: {error}", directory.display()))
-        }
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io::Error::new(
+            error.kind(),
+            format!("{}: {error}", directory.display()),
+        )),
         _ => Ok(()),
     }
 }

@@ -10,17 +10,17 @@ use jaco_adapters::api::server::{self, ApiGate, Authentication, Traced};
 use jaco_adapters::api::{node, volumes};
 use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming;
-use jaco_core::ports::{Consensus, ControlPlane, SelfCheck};
+use jaco_core::ports::{Consensus, ControlPlane, NodeApi};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 
 use super::host::{FD_STORE, room};
-use super::remote::SharedWithMembers;
-use super::storage::MemberServices;
+use super::storage::MemberStorage;
 use crate::daemon::address::Endpoints;
 use crate::daemon::config::Config;
-use crate::daemon::member::Member;
+use crate::daemon::services::local_node::LocalStorage;
+use crate::daemon::supervisor::Supervisor;
 
 /// Cancelled calls of a member that may arrive at once. After a network failure everything that was
 /// sent meanwhile arrives together, and closing the connection would be another failure.
@@ -40,6 +40,7 @@ const OPERATORS: &str = "jaco";
 /// Serves the operator of this host. The socket is the service manager's if it has opened one;
 /// else returns its path, to be removed at the end.
 pub(in crate::daemon) async fn serve_local(
+    supervisor: &Arc<Supervisor>,
     config: &Config,
     control_plane: Arc<dyn ControlPlane>,
 ) -> anyhow::Result<Option<PathBuf>> {
@@ -59,7 +60,7 @@ pub(in crate::daemon) async fn serve_local(
         .layer(Traced)
         .add_routes(server::routes(control_plane))
         .serve_with_incoming(UnixListenerStream::new(listener));
-    tokio::spawn(serve);
+    supervisor.spawn_forever("local_api", serve);
     Ok(own)
 }
 
@@ -97,21 +98,21 @@ fn listen_locally(path: &Path) -> std::io::Result<UnixListener> {
 
 /// Serves remote callers and the other members.
 pub(in crate::daemon) async fn serve_remote(
+    supervisor: &Arc<Supervisor>,
     endpoints: &Endpoints,
-    services: &MemberServices,
-    member: &Member,
-    checks: Arc<dyn SelfCheck>,
+    storage: &MemberStorage,
+    local: Arc<dyn NodeApi>,
     control_plane: Arc<dyn ControlPlane>,
 ) -> anyhow::Result<()> {
     let api = listen(endpoints.listen).await?;
     let members = listen(endpoints.cluster).await?;
-    let consensus = Arc::clone(&services.consensus);
+    let consensus = Arc::clone(&storage.raft);
     let is_member: incoming::IsMember = Arc::new(move |address| {
         let state = consensus.snapshot();
         let address = address.to_canonical().to_string();
         state.nodes.values().any(|node| node.host() == address)
     });
-    let api_tls = Arc::clone(&services.tls.api);
+    let api_tls = Arc::clone(&storage.tls.api);
     let serve = Server::builder()
         .max_concurrent_streams(MAX_STREAMS)
         .timeout(REQUEST_TIMEOUT)
@@ -129,27 +130,24 @@ pub(in crate::daemon) async fn serve_remote(
             Arc::clone(&is_member),
             room().api,
         ));
-    tokio::spawn(serve);
-    let web = Arc::clone(&member.web);
-    let containers = (Arc::clone(&member.logs), Arc::clone(&member.exec));
-    let share = Arc::new(SharedWithMembers {
-        images: Arc::clone(&member.images),
-        keys: Arc::clone(&services.keys),
-        contents: Arc::clone(&services.contents),
+    supervisor.spawn_forever("remote_api", serve);
+    let shared = Arc::new(LocalStorage {
+        blobs: Arc::clone(&storage.blobs),
+        keys: Arc::clone(&storage.keys),
     });
     let serve = Server::builder()
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
-        .layer(Gated(services.consensus.gate()))
-        .add_service(services.consensus.service())
-        .add_service(volumes::service(Arc::clone(&member.volumes) as _))
-        .add_service(node::service(containers, checks, web, share))
+        .layer(Gated(storage.raft.gate()))
+        .add_service(storage.raft.service())
+        .add_service(volumes::service(local.volumes()))
+        .add_service(node::service(local, shared))
         .serve_with_incoming(incoming::tls(
             members,
-            Arc::clone(&services.tls.members),
+            Arc::clone(&storage.tls.members),
             is_member,
             MAX_MEMBER_CONNECTIONS,
         ));
-    tokio::spawn(serve);
+    supervisor.spawn_forever("member_api", serve);
     Ok(())
 }
 

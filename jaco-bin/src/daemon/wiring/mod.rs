@@ -2,21 +2,16 @@
 
 mod backup;
 mod certificates;
-mod contents;
 mod host;
-mod keys;
 mod listeners;
 mod ports;
-mod remote;
 mod storage;
 mod telemetry;
-mod uploads;
 
-pub(super) use backup::{Backups, open_backup, plant};
+pub(super) use backup::{open_backup, plant};
 pub(super) use certificates::{
     authority_of, enter, key_hash, new_authority, new_request, sign_node,
 };
-pub(super) use contents::Contents;
 pub(super) use host::{
     check_disk, environment, harden, host_limits, interfaces, is_managed, sealer,
     take_inherited_sockets, user,
@@ -24,15 +19,11 @@ pub(super) use host::{
 pub(super) use jaco_adapters::api::server::MANIFEST_TURNS;
 pub(super) use jaco_adapters::backup::Backup;
 pub(super) use jaco_adapters::netlink::mesh_mtu;
-pub(super) use jaco_adapters::raft::{Peers, RaftConsensus, StoppedMember};
+pub(super) use jaco_adapters::raft::StoppedMember;
 pub(super) use jaco_adapters::seal::archive::{open as open_archive, seal as seal_archive};
 pub(super) use jaco_adapters::system::manager;
 pub(super) use jaco_adapters::system::{SystemClock, SystemIds, use_small_pages};
-pub(super) use keys::NodeKeys;
 pub(super) use listeners::{serve_local, serve_remote};
-pub(super) use ports::{checks, member};
-pub(super) use remote::{
-    images, remote_check, remote_exec, remote_images, remote_load, remote_logs, remote_volumes,
-};
-pub(super) use storage::{MemberServices, drop_contents, from_last_state, open, survivor};
+pub(super) use ports::{NodeComponents, node_components};
+pub(super) use storage::{MemberStorage, blob_store, from_last_state, open, survivor};
 pub(super) use telemetry::{SPANS, Spans, continue_trace, serve_metrics, spans, with_alias};

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use anyhow::Context;
 use async_trait::async_trait;
 use jaco_adapters::acme::AcmeAuthority;
-use jaco_adapters::api::node;
 use jaco_adapters::dns::{self, HickoryDns, UpstreamLookup};
 use jaco_adapters::docker::DockerRuntime;
 use jaco_adapters::ingress::{self, HyperIngress};
@@ -15,14 +14,17 @@ use jaco_adapters::mail::SmtpMailer;
 use jaco_adapters::netlink::LinuxNetwork;
 use jaco_adapters::nftables::Nftables;
 use jaco_adapters::probe::HostProbe;
-use jaco_adapters::raft::Peers;
 use jaco_adapters::system::{HostUsage, SystemClock, SystemIds};
 use jaco_adapters::webhook::HttpWebhook;
 use jaco_adapters::wireguard::WireGuardMesh;
 use jaco_core::certs::Probed;
-use jaco_core::id::{ClusterId, Domain, NodeName};
+use jaco_core::id::Domain;
 use jaco_core::node::forward;
-use jaco_core::ports::{Ids, SelfCheck, WebProbe};
+use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::{
+    CertificateAuthority, ContainerLogs, ContainerRuntime, DnsResponder, Firewall, HostLookup,
+    HostNetwork, Ids, IngressProxy, Mesh, Meter, NodeApi, Sealer, SystemProbe, WebProbe,
+};
 
 use super::certificates::key_hash;
 use super::host::{FD_STORE, room};
@@ -30,17 +32,50 @@ use super::storage::ClusterLink;
 use crate::daemon::checks::MemberChecks;
 use crate::daemon::config::Config;
 use crate::daemon::identity::{self, Identity};
-use crate::daemon::images::Images;
-use crate::daemon::member::{Member, Published};
-use crate::daemon::unnamed_volumes::NodeUnnamedVolumes;
-use crate::daemon::volumes::Volumes;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::bridges::BridgeService;
+use crate::daemon::services::hosts::Hosts;
+use crate::daemon::services::images::ImageService;
+use crate::daemon::services::local_node::LocalNode;
+use crate::daemon::services::notifier::Notifier;
+use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
+use crate::daemon::services::volumes::VolumeService;
+use crate::daemon::signals::Signals;
 
-/// Makes the ports of a member.
-pub(in crate::daemon) fn member(
+/// The ports and services of a node. It is taken apart at startup: no loop or API call keeps it.
+pub(in crate::daemon) struct NodeComponents {
+    pub(crate) member: LocalMember,
+    pub(crate) config: Arc<Config>,
+    pub(crate) key_hash: String,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) api: Arc<dyn NodeApi>,
+    pub(crate) images: Arc<ImageService>,
+    pub(crate) volumes: Arc<VolumeService>,
+    pub(crate) unnamed: Arc<NodeUnnamedVolumes>,
+    pub(crate) bridges: Arc<BridgeService>,
+    pub(crate) notifier: Arc<Notifier>,
+    pub(crate) hosts: Arc<Hosts>,
+    pub(crate) system: Arc<dyn SystemProbe>,
+    pub(crate) runtime: Arc<dyn ContainerRuntime>,
+    pub(crate) logs: Arc<dyn ContainerLogs>,
+    pub(crate) ingress: Arc<dyn IngressProxy>,
+    pub(crate) dns: Arc<dyn DnsResponder>,
+    pub(crate) mesh: Arc<dyn Mesh>,
+    pub(crate) host: Arc<dyn HostNetwork>,
+    pub(crate) firewall: Arc<dyn Firewall>,
+    pub(crate) authority: Arc<dyn CertificateAuthority>,
+    pub(crate) lookup: Arc<dyn HostLookup>,
+    pub(crate) web: Arc<dyn WebProbe>,
+    pub(crate) sealer: Arc<dyn Sealer>,
+    pub(crate) meter: Arc<dyn Meter>,
+}
+
+/// Creates the ports and services of a node.
+pub(in crate::daemon) fn node_components(
     config: &Arc<Config>,
     identity: &Identity,
     link: &ClusterLink,
-) -> anyhow::Result<Arc<Member>> {
+) -> anyhow::Result<NodeComponents> {
     let memory = &config.runtime_dir;
     jaco_adapters::system::require_memory(memory)
         .with_context(|| format!("use runtime_dir {}", memory.display()))?;
@@ -55,63 +90,80 @@ pub(in crate::daemon) fn member(
         &config.docker_host,
         memory.join("files"),
     ));
-    let images = Images::new(
+    let images = ImageService::new(
         config,
-        Arc::clone(&link.consensus) as _,
+        Arc::clone(&link.member.consensus),
         Arc::clone(&runtime) as _,
         Arc::new(SystemClock),
-        Arc::clone(&link.sealer) as _,
+        Arc::clone(&link.sealer),
     );
     let unnamed = Arc::new(NodeUnnamedVolumes::new(
         config,
-        ClusterId::new(&identity.cluster_id),
+        link.member.cluster.clone(),
         Arc::clone(&runtime) as _,
         Arc::clone(&runtime) as _,
     ));
-    let volumes = Volumes::new(
+    let volumes = VolumeService::new(
         config,
-        ClusterId::new(&identity.cluster_id),
-        Arc::clone(&link.consensus) as _,
+        link.member.cluster.clone(),
+        Arc::clone(&link.member.consensus),
         Arc::clone(&runtime) as _,
         Arc::clone(&unnamed),
     );
-    Ok(Arc::new(Member {
-        unnamed,
-        images: Arc::new(images),
-        volumes: Arc::new(volumes),
-        config: Arc::clone(config),
-        name: NodeName::new(&identity.hostname),
-        cluster: ClusterId::new(&identity.cluster_id),
-        key_hash: key_hash(&identity.chain)?,
-        clock: Arc::new(SystemClock),
-        system: Arc::new(HostUsage::new("/")),
-        consensus: Arc::clone(&link.consensus),
-        runtime: Arc::clone(&runtime) as _,
-        logs: Arc::clone(&runtime) as _,
-        exec: Arc::clone(&runtime) as _,
-        bridges: runtime,
-        ingress: Arc::new(ingress(config, link)?),
-        authority: Arc::new(authority(config)?),
-        lookup: Arc::new(lookup(config)),
-        web: Arc::new(PageFetcher {
-            peers: link.peers.clone(),
-        }),
-        webhook: Arc::new(HttpWebhook),
-        mailer: Arc::new(SmtpMailer),
-        sealer: Arc::clone(&link.sealer) as _,
-        published: Published::default(),
+    let (images, volumes) = (Arc::new(images), Arc::new(volumes));
+    let web: Arc<dyn WebProbe> = Arc::new(PageFetcher(Arc::clone(&link.dial)));
+    let checks = Arc::new(MemberChecks {
+        member: link.member.clone(),
+        configured: config.local_rules(),
+        probe: Arc::new(HostProbe),
+        bridges: Arc::clone(&runtime) as _,
         mesh: Arc::new(WireGuardMesh::new(*mesh_key, config.wg_port)),
         host: Arc::new(LinuxNetwork),
         firewall: Arc::new(Nftables::start()),
-        facts: Default::default(),
-        isolated_at: Default::default(),
+        hosts: Arc::default(),
+        signals: Arc::default(),
+    });
+    Ok(NodeComponents {
+        member: link.member.clone(),
+        config: Arc::clone(config),
+        key_hash: key_hash(&identity.chain)?,
+        signals: Arc::clone(&checks.signals),
+        api: Arc::new(LocalNode {
+            logs: Arc::clone(&runtime) as _,
+            containers: Arc::clone(&runtime) as _,
+            volumes: Arc::clone(&volumes) as _,
+            images: Arc::clone(&images),
+            checks: Arc::clone(&checks) as _,
+            web: Arc::clone(&web),
+        }),
+        images,
+        volumes,
+        unnamed,
+        bridges: Arc::new(BridgeService::new(
+            link.member.clone(),
+            Arc::clone(&runtime) as _,
+            Arc::clone(&checks.host),
+        )),
+        notifier: Arc::new(Notifier {
+            sealer: Arc::clone(&link.sealer),
+            webhook: Arc::new(HttpWebhook),
+            mailer: Arc::new(SmtpMailer),
+        }),
+        hosts: Arc::clone(&checks.hosts),
+        system: Arc::new(HostUsage::new("/")),
+        runtime: Arc::clone(&runtime) as _,
+        logs: runtime,
+        ingress: Arc::new(ingress(config, link)?),
         dns: Arc::new(responder(config, link)?),
+        mesh: Arc::clone(&checks.mesh),
+        host: Arc::clone(&checks.host),
+        firewall: Arc::clone(&checks.firewall),
+        authority: Arc::new(authority(config)?),
+        lookup: Arc::new(lookup(config)),
+        web,
+        sealer: Arc::clone(&link.sealer),
         meter: Arc::clone(&link.metrics) as _,
-        bridge_use: Default::default(),
-        bridge_work: Default::default(),
-        clock_offset: Default::default(),
-        hosts: Default::default(),
-    }))
+    })
 }
 
 fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> {
@@ -120,7 +172,7 @@ fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> 
         room: room(),
         metered: true,
         fd_store: Arc::clone(&FD_STORE),
-        ..ingress::IngressSettings::new(config.http, config.https, Arc::clone(&link.sealer) as _)
+        ..ingress::IngressSettings::new(config.http, config.https, Arc::clone(&link.sealer))
     };
     let ingress = HyperIngress::start(settings).context("start the ingress")?;
     link.metrics.add(ingress.collector());
@@ -146,9 +198,7 @@ fn lookup(config: &Config) -> UpstreamLookup {
 }
 
 /// Fetches pages, from this node or through another member.
-struct PageFetcher {
-    peers: Peers,
-}
+struct PageFetcher(Dial<dyn NodeApi>);
 
 #[async_trait]
 impl WebProbe for PageFetcher {
@@ -156,8 +206,8 @@ impl WebProbe for PageFetcher {
         let Some(via) = via else {
             return HostProbe.fetch(address, host, path).await;
         };
-        match self.peers.channel(via) {
-            Ok(channel) => node::remote_fetch(channel, address, host, path).await,
+        match self.0(via) {
+            Ok(node) => node.fetch_page(address, host, path).await,
             Err(error) => Probed::Silent(error.to_string()),
         }
     }
@@ -171,12 +221,4 @@ fn responder(config: &Config, link: &ClusterLink) -> anyhow::Result<HickoryDns> 
         meter: Arc::clone(&link.metrics) as _,
     };
     HickoryDns::start(settings).context("start the DNS responder")
-}
-
-/// The network checks of a member.
-pub(in crate::daemon) fn checks(member: &Arc<Member>) -> Arc<dyn SelfCheck> {
-    Arc::new(MemberChecks {
-        member: Arc::clone(member),
-        probe: Arc::new(HostProbe),
-    })
 }

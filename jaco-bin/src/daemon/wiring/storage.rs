@@ -3,33 +3,50 @@
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
+use jaco_adapters::api::node::RemoteNode;
 use jaco_adapters::contents::ContentStore;
 use jaco_adapters::metrics::Metrics;
 use jaco_adapters::raft::{self, Peers, RaftConsensus, StoppedMember};
-use jaco_adapters::seal::AesSealer;
-use jaco_adapters::system::SystemClock;
+use jaco_adapters::system::{DataDirectory, SystemClock, SystemIds};
+use jaco_adapters::transport::pki;
 use jaco_adapters::transport::tls::{self, MemberTls};
-use jaco_core::cluster::ClusterState;
-use jaco_core::node::contents as node_contents;
-use jaco_core::ports::{Clock, Consensus};
+use jaco_core::id::{ClusterId, NodeName};
+use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::{
+    BlobStore, Clock, Consensus, ConsensusError, DataDisk, MemberLog, NodeApi, NodeError,
+    NodeStorage, Sealer,
+};
 
-use super::backup::Backups;
-use super::contents::Contents;
+use super::backup::TarBackups;
 use super::host::sealer;
-use super::keys::{Disk, NodeKeys, StoredKeys, tls_identity};
-use super::uploads::Uploads;
 use crate::daemon::config::Config;
 use crate::daemon::identity::{self, Identity, StateKeys};
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::backups::BackupService;
+use crate::daemon::services::blobs::BlobService;
+use crate::daemon::services::keys::{KeyService, StoredKeys};
+use crate::daemon::services::uploads::Uploads;
 
-/// What a member has opened to take part in the cluster.
-pub(in crate::daemon) struct MemberServices {
-    pub(in crate::daemon) consensus: Arc<RaftConsensus>,
-    pub(in crate::daemon) sealer: Arc<AesSealer>,
-    pub(in crate::daemon) keys: Arc<NodeKeys>,
-    pub(in crate::daemon) contents: Arc<Contents>,
-    pub(in crate::daemon) backups: Arc<Backups>,
-    pub(super) metrics: Arc<Metrics>,
+/// The parts of a member that write to its data directory.
+pub(in crate::daemon) struct MemberStorage {
+    pub(in crate::daemon) link: ClusterLink,
+    pub(in crate::daemon) keys: Arc<KeyService>,
+    pub(in crate::daemon) blobs: Arc<BlobService>,
+    pub(in crate::daemon) uploads: Uploads,
+    pub(in crate::daemon) backups: Arc<BackupService>,
+    pub(super) raft: Arc<RaftConsensus>,
     pub(super) tls: MemberTls,
+}
+
+impl MemberStorage {
+    pub(in crate::daemon) fn log(&self) -> Arc<dyn MemberLog> {
+        Arc::clone(&self.raft) as _
+    }
+
+    /// Starts a raft group of which this node is the only member.
+    pub(in crate::daemon) async fn initialize(&self, address: &str) -> Result<(), ConsensusError> {
+        self.raft.initialize(&self.link.member.name, address).await
+    }
 }
 
 /// Opens the replicated log of this member.
@@ -37,7 +54,7 @@ pub(in crate::daemon) async fn open(
     config: &Arc<Config>,
     identity: &Identity,
     state_keys: &StateKeys,
-) -> anyhow::Result<MemberServices> {
+) -> anyhow::Result<MemberStorage> {
     // Who is a member is in the state, which is opened with these settings.
     let opened: Arc<OnceLock<Arc<RaftConsensus>>> = Arc::default();
     let state = Arc::clone(&opened);
@@ -63,47 +80,79 @@ pub(in crate::daemon) async fn open(
         ContentStore::open(&directory, Arc::clone(&sealer) as _)
             .with_context(|| format!("open {}", directory.display()))
     };
-    let uploads = store(identity::UPLOADS_DIR)?.volatile();
-    let uploads = Uploads::new(Arc::clone(config), uploads);
-    let store = store(identity::CONTENTS_DIR)?;
-    let contents = Contents::new(Arc::clone(config), store, uploads, Arc::clone(&consensus));
-    let contents = Arc::new(contents);
-    let stored = StoredKeys::new(identity.clone(), state_keys.clone());
-    let keys = NodeKeys::new(
-        Arc::clone(config),
-        stored,
-        Arc::clone(&sealer),
-        Disk {
-            consensus: Arc::clone(&consensus),
-            contents: Arc::clone(&contents),
-        },
-        tls.clone(),
-    );
-    let backups = Backups::new(config, &consensus, &sealer, &contents);
-    Ok(MemberServices {
-        backups: Arc::new(backups),
-        consensus,
-        sealer,
-        keys: Arc::new(keys),
-        contents,
+    let link = ClusterLink::new(
+        identity,
+        Arc::clone(&consensus) as _,
+        consensus.peers(),
+        Arc::clone(&sealer) as _,
         metrics,
+    );
+    let peers = consensus.peers();
+    let dial: Dial<dyn NodeStorage> = Arc::new(move |address| Ok(remote_node(&peers, address)?));
+    let disk: Arc<dyn DataDisk> = Arc::new(DataDirectory(config.data_dir.clone()));
+    let parts = Arc::new(store(identity::UPLOADS_DIR)?.volatile());
+    let uploads = Uploads::new(Arc::clone(&disk), Arc::new(SystemClock), parts);
+    let store: Arc<dyn BlobStore> = Arc::new(store(identity::CONTENTS_DIR)?);
+    let blobs = Arc::new(BlobService::new(
+        link.member.clone(),
+        Arc::clone(&store),
+        Arc::clone(&disk),
+        Arc::clone(&dial),
+    ));
+    let keys = Arc::new(KeyService {
+        config: Arc::clone(config),
+        member: link.member.clone(),
+        sealer: Arc::clone(&sealer) as _,
+        pki: Arc::new(tls.clone()),
+        ids: Arc::new(SystemIds),
+        dial,
+        log: Arc::clone(&consensus) as _,
+        blobs: Arc::clone(&store),
+        uploads: uploads.clone(),
+        stored: StoredKeys::new(identity.clone(), state_keys.clone()).into(),
+    });
+    let backups = Arc::new(BackupService {
+        member: link.member.clone(),
+        blobs: Arc::clone(&blobs),
+        disk,
+        media: Arc::new(TarBackups {
+            config: Arc::clone(config),
+            sealer,
+            blobs: store,
+        }),
+    });
+    Ok(MemberStorage {
+        link,
+        keys,
+        blobs,
+        uploads,
+        backups,
+        raft: consensus,
         tls,
     })
 }
 
-/// Deletes the contents that no revision names.
-pub(in crate::daemon) async fn drop_contents(
+fn remote_node(peers: &Peers, address: &str) -> Result<Arc<RemoteNode>, NodeError> {
+    let channel = peers
+        .channel(address)
+        .map_err(|error| NodeError::Failed(error.to_string()))?;
+    Ok(Arc::new(RemoteNode::new(channel)))
+}
+
+fn tls_identity(identity: &Identity) -> pki::TlsIdentity {
+    pki::TlsIdentity {
+        chain: identity.chain.clone(),
+        key: identity.key.to_string(),
+    }
+}
+
+/// Opens the blobs of a member whose log is not open.
+pub(in crate::daemon) fn blob_store(
     config: &Config,
     state_keys: &StateKeys,
-    state: &ClusterState,
-) -> std::io::Result<()> {
+) -> std::io::Result<impl BlobStore> {
     let directory = config.data_dir.join(identity::CONTENTS_DIR);
-    let store = ContentStore::open(&directory, Arc::new(sealer(state_keys)))?;
-    let held = store.held().await?;
-    for hash in node_contents::plan(state, &held, SystemClock.now()).drop {
-        store.remove(&hash).await?;
-    }
-    Ok(())
+    ContentStore::open(&directory, Arc::new(sealer(state_keys)))
 }
 
 /// The log and state of a member whose daemon does not run.
@@ -115,22 +164,32 @@ pub(in crate::daemon) async fn survivor(
     StoppedMember::open(&config.data_dir.join(identity::LOG_DIR), sealer).await
 }
 
-/// What the ports of a member need of the cluster.
+/// The parts of a member that exist even while its disk is full.
 pub(in crate::daemon) struct ClusterLink {
-    pub(super) consensus: Arc<dyn Consensus>,
-    pub(super) peers: Peers,
-    pub(in crate::daemon) sealer: Arc<AesSealer>,
+    pub(in crate::daemon) member: LocalMember,
+    pub(in crate::daemon) dial: Dial<dyn NodeApi>,
+    pub(in crate::daemon) sealer: Arc<dyn Sealer>,
     pub(super) metrics: Arc<Metrics>,
 }
 
-impl MemberServices {
-    /// For a member that takes part in the cluster.
-    pub(in crate::daemon) fn link(&self) -> ClusterLink {
-        ClusterLink {
-            consensus: Arc::clone(&self.consensus) as _,
-            peers: self.consensus.peers(),
-            sealer: Arc::clone(&self.sealer),
-            metrics: Arc::clone(&self.metrics),
+impl ClusterLink {
+    fn new(
+        identity: &Identity,
+        consensus: Arc<dyn Consensus>,
+        peers: Peers,
+        sealer: Arc<dyn Sealer>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self {
+            member: LocalMember {
+                name: NodeName::new(&identity.hostname),
+                cluster: ClusterId::new(&identity.cluster_id),
+                consensus,
+                clock: Arc::new(SystemClock),
+            },
+            dial: Arc::new(move |address| Ok(remote_node(&peers, address)?)),
+            sealer,
+            metrics,
         }
     }
 }
@@ -143,10 +202,11 @@ pub(in crate::daemon) fn from_last_state(
 ) -> anyhow::Result<ClusterLink> {
     let nobody: tls::Refused = Arc::new(|_, _| false);
     let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), nobody)?;
-    Ok(ClusterLink {
+    Ok(ClusterLink::new(
+        identity,
         consensus,
-        peers: Peers::new(Arc::new(client.into())),
-        sealer: Arc::new(sealer(state_keys)),
-        metrics: Arc::new(Metrics::new()),
-    })
+        Peers::new(Arc::new(client.into())),
+        Arc::new(sealer(state_keys)),
+        Arc::new(Metrics::new()),
+    ))
 }

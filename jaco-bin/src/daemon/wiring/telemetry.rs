@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use jaco_adapters::metrics::{Metrics, Samples};
 use jaco_adapters::transport::otlp::Collector;
+use jaco_core::node::supervision::LoopStatus;
 use jaco_core::ports::Consensus;
 use jaco_core::view::{doctor, replica};
 
@@ -13,8 +15,9 @@ pub(in crate::daemon) use jaco_adapters::transport::otlp::Spans;
 pub(in crate::daemon) use jaco_adapters::transport::spans::{SPANS, continue_trace, with_alias};
 
 use super::listeners::listen;
-use super::storage::MemberServices;
+use super::storage::MemberStorage;
 use crate::daemon::config::Config;
+use crate::daemon::supervisor::Supervisor;
 
 fn collector(config: &Config) -> Option<Collector> {
     let url = config.collector.as_ref()?;
@@ -33,18 +36,22 @@ const METRICS_RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// Serves metrics if the configuration names an address, and sends them to a collector if there is
 /// one.
-pub(in crate::daemon) fn serve_metrics(config: &Config, services: &MemberServices) {
+pub(in crate::daemon) fn serve_metrics(
+    supervisor: &Arc<Supervisor>,
+    config: &Config,
+    storage: &MemberStorage,
+) {
     let collector = collector(config);
     if config.metrics.is_none() && collector.is_none() {
         return;
     }
-    let consensus = Arc::clone(&services.consensus);
+    let consensus = Arc::clone(&storage.raft);
     let replicas = move || {
         let counts = replica::counts(&consensus.snapshot()).into_iter();
         let named = counts.map(|((service, state), n)| ([service, state.as_str().to_owned()], n));
         named.collect()
     };
-    let consensus = Arc::clone(&services.consensus);
+    let consensus = Arc::clone(&storage.raft);
     let problems = move || {
         let diagnosis = doctor::examine(&consensus.snapshot(), &consensus.status());
         let mut problems = BTreeMap::new();
@@ -54,7 +61,8 @@ pub(in crate::daemon) fn serve_metrics(config: &Config, services: &MemberService
         }
         problems
     };
-    let metrics = &services.metrics;
+    let metrics = &storage.link.metrics;
+    add_loop_metrics(metrics, supervisor);
     metrics.add_gauge(
         "jaco_replica_state",
         "Replicas of the cluster by state",
@@ -68,13 +76,13 @@ pub(in crate::daemon) fn serve_metrics(config: &Config, services: &MemberService
         Box::new(problems),
     );
     if let Some(collector) = collector {
-        tokio::spawn(Arc::clone(metrics).push(collector));
+        supervisor.spawn_forever("metrics_push", Arc::clone(metrics).push(collector));
     }
     let Some(address) = config.metrics else {
         return;
     };
     let metrics = Arc::clone(metrics);
-    tokio::spawn(async move {
+    supervisor.spawn_forever("metrics", async move {
         // Nobody who visits or deploys needs them.
         let mut listener = listen(address).await;
         while let Err(error) = &listener {
@@ -86,4 +94,64 @@ pub(in crate::daemon) fn serve_metrics(config: &Config, services: &MemberService
             metrics.serve(listener).await;
         }
     });
+}
+
+fn add_loop_metrics(metrics: &Metrics, supervisor: &Arc<Supervisor>) {
+    let by_loop = |value: fn(&LoopStatus) -> u64| -> Samples<1> {
+        let supervisor = Arc::clone(supervisor);
+        Box::new(move || {
+            let status = supervisor.status();
+            status
+                .loops()
+                .iter()
+                .map(|(name, it)| ([name.to_string()], value(it)))
+                .collect()
+        })
+    };
+    metrics.add_counter(
+        "jaco_loop_passes",
+        "Completed passes of a loop, including failed ones",
+        ["loop"],
+        by_loop(|it| it.passes),
+    );
+    metrics.add_counter(
+        "jaco_loop_errors",
+        "Failed passes of a loop",
+        ["loop"],
+        by_loop(|it| it.errors),
+    );
+    metrics.add_gauge(
+        "jaco_loop_consecutive_errors",
+        "Failed passes since the last successful one",
+        ["loop"],
+        by_loop(|it| it.consecutive_errors.into()),
+    );
+    metrics.add_gauge(
+        "jaco_loop_stalled_seconds",
+        "Time for which a running pass has made no progress",
+        ["loop"],
+        by_loop(|it| it.stalled_for().as_secs()),
+    );
+    metrics.add_gauge(
+        "jaco_loop_last_run_timestamp_seconds",
+        "End of the last pass",
+        ["loop"],
+        by_loop(|it| it.last_run.map_or(0, |at| at.0 / 1_000)),
+    );
+    let supervisor = Arc::clone(supervisor);
+    let crashes = move || {
+        let mut samples = BTreeMap::new();
+        for (name, record) in supervisor.status().crashes() {
+            for (cause, count) in &record.counts {
+                samples.insert([name.clone(), cause.as_str().to_owned()], *count);
+            }
+        }
+        samples
+    };
+    metrics.add_counter(
+        "jaco_loop_crashes",
+        "Crashes of a loop that restarted jacod; kept across restarts",
+        ["loop", "cause"],
+        Box::new(crashes),
+    );
 }

@@ -125,12 +125,11 @@ pub(super) fn rollback(
     check(state, &spec, caller)?;
     // The scheduler goes back from what has just failed, which may be a new version of a secret.
     // Anybody else wants older manifests, and not a password that no longer works.
-    let (spec, granted) = match caller.is_scheduler() {
-        true => (spec, revision_granted),
-        false => {
-            may_use_files(state, caller, &spec)?;
-            (bind(&state.files, &spec)?, caller.granted())
-        }
+    let (spec, granted) = if caller.is_scheduler() {
+        (spec, revision_granted)
+    } else {
+        may_use_files(state, caller, &spec)?;
+        (bind(&state.files, &spec)?, caller.granted())
     };
     if caller.is_named {
         note_privileged(state, &caller.identity, &spec);

@@ -50,9 +50,10 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
     state.index = entry.index;
     let at = entry.proposal.at;
     let is_first_of_a_leader = matches!(entry.proposal.command, Command::Lead { .. });
-    state.clock = match is_first_of_a_leader {
-        true => at,
-        false => state.clock.max(at),
+    state.clock = if is_first_of_a_leader {
+        at
+    } else {
+        state.clock.max(at)
     };
     // Cloning shares structure, so that trying a command on a copy costs next to nothing.
     let mut next = state.clone();

@@ -92,16 +92,17 @@ pub(super) fn forget_unnamed(state: &mut ClusterState, name: &DeploymentName) {
 /// `node_not_found`.
 pub(super) fn hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) -> Applied {
     state.node(&id.node)?;
-    match is_held {
-        true => note(
+    if is_held {
+        note(
             state,
             &id.deployment,
             std::slice::from_ref(&id.volume),
             &id.node,
-        ),
-        false => change(state, &id.deployment, |name, node| {
+        );
+    } else {
+        change(state, &id.deployment, |name, node| {
             *name != id.volume || *node != id.node
-        }),
+        });
     }
     Ok(Outcome::Done)
 }
@@ -126,9 +127,10 @@ pub(super) fn admit(
             let replica = state.replica(&ReplicaId::new(id));
             replica.is_ok_and(|replica| replica.service.is_one_off())
         };
-        let first = match users.iter().all(is_run) {
-            true => "apply its service without a schedule first",
-            false => "scale their services to 0 first",
+        let first = if users.iter().all(is_run) {
+            "apply its service without a schedule first"
+        } else {
+            "scale their services to 0 first"
         };
         let users = users.join(", ");
         let message = format!(
@@ -194,9 +196,10 @@ fn change(
         nodes.retain(|node, _| stays(name, node));
     }
     volumes.retain(|_, nodes| !nodes.is_empty());
-    match volumes.is_empty() {
-        true => state.volumes.remove(deployment),
-        false => state.volumes.insert(deployment.clone(), volumes),
+    if volumes.is_empty() {
+        state.volumes.remove(deployment)
+    } else {
+        state.volumes.insert(deployment.clone(), volumes)
     };
 }
 

@@ -45,13 +45,14 @@ pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> 
     let (schedule, now) = (state.backup_schedule.as_ref()?, state.clock);
     let is_shared = schedule.plan.destination.is_shared();
     let own = schedule.members.get(me);
-    let last = match is_shared {
-        true => schedule
+    let last = if is_shared {
+        schedule
             .members
             .values()
             .filter_map(BackupAttempts::taken_at)
-            .max(),
-        false => own.and_then(BackupAttempts::taken_at),
+            .max()
+    } else {
+        own.and_then(BackupAttempts::taken_at)
     };
     let failure = own.and_then(|own| own.failure.as_ref());
     let is_waiting = failure.is_some_and(|failure| {
@@ -78,9 +79,10 @@ pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> 
         .restored_at
         .map(|at| format!("restored-{}-", stamp(at)));
     let restored = restored.unwrap_or_default();
-    let prefix = match is_shared {
-        true => format!("jaco-{cluster}-{restored}"),
-        false => format!("jaco-{cluster}-{restored}{me}-"),
+    let prefix = if is_shared {
+        format!("jaco-{cluster}-{restored}")
+    } else {
+        format!("jaco-{cluster}-{restored}{me}-")
     };
     Some(Job {
         destination: schedule.plan.destination.clone(),

@@ -94,9 +94,10 @@ fn image(service: &str, fields: &mut Fields<'_>) -> String {
     let image = fields.take("image", |view| Some(non_empty(view).unwrap_or_default()));
     image.unwrap_or_else(|| {
         let is_built = fields.view.node.get("build").is_some();
-        let instead = match is_built {
-            true => "; `jaco apply --build` builds one",
-            false => "",
+        let instead = if is_built {
+            "; `jaco apply --build` builds one"
+        } else {
+            ""
         };
         let message = format!("service {service:?} needs an `image`{instead}");
         let at = fields.view.at();

@@ -76,9 +76,12 @@ fn nullable_map<T: Default>(
     kind: &'static str,
     decode: impl Fn(View<'_>) -> Option<T>,
 ) -> impl Fn(View<'_>) -> Option<BTreeMap<String, T>> {
-    named(kind, move |view| match view.node.is_null() {
-        true => T::default(),
-        false => decode(view).unwrap_or_default(),
+    named(kind, move |view| {
+        if view.node.is_null() {
+            T::default()
+        } else {
+            decode(view).unwrap_or_default()
+        }
     })
 }
 
@@ -112,9 +115,10 @@ fn network(view: View<'_>) -> Option<NetworkSpec> {
     let mut fields = view.fields()?;
     let name = |view: View<'_>| {
         let name = non_empty(view)?;
-        match is_name(&name) {
-            true => Some(name),
-            false => view.expected("the name of a network that `jaco network create` made"),
+        if is_name(&name) {
+            Some(name)
+        } else {
+            view.expected("the name of a network that `jaco network create` made")
         }
     };
     let network = NetworkSpec {

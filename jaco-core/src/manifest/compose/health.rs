@@ -21,9 +21,10 @@ pub(super) fn healthcheck(view: View<'_>) -> Option<(Healthcheck, Option<Duratio
     let start_interval = fields.take("start_interval", duration);
     fields.close();
     let none = words.first().is_some_and(|word| word == "NONE");
-    Some(match disable || none {
-        true => (Healthcheck::Disabled, None),
-        false => (check, start_interval),
+    Some(if disable || none {
+        (Healthcheck::Disabled, None)
+    } else {
+        (check, start_interval)
     })
 }
 

@@ -285,9 +285,10 @@ fn bind_options(view: View<'_>, options: &mut Options) -> Option<()> {
     let mut fields = view.fields()?;
     options.propagation = fields.take("propagation", |view| {
         let text = string(view)?;
-        match PROPAGATIONS.contains(&&*text) {
-            true => Some(text),
-            false => view.expected(&format!("one of {}", PROPAGATIONS.join(", "))),
+        if PROPAGATIONS.contains(&&*text) {
+            Some(text)
+        } else {
+            view.expected(&format!("one of {}", PROPAGATIONS.join(", ")))
         }
     });
     options.create_host_path = fields.take("create_host_path", boolean);

@@ -153,9 +153,10 @@ pub(super) fn extra_hosts(view: View<'_>) -> Option<Vec<String>> {
 pub(super) fn namespace(known: &'static [&'static str]) -> impl Fn(View<'_>) -> Option<String> {
     move |view| {
         let text = string(view)?;
-        match known.contains(&&*text) {
-            true => Some(text),
-            false => view.expected(&format!("one of {}", known.join(", "))),
+        if known.contains(&&*text) {
+            Some(text)
+        } else {
+            view.expected(&format!("one of {}", known.join(", ")))
         }
     }
 }

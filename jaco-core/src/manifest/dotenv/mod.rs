@@ -141,9 +141,10 @@ impl<'t> Reader<'t> {
         self.advance(rest.len() - exported.len());
         let end = exported.find(['=', ':', '\n']).unwrap_or(exported.len());
         let key = exported[..end].trim_end();
-        let key = match exported[end..].starts_with(['=', ':']) {
-            true => key,
-            false => key.split(" #").next().unwrap_or(key).trim_end(),
+        let key = if exported[end..].starts_with(['=', ':']) {
+            key
+        } else {
+            key.split(" #").next().unwrap_or(key).trim_end()
         };
         check_key(key, line)?;
         let separated = exported[end..].starts_with(['=', ':']);

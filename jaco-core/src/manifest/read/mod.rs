@@ -172,9 +172,12 @@ impl<'a> Fields<'a> {
         key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
-        self.take_raw(key, |view| match view.node.is_empty() {
-            true => None,
-            false => decode(view),
+        self.take_raw(key, |view| {
+            if view.node.is_empty() {
+                None
+            } else {
+                decode(view)
+            }
         })
     }
 
@@ -184,9 +187,12 @@ impl<'a> Fields<'a> {
         key: &'static str,
         decode: impl FnOnce(View<'_>) -> Option<T>,
     ) -> Option<T> {
-        self.take_raw(key, |view| match view.node.is_null() {
-            true => None,
-            false => decode(view),
+        self.take_raw(key, |view| {
+            if view.node.is_null() {
+                None
+            } else {
+                decode(view)
+            }
         })
     }
 

@@ -65,9 +65,10 @@ pub(super) fn decode(document: &YamlNode, base: &str, findings: &Findings) -> Ve
         let build = build(view).map(|build| Build {
             service: service.to_owned(),
             image: image.filter(|image| !image.is_empty()).map(str::to_owned),
-            context: match build.context.contains("://") {
-                true => build.context,
-                false => paths::join(base, &build.context),
+            context: if build.context.contains("://") {
+                build.context
+            } else {
+                paths::join(base, &build.context)
             },
             ..build
         });

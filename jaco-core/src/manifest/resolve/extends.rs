@@ -171,12 +171,13 @@ impl ExtendsResolver<'_> {
         };
         let step = (path, base.service.clone());
         if chain.contains(&step) || chain.len() >= MAX_CHAIN {
-            let message = match chain.contains(&step) {
-                true => format!(
+            let message = if chain.contains(&step) {
+                format!(
                     "extends: service {:?} extends itself in a circle",
                     base.service
-                ),
-                false => format!("extends: more than {MAX_CHAIN} services in a chain"),
+                )
+            } else {
+                format!("extends: more than {MAX_CHAIN} services in a chain")
             };
             findings.invalid(base.at, &base.path, message);
             return None;

@@ -304,9 +304,10 @@ fn resolve_parts(
     choices.tell_unused(findings);
     for message in files.told() {
         let refusal = || format!("{message}; --strict refuses that");
-        match request.strict {
-            true => findings.invalid_file(documents.file, refusal()),
-            false => findings.notice_file(documents.file, message),
+        if request.strict {
+            findings.invalid_file(documents.file, refusal());
+        } else {
+            findings.notice_file(documents.file, message);
         }
     }
     let compose = documents.compose?;

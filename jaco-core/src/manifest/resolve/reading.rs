@@ -121,9 +121,10 @@ impl<'a> Reading<'a> {
             let text = std::str::from_utf8(bytes.unwrap_or_default());
             text.is_ok_and(|text| !text.contains('\0'))
         };
-        match read_only || files.iter().all(is_text) {
-            true => Ok(BindKind::Config),
-            false => Err(ContentError::NotText),
+        if read_only || files.iter().all(is_text) {
+            Ok(BindKind::Config)
+        } else {
+            Err(ContentError::NotText)
         }
     }
 
@@ -192,9 +193,10 @@ impl<'a> Reading<'a> {
 
     /// Where a path of the compose file is.
     fn locate(&self, path: &str) -> Result<String, ContentError> {
-        match self.has_base {
-            true => Ok(paths::join(self.base, path)),
-            false => Err(ContentError::NoBaseDirectory),
+        if self.has_base {
+            Ok(paths::join(self.base, path))
+        } else {
+            Err(ContentError::NoBaseDirectory)
         }
     }
 

@@ -45,9 +45,12 @@ pub fn is_private(address: IpAddr) -> bool {
 
 /// The name of a deployment that is made from another name, as of a folder.
 pub fn deployment_name(text: &str) -> Option<String> {
-    let letter = |c: char| match c.is_ascii_alphanumeric() {
-        true => c.to_ascii_lowercase(),
-        false => '-',
+    let letter = |c: char| {
+        if c.is_ascii_alphanumeric() {
+            c.to_ascii_lowercase()
+        } else {
+            '-'
+        }
     };
     let name: String = text.chars().map(letter).take(40).collect();
     let name = name.trim_matches('-');

@@ -388,9 +388,10 @@ impl<'a> Rules<'a> {
         }
         let name = &*named.value;
         let declared = listed(self.services.keys().copied());
-        let message = match self.inactive.contains(name) {
-            true => format!("service {name:?} is in a disabled profile; use --profile"),
-            false => format!("service {name:?} is not declared; declared services: {declared}"),
+        let message = if self.inactive.contains(name) {
+            format!("service {name:?} is in a disabled profile; use --profile")
+        } else {
+            format!("service {name:?} is not declared; declared services: {declared}")
         };
         let details = [("service", name), ("declared", &declared)];
         self.findings.refuse(

@@ -124,18 +124,20 @@ impl<'a> ServiceView<'a> {
 
     /// Replicas that carry the service and are not to be replaced.
     fn standing(&self) -> usize {
-        let kept = match self.update.is_paused() {
-            true => self.stale.len(),
-            false => 0,
+        let kept = if self.update.is_paused() {
+            self.stale.len()
+        } else {
+            0
         };
         self.stable() + kept
     }
 
     /// What is to be replaced: what does not serve first, then what stands wrong.
     pub(super) fn outdated(&self) -> Vec<&'a Arc<Replica>> {
-        let stale = match self.update.is_paused() {
-            true => &[],
-            false => self.stale.as_slice(),
+        let stale = if self.update.is_paused() {
+            &[]
+        } else {
+            self.stale.as_slice()
         };
         let outdated: Vec<_> = self.misplaced.iter().chain(stale).copied().collect();
         self.in_order(&outdated)
@@ -160,9 +162,10 @@ impl<'a> ServiceView<'a> {
     /// How many are too few, whatever is outdated. A replica on its way out holds its slot until
     /// its container is gone when the new one may not start beside it.
     pub(super) fn missing(&self, have: usize) -> usize {
-        let held = match self.update.starts_first() {
-            true => 0,
-            false => self.leaving.len(),
+        let held = if self.update.starts_first() {
+            0
+        } else {
+            self.leaving.len()
         };
         self.wanted.saturating_sub(have + held)
     }
@@ -187,9 +190,10 @@ impl<'a> ServiceView<'a> {
         if self.spec.placement == Placement::Global {
             return self.outgoing_of_global();
         }
-        match self.update.starts_first() {
-            true => self.outgoing_start_first(),
-            false => self.outgoing_stop_first(have.saturating_sub(self.wanted)),
+        if self.update.starts_first() {
+            self.outgoing_start_first()
+        } else {
+            self.outgoing_stop_first(have.saturating_sub(self.wanted))
         }
     }
 
@@ -206,10 +210,11 @@ impl<'a> ServiceView<'a> {
     fn outgoing_start_first(&self) -> Vec<&'a Arc<Replica>> {
         let outdated = self.outdated();
         let replaced = (self.standing() + outdated.len()).saturating_sub(self.wanted);
-        let surplus = match self.update.is_paused() {
+        let surplus = if self.update.is_paused() {
             // What failed stays to be looked at.
-            true => 0,
-            false => self.current.len().saturating_sub(self.wanted),
+            0
+        } else {
+            self.current.len().saturating_sub(self.wanted)
         };
         let mut gone: Vec<_> = outdated.into_iter().take(replaced).collect();
         if surplus > 0 {

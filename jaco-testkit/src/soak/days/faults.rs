@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::super::Random;
 use super::usage::Usage;
-use crate::bed::{Bed, Host, SOON, cluster_status, poll_ok};
+use crate::bed::{Bed, Daemon, Host, SOON, cluster_status, poll_ok, poll_until};
 use crate::project::Project;
 
 /// How far a clock jumps.
@@ -38,10 +38,12 @@ pub enum Fault {
     Upgrade,
     /// The host gives its replicas away.
     Drain,
+    /// A panic in a random loop of the daemon.
+    Panic,
 }
 
 impl Fault {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Kill,
         Self::Engine,
         Self::Partition,
@@ -51,10 +53,11 @@ impl Fault {
         Self::Firewall,
         Self::Upgrade,
         Self::Drain,
+        Self::Panic,
     ];
 
     fn ends_daemon(self) -> bool {
-        matches!(self, Self::Kill | Self::Disk | Self::Upgrade)
+        matches!(self, Self::Kill | Self::Disk | Self::Upgrade | Self::Panic)
     }
 }
 
@@ -154,6 +157,17 @@ impl<'a> Faults<'a> {
                 host.stop_daemon()?;
                 daemon.replace_program(is_later.then_some(&self.later));
                 host.start_daemon()
+            }
+            // There is no service manager here: the daemon has to replace its own process.
+            Fault::Panic => {
+                let starts = || {
+                    let log = fs::read_to_string(daemon.log()).unwrap_or_default();
+                    log.matches("this node is a member").count()
+                };
+                let before = starts();
+                let name = Daemon::LOOPS[self.random.below(Daemon::LOOPS.len())];
+                daemon.inject_fault(name, "panic")?;
+                poll_until(SOON, "jacod restarts", || starts() > before)
             }
             Fault::Drain => {
                 self.order(host, &["node", "drain", &host.name(), "--no-wait"])?;

@@ -146,9 +146,10 @@ impl<'a> Rollouts<'a> {
         self.at_rest()?;
         self.compare_containers()?;
         let is_new = self.page()? == new.replace(':', " ");
-        self.running = match is_new {
-            true => (new, self.round),
-            false => (image, round),
+        self.running = if is_new {
+            (new, self.round)
+        } else {
+            (image, round)
         };
         Ok(End {
             revisions: revision - before,

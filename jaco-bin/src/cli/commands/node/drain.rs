@@ -17,9 +17,10 @@ pub(super) async fn run(context: &Context, hostname: String, waits: bool) -> Res
     if waits {
         wait(context, &hostname).await?;
     }
-    let words = match waits {
-        true => format!("{hostname} is drained\n"),
-        false => format!("{hostname} is being drained\n"),
+    let words = if waits {
+        format!("{hostname} is drained\n")
+    } else {
+        format!("{hostname} is being drained\n")
     };
     context.printer.document(&answer, |_| words)
 }

@@ -18,9 +18,10 @@ pub(super) async fn run(
     compromised: bool,
 ) -> Result<(), Failure> {
     // What strangers may have does not get the time to be emptied.
-    let status = match force || compromised {
-        true => None,
-        false => drain::status(context, &hostname).await?,
+    let status = if force || compromised {
+        None
+    } else {
+        drain::status(context, &hostname).await?
     };
     let was_ready = status == Some(NodeStatus::Ready);
     let work = async {
@@ -48,9 +49,10 @@ pub(super) async fn run(
             undrained = drain::set(context, &hostname, false) => undrained.is_ok(),
             _ = tokio::signal::ctrl_c() => false,
         };
-        context.printer.note(&match undrained {
-            true => format!("{hostname} stays a member and takes replicas again."),
-            false => format!("To let {hostname} take replicas again: jaco node undrain {hostname}"),
+        context.printer.note(&if undrained {
+            format!("{hostname} stays a member and takes replicas again.")
+        } else {
+            format!("To let {hostname} take replicas again: jaco node undrain {hostname}")
         });
     }
     let answer = removed?;

@@ -258,9 +258,10 @@ pub(super) async fn leave_context(
     if was_default {
         return Ok(());
     }
-    let line = match is_default(context, status).await {
-        true => "\n`jaco` on this machine now talks to this cluster.".to_owned(),
-        false => format!("\nTo talk to this cluster from here: jaco --context {name} <command>"),
+    let line = if is_default(context, status).await {
+        "\n`jaco` on this machine now talks to this cluster.".to_owned()
+    } else {
+        format!("\nTo talk to this cluster from here: jaco --context {name} <command>")
     };
     context.printer.note(&line);
     Ok(())

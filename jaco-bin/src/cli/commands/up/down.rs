@@ -22,9 +22,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(in crate::cli) async fn run(context: &Context, args: Down) -> Result<(), Failure> {
     let hosts = hosts(&args.hosts);
     let visits = visit(context, &hosts).await;
-    let in_the_way = |visit: &Visit| match args.force {
-        true => silent(visit),
-        false => silent(visit).or_else(|| deaf(visit)),
+    let in_the_way = |visit: &Visit| {
+        if args.force {
+            silent(visit)
+        } else {
+            silent(visit).or_else(|| deaf(visit))
+        }
     };
     check(context, visits.iter().filter_map(in_the_way).collect())?;
     let leaves = |visit: &Visit| goes_on_without(visit, &visits);

@@ -105,9 +105,10 @@ impl PackageFile {
     }
 
     pub(super) fn ending(&self) -> &'static str {
-        match self.about.is_debian {
-            true => "deb",
-            false => "tar.gz",
+        if self.about.is_debian {
+            "deb"
+        } else {
+            "tar.gz"
         }
     }
 }

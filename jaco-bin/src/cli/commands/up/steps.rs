@@ -64,9 +64,10 @@ pub(super) async fn unless_interrupted<T>(
 /// Everything that went wrong on several hosts.
 pub(super) fn all<T>(outcomes: Vec<Result<T, Finding>>) -> Result<Vec<T>, Vec<Finding>> {
     let (done, failed): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(Result::is_ok);
-    match failed.is_empty() {
-        true => Ok(done.into_iter().filter_map(Result::ok).collect()),
-        false => Err(failed.into_iter().filter_map(Result::err).collect()),
+    if failed.is_empty() {
+        Ok(done.into_iter().filter_map(Result::ok).collect())
+    } else {
+        Err(failed.into_iter().filter_map(Result::err).collect())
     }
 }
 

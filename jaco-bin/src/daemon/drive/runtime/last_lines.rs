@@ -10,29 +10,30 @@ use jaco_core::cluster::failed_run::{KEPT_LINES, LastLine, last_lines};
 use jaco_core::id::ReplicaId;
 use jaco_core::node::containers::Desired;
 use jaco_core::node::report;
+use jaco_core::ports::ContainerLogs;
 use jaco_core::ports::container_logs::LogOptions;
 
-use crate::daemon::member::Member;
+use crate::daemon::member::LocalMember;
 
 /// An engine that is slower does not delay the report.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Adds the last lines to the reports on containers that have just failed.
 pub(super) async fn add(
-    member: &Member,
+    logs: &dyn ContainerLogs,
     desired: &BTreeMap<ReplicaId, Desired>,
     changes: &mut [Observed],
 ) {
     let failed = changes
         .iter_mut()
         .filter(|seen| report::has_failed(desired, seen));
-    let reads = failed.map(async |seen| seen.last_lines = read(member, &seen.replica).await);
+    let reads = failed.map(async |seen| seen.last_lines = read(logs, &seen.replica).await);
     join_all(reads).await;
 }
 
 /// Reports the last lines of a container that never became healthy and is about to be removed.
-pub(super) async fn save(member: &Member, mut seen: Observed) {
-    seen.last_lines = read(member, &seen.replica).await;
+pub(super) async fn save(member: &LocalMember, logs: &dyn ContainerLogs, mut seen: Observed) {
+    seen.last_lines = read(logs, &seen.replica).await;
     if !seen.last_lines.is_empty() {
         let node = member.name.clone();
         let observations = vec![seen];
@@ -40,14 +41,14 @@ pub(super) async fn save(member: &Member, mut seen: Observed) {
     }
 }
 
-async fn read(member: &Member, replica: &ReplicaId) -> Vec<LastLine> {
+async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
     let options = LogOptions {
         tail: Some(KEPT_LINES),
         ..LogOptions::default()
     };
     let mut lines = Vec::new();
     let read = async {
-        let mut log = member.logs.open(replica, &options).await?;
+        let mut log = logs.open(replica, &options).await?;
         while let Some(line) = log.next().await {
             let line = line?;
             lines.push(LastLine {

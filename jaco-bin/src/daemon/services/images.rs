@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jaco_core::id::NodeName;
 use jaco_core::images::LocalImage;
-use jaco_core::images::pruning::{self, Record, Removal, Settings};
+use jaco_core::images::pruning::{self, PruneSettings, Record, Removal};
 use jaco_core::images::registries;
 use jaco_core::ports::container_runtime::{Archive, PullProgress, RegistryLogin};
 use jaco_core::ports::{Clock, Consensus, ContainerRuntime, RuntimeError, Sealer};
@@ -16,8 +16,9 @@ use jaco_core::time::Timestamp;
 use jaco_core::view::image::ImageRow;
 use parking_lot::Mutex;
 
-use super::config::Config;
-use super::identity;
+use crate::daemon::config::Config;
+use crate::daemon::identity;
+use crate::daemon::supervisor::report_progress;
 
 /// The record of pulled images in the data directory.
 const FILE: &str = "images.json";
@@ -30,23 +31,23 @@ fn explained(image: &str, error: RuntimeError) -> RuntimeError {
 }
 
 /// The images of this node.
-pub(super) struct Images {
+pub(crate) struct ImageService {
     node: NodeName,
     consensus: Arc<dyn Consensus>,
     runtime: Arc<dyn ContainerRuntime>,
     clock: Arc<dyn Clock>,
     sealer: Arc<dyn Sealer>,
-    settings: Settings,
+    settings: PruneSettings,
     path: PathBuf,
     record: Mutex<Record>,
     /// Held while images are removed: by one at a time.
     tidying: tokio::sync::Mutex<()>,
 }
 
-impl Images {
+impl ImageService {
     /// Reads what this node has fetched before. Images that are not in a record stay for ever, so
     /// one that cannot be read removes nothing.
-    pub(super) fn new(
+    pub(crate) fn new(
         config: &Config,
         consensus: Arc<dyn Consensus>,
         runtime: Arc<dyn ContainerRuntime>,
@@ -113,14 +114,14 @@ impl Images {
     }
 
     /// The digest that the registry has under this name.
-    pub(super) async fn registry_digest(&self, image: &str) -> Result<String, RuntimeError> {
+    pub(crate) async fn registry_digest(&self, image: &str) -> Result<String, RuntimeError> {
         let login = self.login(image);
         let digest = self.runtime.registry_digest(image, login.as_ref()).await;
         digest.map_err(|error| explained(image, error))
     }
 
     /// Fetches an image, and notes what that has brought.
-    pub(super) async fn pull(
+    pub(crate) async fn pull(
         &self,
         image: &str,
         platform: Option<&str>,
@@ -139,7 +140,7 @@ impl Images {
     }
 
     /// Takes an image that the operator gives, as one that it may remove again.
-    pub(super) async fn load(
+    pub(crate) async fn load(
         &self,
         name: &str,
         archive: Box<dyn Archive>,
@@ -166,17 +167,22 @@ impl Images {
     }
 
     /// Every image of the engine.
-    pub(super) async fn list(&self) -> Result<Vec<ImageRow>, RuntimeError> {
+    pub(crate) async fn list(&self) -> Result<Vec<ImageRow>, RuntimeError> {
         let images = self.runtime.images().await?;
         let record = self.record.lock();
         let rows = images.into_iter();
         Ok(rows.map(|image| record.row(&self.node, image)).collect())
     }
 
+    /// Removes the images that have been unused for the configured time.
+    pub(crate) async fn remove_expired(&self) -> Result<Vec<ImageRow>, RuntimeError> {
+        self.remove_unused(self.settings).await
+    }
+
     /// Removes now what would go later.
-    pub(super) async fn prune(&self) -> Result<Vec<ImageRow>, RuntimeError> {
+    pub(crate) async fn prune(&self) -> Result<Vec<ImageRow>, RuntimeError> {
         let keep = Duration::ZERO;
-        self.remove_unused(Settings {
+        self.remove_unused(PruneSettings {
             keep,
             ..self.settings
         })
@@ -184,14 +190,12 @@ impl Images {
     }
 
     /// Removes what is due, one after the other: what is needed may change meanwhile.
-    pub(super) async fn remove_unused(
-        &self,
-        settings: Settings,
-    ) -> Result<Vec<ImageRow>, RuntimeError> {
+    async fn remove_unused(&self, settings: PruneSettings) -> Result<Vec<ImageRow>, RuntimeError> {
         let _alone = self.tidying.lock().await;
         let mut gone = Vec::new();
         let mut tried = Vec::new();
         loop {
+            report_progress();
             let now = self.clock.now();
             let images = self.runtime.images().await?;
             let plan = self.plan(&images, settings, now).await?;
@@ -221,7 +225,7 @@ impl Images {
     async fn plan(
         &self,
         images: &[LocalImage],
-        settings: Settings,
+        settings: PruneSettings,
         now: Timestamp,
     ) -> Result<Vec<Removal>, RuntimeError> {
         let disk = self.runtime.disk().await?;

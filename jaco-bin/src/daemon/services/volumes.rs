@@ -19,9 +19,9 @@ use jaco_core::ports::{Consensus, RuntimeError};
 use jaco_core::volumes::ownership::adopted;
 use tokio::sync::watch;
 
-use super::config::Config;
 use super::pauses::{MAX_STALL, Pauses, while_paused};
 use super::unnamed_volumes::NodeUnnamedVolumes;
+use crate::daemon::config::Config;
 
 /// The directory of the data directory with a file for each volume that is being filled.
 const FILLING: &str = "filling";
@@ -33,7 +33,7 @@ const GRANT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The volumes of this node.
-pub(super) struct Volumes {
+pub(crate) struct VolumeService {
     cluster: ClusterId,
     node: NodeName,
     consensus: Arc<dyn Consensus>,
@@ -45,9 +45,9 @@ pub(super) struct Volumes {
     pauses: Arc<Pauses>,
 }
 
-impl Volumes {
+impl VolumeService {
     /// Finds out which volumes a crash has left half filled.
-    pub(super) fn new(
+    pub(crate) fn new(
         config: &Config,
         cluster: ClusterId,
         consensus: Arc<dyn Consensus>,
@@ -72,7 +72,7 @@ impl Volumes {
     }
 
     /// Removes what a crash has left. Containers that need one of those volumes wait for it.
-    pub(super) async fn clean_up(&self) {
+    pub(crate) async fn clean_up(&self) {
         tokio::join!(self.pauses.continue_left(), self.remove_left());
     }
 
@@ -95,7 +95,7 @@ impl Volumes {
     }
 
     /// The first of these volumes that is being filled.
-    pub(super) fn first_unfinished(&self, volumes: &BTreeSet<String>) -> Option<String> {
+    pub(crate) fn first_unfinished(&self, volumes: &BTreeSet<String>) -> Option<String> {
         self.unfinished
             .borrow()
             .intersection(volumes)
@@ -104,7 +104,7 @@ impl Volumes {
     }
 
     /// Waits until all of these volumes are whole.
-    pub(super) async fn wait_for(&self, volumes: BTreeSet<String>) {
+    pub(crate) async fn wait_for(&self, volumes: BTreeSet<String>) {
         let mut unfinished = self.unfinished.subscribe();
         // The sender lives as long as the member.
         let are_whole = unfinished.wait_for(|it| it.is_disjoint(&volumes));
@@ -112,17 +112,17 @@ impl Volumes {
     }
 
     /// The replicas that are paused while their volume is copied.
-    pub(super) fn paused(&self) -> BTreeSet<ReplicaId> {
+    pub(crate) fn paused(&self) -> BTreeSet<ReplicaId> {
         self.pauses.shown()
     }
 
     /// Continues the containers that copies have paused.
-    pub(super) async fn end_pauses(&self) {
+    pub(crate) async fn end_pauses(&self) {
         self.pauses.end_all().await;
     }
 
     /// Waits until the log of this node lets somebody do this.
-    async fn grant(&self, id: &VolumeId, access: VolumeAccess) -> Result<(), String> {
+    async fn grant(&self, id: &VolumeId, access: VolumeAccess) -> Result<(), VolumeError> {
         let granted = async {
             loop {
                 let state = self.consensus.snapshot();
@@ -133,7 +133,7 @@ impl Volumes {
             }
         };
         let granted = tokio::time::timeout(GRANT_TIMEOUT, granted).await;
-        granted.map_err(|_| "access to this volume has not been granted".to_owned())
+        granted.map_err(|_| VolumeError::NotGranted)
     }
 
     fn end_filling(&self, name: &str) {
@@ -144,28 +144,55 @@ impl Volumes {
     }
 
     /// Makes sure that a volume has nothing in it, and notes that it is about to change.
-    async fn begin_filling(&self, volume: &VolumeSpec) -> Result<(), String> {
-        if !self.store.is_empty(volume).await.map_err(told)? {
-            return Err("it has data already: remove it first".to_owned());
+    async fn begin_filling(&self, volume: &VolumeSpec) -> Result<(), VolumeError> {
+        if !self
+            .store
+            .is_empty(volume)
+            .await
+            .map_err(VolumeError::Engine)?
+        {
+            return Err(VolumeError::NotEmpty);
         }
         // After a crash, a volume that is noted here is removed: it had nothing in it.
         let noted = std::fs::create_dir_all(&self.filling)
             .and_then(|()| std::fs::write(self.filling.join(&volume.engine_name), ""));
-        noted.map_err(|error| format!("note that it is being filled: {error}"))
+        noted.map_err(VolumeError::Marker)
     }
 }
 
-/// Text for another member.
-#[allow(clippy::needless_pass_by_value)] // the shape that `map_err` wants
-fn told(error: RuntimeError) -> String {
-    error.to_string()
+/// The reason why an operation on a volume failed.
+#[derive(Debug, thiserror::Error)]
+enum VolumeError {
+    #[error("access to this volume has not been granted")]
+    NotGranted,
+    #[error("it has data already: remove it first")]
+    NotEmpty,
+    #[error("it was given another volume")]
+    WrongVolume,
+    #[error("it is being filled already")]
+    Busy,
+    #[error("note that it is being filled: {0}")]
+    Marker(std::io::Error),
+    #[error(transparent)]
+    Engine(RuntimeError),
+}
+
+/// [`NodeVolumes`] returns text, because its errors are sent to other members.
+impl From<VolumeError> for String {
+    fn from(error: VolumeError) -> Self {
+        error.to_string()
+    }
 }
 
 #[async_trait]
-impl NodeVolumes for Volumes {
+impl NodeVolumes for VolumeService {
     async fn list(&self) -> Result<Vec<LocalVolume>, String> {
-        let mut volumes = self.store.list(&self.cluster).await.map_err(told)?;
-        let unlabelled = self.store.unlabelled().await.map_err(told)?;
+        let mut volumes = self
+            .store
+            .list(&self.cluster)
+            .await
+            .map_err(VolumeError::Engine)?;
+        let unlabelled = self.store.unlabelled().await.map_err(VolumeError::Engine)?;
         let state = self.consensus.snapshot();
         volumes.extend(
             unlabelled
@@ -180,15 +207,16 @@ impl NodeVolumes for Volumes {
         self.grant(id, VolumeAccess::Backup).await?;
         let name = self.unnamed.engine_name(id);
         let state = self.consensus.snapshot();
-        let users: Vec<ReplicaId> = match live {
-            true => Vec::new(),
-            false => volume_users(&state, id).into_iter().cloned().collect(),
+        let users: Vec<ReplicaId> = if live {
+            Vec::new()
+        } else {
+            volume_users(&state, id).into_iter().cloned().collect()
         };
         if users.is_empty() {
-            return self.store.read(&name).await.map_err(told);
+            return Ok(self.store.read(&name).await.map_err(VolumeError::Engine)?);
         }
         let paused = self.pauses.begin(users).await;
-        let archive = self.store.read(&name).await.map_err(told)?;
+        let archive = self.store.read(&name).await.map_err(VolumeError::Engine)?;
         Ok(while_paused(archive, paused, MAX_STALL))
     }
 
@@ -201,28 +229,31 @@ impl NodeVolumes for Volumes {
         self.grant(id, VolumeAccess::Restore).await?;
         let name = &volume.engine_name;
         if *name != id.volume {
-            return Err("it was given another volume".to_owned());
+            return Err(VolumeError::WrongVolume.into());
         }
         let is_first = |it: &mut BTreeSet<String>| it.insert(name.to_owned());
         if !self.unfinished.send_if_modified(is_first) {
-            return Err("it is being filled already".to_owned());
+            return Err(VolumeError::Busy.into());
         }
         if let Err(reason) = self.begin_filling(volume).await {
             self.end_filling(name);
-            return Err(reason);
+            return Err(reason.into());
         }
         let filled = self.store.fill(name, archive).await;
         match &filled {
             Ok(()) => self.end_filling(name),
             Err(_) => self.discard(name).await,
         }
-        filled.map_err(told)
+        Ok(filled.map_err(VolumeError::Engine)?)
     }
 
     async fn remove(&self, id: &VolumeId) -> Result<(), String> {
         self.grant(id, VolumeAccess::Remove).await?;
         let name = self.unnamed.engine_name(id);
-        self.store.remove_volume(&name).await.map_err(told)?;
+        self.store
+            .remove_volume(&name)
+            .await
+            .map_err(VolumeError::Engine)?;
         self.unnamed.forget(&name);
         Ok(())
     }

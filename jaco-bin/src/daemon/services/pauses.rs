@@ -218,9 +218,10 @@ mod tests {
                 return Err(RuntimeError::Unreachable("it hangs".to_owned()));
             }
             self.paused.send_modify(|all| {
-                match pause {
-                    true => all.insert(replica.clone()),
-                    false => all.remove(replica),
+                if pause {
+                    all.insert(replica.clone())
+                } else {
+                    all.remove(replica)
                 };
             });
             Ok(())

@@ -1,5 +1,5 @@
-//! Contents of deployments: what callers send, what other members have, what is on the disk. Which
-//! are kept is decided in `jaco_core::node::contents`.
+//! Stores the configs, secrets and files of deployments, and replicates them to a majority.
+//! `jaco_core::node::contents` decides which are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,59 +8,69 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jaco_adapters::api::node;
-use jaco_adapters::contents::ContentStore;
-use jaco_adapters::raft::RaftConsensus;
-use jaco_adapters::system::SystemClock;
 use jaco_core::cluster::ClusterState;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
-use jaco_core::id::{DeploymentName, Identity, NodeName};
+use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{Content, DeploymentSpec};
 use jaco_core::node::contents::{StoredContent, is_safe, may_upload, named_by, plan};
-use jaco_core::ports::{Clock, Consensus, ConsensusError};
+use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 
-use super::uploads::Uploads;
-use crate::daemon::config::Config;
+use crate::daemon::member::LocalMember;
+use crate::daemon::supervisor::report_progress;
 
 /// How long an upload may be used by an apply.
 const UPLOAD_LIFETIME: Duration = Duration::from_secs(3600);
 /// Free space that contents leave on the disk, for the log.
 const MIN_FREE_BYTES: u64 = 64 << 20;
-/// How long other members may take to get what an apply names.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// This node's contents, and the way to those of others.
-pub(in crate::daemon) struct Contents {
-    config: Arc<Config>,
-    store: ContentStore,
-    consensus: Arc<RaftConsensus>,
-    pub(in crate::daemon) uploads: Uploads,
-    /// Who has sent which: nobody may name what is another's.
+/// The reason why a blob is not available on this node.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BlobError {
+    #[error("there is no other member")]
+    NoOtherMember,
+    #[error("failed to fetch a file from {address}: {source}")]
+    Fetch { address: String, source: NodeError },
+    #[error("{address} returned a file with the wrong hash")]
+    WrongHash { address: String },
+    #[error("it was deleted")]
+    Deleted,
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+}
+
+/// This node's blobs, and its access to those of other members.
+pub(crate) struct BlobService {
+    member: LocalMember,
+    pub(super) store: Arc<dyn BlobStore>,
+    disk: Arc<dyn DataDisk>,
+    dial: Dial<dyn NodeStorage>,
+    /// Recent uploads by sender. Knowing a hash must not give access to another caller's secret.
     sent: Mutex<BTreeMap<(Identity, String), Timestamp>>,
 }
 
-impl Contents {
-    pub(super) fn new(
-        config: Arc<Config>,
-        store: ContentStore,
-        uploads: Uploads,
-        consensus: Arc<RaftConsensus>,
+impl BlobService {
+    pub(crate) fn new(
+        member: LocalMember,
+        store: Arc<dyn BlobStore>,
+        disk: Arc<dyn DataDisk>,
+        dial: Dial<dyn NodeStorage>,
     ) -> Self {
         Self {
-            config,
+            member,
             store,
-            uploads,
-            consensus,
+            disk,
+            dial,
             sent: Mutex::default(),
         }
     }
 
     fn failed(&self, error: &io::Error) -> Error {
-        let path = self.config.data_dir.display();
+        let path = self.disk.path();
         let message = format!("contents cannot be stored in {path}: {error}");
         Error::new(ErrorCode::StorageFailed, message)
             .with("path", path)
@@ -69,17 +79,12 @@ impl Contents {
 
     /// Keeps what somebody sends, as long as it does not take the room of the log.
     /// Returns its hash.
-    pub(in crate::daemon) async fn send(
-        &self,
-        by: &Identity,
-        bytes: Vec<u8>,
-    ) -> Result<String, Error> {
+    pub(crate) async fn send(&self, by: &Identity, bytes: Vec<u8>) -> Result<String, Error> {
         let size = bytes.len() as u64;
-        let room =
-            jaco_adapters::system::require_room(&self.config.data_dir, size + MIN_FREE_BYTES);
+        let room = self.disk.require_room(size + MIN_FREE_BYTES);
         room.map_err(|error| self.failed(&error))?;
         let held = self.held().await?;
-        let (state, hash) = (self.consensus.snapshot(), sha256_hex(&bytes));
+        let (state, hash) = (self.member.consensus.snapshot(), sha256_hex(&bytes));
         if !may_upload(&state, &held, &self.sent_by(by), &hash, size) {
             let message = format!(
                 "too many uploads of \"{by}\" are not used by any deployment; unused ones are \
@@ -90,7 +95,7 @@ impl Contents {
         }
         let hash = self.store.put(bytes).await;
         let hash = hash.map_err(|error| self.failed(&error))?;
-        let now = SystemClock.now();
+        let now = self.member.clock.now();
         let mut sent = self.sent.lock();
         sent.retain(|_, at| now.since(*at) < UPLOAD_LIFETIME);
         sent.insert((by.clone(), hash.clone()), now);
@@ -104,13 +109,13 @@ impl Contents {
     }
 
     async fn held(&self) -> Result<BTreeMap<String, StoredContent>, Error> {
-        let held = self.store.held().await;
+        let held = self.store.list().await;
         held.map_err(|error| self.failed(&error))
     }
 
     /// Which of these somebody has to send before a deployment can name them: what is not his to
     /// name, and what is lost here.
-    pub(in crate::daemon) async fn missing(
+    pub(crate) async fn missing(
         &self,
         state: &ClusterState,
         by: &Identity,
@@ -128,10 +133,7 @@ impl Contents {
     }
 
     /// The bytes of these, as far as they are here.
-    pub(in crate::daemon) async fn read(
-        &self,
-        hashes: BTreeSet<String>,
-    ) -> BTreeMap<String, Vec<u8>> {
+    pub(crate) async fn read(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
         let mut found = BTreeMap::new();
         for hash in hashes {
             if let Ok(Some(bytes)) = self.store.get(&hash).await {
@@ -142,7 +144,7 @@ impl Contents {
     }
 
     /// Puts a content on the disks of a majority; returns its hash.
-    pub(in crate::daemon) async fn store_one(
+    pub(crate) async fn store_one(
         &self,
         state: &ClusterState,
         by: &Identity,
@@ -155,7 +157,7 @@ impl Contents {
 
     /// Makes sure that a deployment's contents are on the disks of a majority before the log
     /// names them, and takes the bytes out of it.
-    pub(in crate::daemon) async fn store_for(
+    pub(crate) async fn store_for(
         &self,
         state: &ClusterState,
         by: &Identity,
@@ -172,7 +174,7 @@ impl Contents {
         let named = named_by(state, &spec.name);
         let older = wanted.intersection(&named).cloned();
         if let Err(reason) = self.fetch(older, None).await {
-            tracing::debug!(subsystem = "cluster", reason, "contents are missing");
+            tracing::debug!(subsystem = "cluster", %reason, "contents are missing");
         }
         let missing = self.missing(state, by, &spec.name, wanted.clone()).await?;
         if !missing.is_empty() {
@@ -194,34 +196,26 @@ impl Contents {
 
     /// Has other members keep these; done when a majority of the voters has them.
     async fn replicate(&self, state: &ClusterState, hashes: Vec<String>) -> Result<(), Error> {
-        let status = self.consensus.status();
+        let status = self.member.consensus.status();
         let mut having = BTreeSet::from([status.me]);
         if hashes.is_empty() || is_safe(&status.voters, &having) {
             return Ok(());
         }
-        let peers = self.consensus.peers();
         let others = state.nodes.values().filter(|node| node.member != status.me);
-        let here = state.node(&NodeName::new(&self.config.hostname))?;
-        let mut asked: FuturesUnordered<_> = others
-            .map(|node| {
-                let channel = peers.channel(&node.cluster_address);
-                let (hashes, from) = (hashes.clone(), here.cluster_address.clone());
-                let member = node.member;
-                async move {
-                    let channel = channel.map_err(|error| error.to_string())?;
-                    let kept = node::remote_keep(channel, hashes, from);
-                    let kept = tokio::time::timeout(REPLICATION_TIMEOUT, kept).await;
-                    kept.map_err(|_| "it takes too long".to_owned())??;
-                    Ok::<_, String>(member)
-                }
-            })
-            .collect();
-        while let Some(kept) = asked.next().await {
-            match kept {
+        let (from, hashes) = (&state.node(&self.member.name)?.cluster_address, &hashes);
+        let mut copies = FuturesUnordered::new();
+        for node in others {
+            copies.push(async move {
+                (self.dial)(&node.cluster_address)?
+                    .fetch_blobs(hashes.clone(), from)
+                    .await?;
+                Ok::<_, NodeError>(node.member)
+            });
+        }
+        while let Some(copied) = copies.next().await {
+            match copied {
                 Ok(member) => drop(having.insert(member)),
-                Err(reason) => {
-                    tracing::debug!(subsystem = "cluster", reason, "a member keeps no contents");
-                }
+                Err(error) => tracing::debug!(subsystem = "cluster", %error, "failed to replicate"),
             }
             if is_safe(&status.voters, &having) {
                 return Ok(());
@@ -230,99 +224,83 @@ impl Contents {
         Err(ConsensusError::QuorumLost.into())
     }
 
-    /// Gets those that are not here from a member: from the named one, or from any.
-    pub(in crate::daemon) async fn fetch(
+    /// Fetches the blobs that this node lacks, from the member at `from` or from any.
+    pub(crate) async fn fetch(
         &self,
         hashes: impl IntoIterator<Item = String>,
         from: Option<&str>,
-    ) -> Result<(), String> {
-        let held = self.store.held().await.map_err(|error| error.to_string())?;
-        let state = self.consensus.snapshot();
-        let me = NodeName::new(&self.config.hostname);
-        let members = state.nodes.values().filter(|node| node.name != me);
+    ) -> Result<(), BlobError> {
+        let held = self.store.list().await?;
+        let state = self.member.state();
+        let others = state
+            .nodes
+            .values()
+            .filter(|node| node.name != self.member.name);
         let addresses: Vec<&str> = match from {
             Some(from) => vec![from],
-            None => members.map(|node| node.cluster_address.as_str()).collect(),
+            None => others.map(|node| node.cluster_address.as_str()).collect(),
         };
-        let mut failed = Ok(());
+        let mut result = Ok(());
         for hash in hashes {
-            let done = match held.contains_key(&hash) {
-                true => self
-                    .store
-                    .touch(&hash)
-                    .await
-                    .map_err(|error| error.to_string()),
-                false => self.fetch_one(&hash, &addresses).await,
+            let fetched = if held.contains_key(&hash) {
+                self.store.touch(&hash).await.map_err(BlobError::Disk)
+            } else {
+                self.fetch_one(&hash, &addresses).await
             };
-            // One that is lost does not keep the others away.
-            failed = failed.and(done);
+            // One lost blob must not hold up the others.
+            result = result.and(fetched);
         }
-        failed
+        result
     }
 
-    async fn fetch_one(&self, hash: &str, addresses: &[&str]) -> Result<(), String> {
-        let mut reason = "there is no other member".to_owned();
-        for address in addresses {
-            let given = match self.consensus.peers().channel(address) {
-                Ok(channel) => node::remote_content(channel, hash).await,
-                Err(error) => Err(error.to_string()),
-            };
-            match given {
+    async fn fetch_one(&self, hash: &str, addresses: &[&str]) -> Result<(), BlobError> {
+        let mut error = BlobError::NoOtherMember;
+        for &address in addresses {
+            report_progress();
+            let fetched = async { (self.dial)(address)?.blob(hash).await }.await;
+            let address = address.to_owned();
+            error = match fetched {
                 Ok(bytes) if sha256_hex(&bytes) == hash => {
-                    let kept = self.store.put(bytes).await;
-                    return kept.map(drop).map_err(|error| error.to_string());
+                    self.store.put(bytes).await?;
+                    return Ok(());
                 }
-                Ok(_) => reason = format!("{address} gave another content"),
-                Err(error) => reason = error,
-            }
+                Ok(_) => BlobError::WrongHash { address },
+                Err(source) => BlobError::Fetch { address, source },
+            };
         }
-        Err(reason)
+        Err(error)
     }
 
-    /// Puts the bytes into contents that a container needs.
-    pub(in crate::daemon) async fn fill(
+    /// Loads the bytes of the files that a container needs.
+    pub(crate) async fn fill(
         &self,
         contents: &mut BTreeMap<String, Content>,
-    ) -> Result<(), String> {
-        let apart = contents
-            .iter_mut()
-            .filter(|(_, content)| content.bytes().is_none());
-        for (hash, content) in apart {
-            self.fetch([hash.clone()], None).await?;
-            let bytes = self
-                .store
-                .get(hash)
-                .await
-                .map_err(|error| error.to_string())?;
-            *content = Content::of(bytes.ok_or_else(|| "it was deleted".to_owned())?);
+    ) -> Result<(), BlobError> {
+        for (hash, content) in contents {
+            if content.bytes().is_none() {
+                self.fetch([hash.clone()], None).await?;
+                *content = Content::of(self.store.get(hash).await?.ok_or(BlobError::Deleted)?);
+            }
         }
         Ok(())
     }
 
-    /// Fetches what the state names and drops what nothing names any more.
-    pub(in crate::daemon) async fn sync(&self, state: &ClusterState) -> Result<(), String> {
-        self.uploads.tidy().await;
-        let held = self.store.held().await.map_err(|error| error.to_string())?;
-        let plan = plan(state, &held, SystemClock.now());
-        for hash in &plan.drop {
-            let gone = self.store.remove(hash).await;
-            gone.map_err(|error| error.to_string())?;
-        }
-        self.fetch(plan.fetch, None).await
+    /// Fetches the blobs that the state uses, and deletes expired ones.
+    pub(crate) async fn sync(&self, state: &ClusterState) -> Result<(), BlobError> {
+        let missing = prune(&*self.store, state, self.member.clock.now()).await?;
+        self.fetch(missing, None).await
     }
+}
 
-    /// Seals everything with the newest state key.
-    pub(super) async fn reseal(&self) -> io::Result<()> {
-        // They only save time.
-        self.uploads.clear().await;
-        self.store.reseal().await
+/// Deletes expired blobs. Returns the hashes that the state uses and the store lacks.
+pub(crate) async fn prune(
+    store: &dyn BlobStore,
+    state: &ClusterState,
+    now: Timestamp,
+) -> io::Result<BTreeSet<String>> {
+    let plan = plan(state, &store.list().await?, now);
+    for hash in &plan.drop {
+        store.remove(hash).await?;
     }
-
-    /// A content, for another member.
-    pub(super) async fn get(&self, hash: &str) -> Result<Option<Vec<u8>>, String> {
-        self.store
-            .get(hash)
-            .await
-            .map_err(|error| error.to_string())
-    }
+    Ok(plan.fetch)
 }

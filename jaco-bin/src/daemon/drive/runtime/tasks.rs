@@ -1,9 +1,10 @@
-//! Starting a container: bridges, image, volumes, container, in this order (spec 06).
+//! The tasks for one replica: starting its container, fetching its next image, removing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jaco_core::cluster::addresses::Scope;
+use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::deployment::Phase;
 use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
@@ -12,41 +13,93 @@ use jaco_core::manifest::spec::ServiceSpec;
 use jaco_core::node::bridges;
 use jaco_core::node::containers::{self, Desired};
 use jaco_core::node::intervals::{ENGINE_RETRY_AFTER, REPORT_RETRY_AFTER};
-use jaco_core::node::pulls::{Fetch, Need};
-use jaco_core::node::report::{self, Work};
+use jaco_core::node::pulls::{Fetch, ImageNeed};
+use jaco_core::node::report::{self, LocalReportInputs, Work};
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
-use jaco_core::ports::{Measured, RuntimeError};
+use jaco_core::ports::{
+    ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
+};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tracing::{Instrument, Span};
 
-use super::shared::Shared;
-use crate::daemon::wiring::{Contents, SPANS, continue_trace, with_alias};
+use super::last_lines;
+use crate::daemon::config::Config;
+use crate::daemon::member::LocalMember;
+use crate::daemon::services::blobs::BlobService;
+use crate::daemon::services::bridges::BridgeService;
+use crate::daemon::services::images::ImageService;
+use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
+use crate::daemon::services::volumes::VolumeService;
+use crate::daemon::signals::Signals;
+use crate::daemon::supervisor::{Supervisor, report_progress, without_deadline};
+use crate::daemon::wiring::{SPANS, continue_trace, with_alias};
 
 /// Containers that are started at once. The engine works on them one after the other anyway, so
 /// more would only wait inside it.
 const MAX_STARTS: usize = 8;
 
-/// Starts containers, with one pull per image at a time.
-pub(super) struct Starts {
-    shared: Arc<Shared>,
-    contents: Arc<Contents>,
+/// The state that the runtime loop shares with its tasks.
+pub(crate) struct RuntimeState {
+    pub(super) local: Mutex<LocalReportInputs>,
+    /// Notified when a task is done, the engine changed, or a pull made progress.
+    pub(super) wake: Notify,
     slots: Semaphore,
     /// Held while an image is pulled; holds the newest revision that it was pulled for.
-    images: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<u64>>>>,
-    /// Images that are being fetched for replicas to come.
+    pulls: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<u64>>>>,
+    /// Images that are being fetched for future replicas.
     ahead: Mutex<BTreeSet<String>>,
 }
 
-impl Starts {
-    pub(super) fn new(shared: Arc<Shared>, contents: Arc<Contents>) -> Self {
+impl Default for RuntimeState {
+    fn default() -> Self {
         Self {
-            shared,
-            contents,
+            local: Mutex::default(),
+            wake: Notify::new(),
             slots: Semaphore::new(MAX_STARTS),
-            images: Mutex::default(),
+            pulls: Mutex::default(),
             ahead: Mutex::default(),
         }
+    }
+}
+
+/// Everything that is needed to start and remove containers.
+pub(in crate::daemon) struct ReplicaTasks {
+    pub(crate) member: LocalMember,
+    pub(crate) config: Arc<Config>,
+    pub(crate) shared: Arc<RuntimeState>,
+    pub(crate) supervisor: Arc<Supervisor>,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) runtime: Arc<dyn ContainerRuntime>,
+    pub(crate) logs: Arc<dyn ContainerLogs>,
+    pub(crate) system: Arc<dyn SystemProbe>,
+    pub(crate) meter: Arc<dyn Meter>,
+    pub(crate) images: Arc<ImageService>,
+    pub(crate) blobs: Arc<BlobService>,
+    pub(crate) bridges: Arc<BridgeService>,
+    pub(crate) volumes: Arc<VolumeService>,
+    pub(crate) unnamed: Arc<NodeUnnamedVolumes>,
+}
+
+impl ReplicaTasks {
+    /// Removes a container. If it never became healthy, reports the end of its log first.
+    pub(super) async fn remove(
+        self: Arc<Self>,
+        replica: ReplicaId,
+        container_id: String,
+        unhealthy: Option<Observed>,
+    ) {
+        if let Some(seen) = unhealthy {
+            last_lines::save(&self.member, &*self.logs, seen).await;
+        }
+        tracing::info!(subsystem = "runtime", %replica, "removing container");
+        // The service chooses its grace period, and the adapter enforces it.
+        if let Err(error) = without_deadline(self.runtime.remove(&container_id)).await {
+            tracing::warn!(subsystem = "runtime", %replica, %error, "remove container");
+            tokio::time::sleep(ENGINE_RETRY_AFTER).await;
+        }
+        self.shared.local.lock().work.remove(&replica);
+        self.shared.wake.notify_one();
     }
 
     /// Starts the container of one replica and records the result.
@@ -56,7 +109,7 @@ impl Starts {
         replica: ReplicaId,
     ) {
         let wanted = &desired[&replica];
-        let span = match wanted.trace(self.shared.member.clock.now()) {
+        let span = match wanted.trace(self.member.clock.now()) {
             Some(trace) => {
                 let span = tracing::info_span!(target: SPANS, "start container", %replica);
                 continue_trace(&span, trace);
@@ -97,50 +150,48 @@ impl Starts {
         };
         self.ensure_image(service, wanted.replica.revision, &show)
             .await?;
-        let member = &self.shared.member;
+        let member = &self.member;
         let Some(mut request) =
-            containers::request(&member.cluster, desired, replica, &member.config.workloads)
+            containers::request(&member.cluster, desired, replica, &self.config.workloads)
         else {
             // The container that it shares its network with is gone; the next check decides.
             return Ok(());
         };
         self.check_host_access(&request)?;
-        let filled = self.contents.fill(&mut request.contents).await;
+        let filled = self.blobs.fill(&mut request.contents).await;
         filled.map_err(|reason| {
             RuntimeError::Refused(format!("a file of the service cannot be had: {reason}"))
         })?;
         let state = member.state();
-        member.unnamed.mount(&state, wanted, &mut request).await?;
+        self.unnamed.mount(&state, wanted, &mut request).await?;
         self.await_volumes(replica, &request).await;
-        if !self.report_volumes(replica).await {
+        if !without_deadline(self.report_volumes(replica)).await {
             return Ok(());
         }
-        let _slot = self
-            .slots
-            .acquire()
+        let _slot = without_deadline(self.shared.slots.acquire())
             .await
             .expect("the semaphore is never closed");
-        let _in_use = member.bridge_use.read().await;
+        let _in_use = self.bridges.reserve().await;
         let wanted = bridges::desired(&member.consensus.snapshot(), &member.name);
         for network in desired[replica].replica.addresses.keys() {
             let scope = Scope::new(&desired[replica].replica.deployment, network);
             if let Some(bridge) = wanted.values().find(|bridge| bridge.scope == scope) {
-                member.ensure_bridge(bridge).await?;
+                self.bridges.ensure(bridge).await?;
             }
         }
-        member.isolation_ready().await?;
-        member.dns_ready().await;
+        self.signals.isolation_ready(member.state().index).await?;
+        self.signals.dns_ready(member.state().index).await;
         // A path may have become a link during the waits above.
         self.check_host_access(&request)?;
         tracing::info!(subsystem = "runtime", %replica, "starting container");
-        member.runtime.start(&request).await?;
-        member.meter.record(Measured::ContainerStarted);
+        self.runtime.start(&request).await?;
+        self.meter.record(Measured::ContainerStarted);
         Ok(())
     }
 
     /// Waits until the volumes of a container have been filled.
     async fn await_volumes(&self, replica: &ReplicaId, request: &ContainerRequest) {
-        let volumes = &self.shared.member.volumes;
+        let volumes = &self.volumes;
         let names = request.volumes.values().map(|it| it.engine_name.clone());
         let names: BTreeSet<String> = names.collect();
         if let Some(filling) = volumes.first_unfinished(&names) {
@@ -149,7 +200,7 @@ impl Starts {
                 self.shared.wake.notify_one();
             };
             show(Work::AwaitingVolume(filling));
-            volumes.wait_for(names).await;
+            without_deadline(volumes.wait_for(names)).await;
             show(Work::Starting);
         }
     }
@@ -157,8 +208,8 @@ impl Starts {
     /// Waits until the cluster knows that this node has data of the service: it must not start the
     /// service elsewhere without it. False when the replica is not wanted any more.
     async fn report_volumes(&self, replica: &ReplicaId) -> bool {
-        let member = &self.shared.member;
-        let paths = member.unnamed.record().paths_of(replica);
+        let member = &self.member;
+        let paths = self.unnamed.record().paths_of(replica);
         loop {
             let state = member.state();
             let here = state.replica(replica).ok();
@@ -175,12 +226,12 @@ impl Starts {
 
     /// Fetches the images of replicas that are to replace those of this node.
     pub(super) fn fetch_ahead(self: &Arc<Self>, desired: &BTreeMap<ReplicaId, Desired>) {
-        let now = self.shared.member.clock.now();
+        let now = self.member.clock.now();
         let local = self.shared.local.lock();
         for (image, (service, revision)) in report::to_fetch(desired, &local, now) {
-            if self.ahead.lock().insert(image.clone()) {
+            if self.shared.ahead.lock().insert(image.clone()) {
                 let (starts, service) = (Arc::clone(self), service.clone());
-                tokio::spawn(async move {
+                self.supervisor.spawn_task("image_fetch", &image.clone(), async move {
                     let fetched = starts.ensure_image(&service, revision, &|_| {}).await;
                     match fetched {
                         Ok(()) => {
@@ -192,7 +243,7 @@ impl Starts {
                             tokio::time::sleep(ENGINE_RETRY_AFTER).await;
                         }
                     }
-                    starts.ahead.lock().remove(&image);
+                    starts.shared.ahead.lock().remove(&image);
                     starts.shared.wake.notify_one();
                 });
             }
@@ -202,8 +253,7 @@ impl Starts {
     /// The node's own check of host access: only the node knows where a path leads, and it does not
     /// rely on what another one has decided.
     fn check_host_access(&self, request: &ContainerRequest) -> Result<(), RuntimeError> {
-        let member = &self.shared.member;
-        let config = &member.config;
+        let config = &self.config;
         let own = [&config.data_dir, &config.state_key, &config.unix_socket];
         let own = own.map(|path| path.display().to_string());
         let engine = config.docker_host.trim_start_matches("unix://");
@@ -211,7 +261,7 @@ impl Starts {
         reserved.extend(own.iter().map(String::as_str).chain([engine]));
         let is_on_host = request.network == ContainerNetwork::Host;
         let (asked, granted) = ((&request.spec, &request.volumes), request.granted);
-        let real = |path: &str| member.system.real_path(path);
+        let real = |path: &str| self.system.real_path(path);
         let allowed = config.workloads.allowed();
         let judged = host_access::may_start(asked, is_on_host, granted, &allowed, &reserved, &real);
         judged.map_err(|demands| {
@@ -233,20 +283,20 @@ impl Starts {
         show: &(dyn Fn(Option<PullProgress>) + Send + Sync),
     ) -> Result<(), RuntimeError> {
         let image = &service.container.reference();
-        let runtime = &self.shared.member.runtime;
+        let runtime = &self.runtime;
         let turn = {
-            let mut images = self.images.lock();
+            let mut images = self.shared.pulls.lock();
             Arc::clone(images.entry(image.clone()).or_default())
         };
-        let mut pulled_for = turn.lock().await;
-        let need = Need {
+        let mut pulled_for = without_deadline(turn.lock()).await;
+        let need = ImageNeed {
             image,
             policy: service.fetch_policy(),
             revision,
             pulled_for: *pulled_for,
             is_here: runtime.has_image(image).await?,
         };
-        let now = self.shared.member.clock.now();
+        let now = self.member.clock.now();
         let fetch = self.shared.local.lock().pulls.fetch(need, now);
         match fetch {
             Fetch::Nothing => return Ok(()),
@@ -271,8 +321,11 @@ impl Starts {
     ) -> Result<(), RuntimeError> {
         show(Some(PullProgress::default()));
         tracing::info!(subsystem = "runtime", image, "pulling");
-        let images = &self.shared.member.images;
-        let progress = |progress| show(Some(progress));
+        let images = &self.images;
+        let progress = |progress| {
+            report_progress();
+            show(Some(progress));
+        };
         let pulled = match service.container.digest {
             Some(Digest::Loaded(_)) => Err(RuntimeError::Pull(
                 "only other nodes have it; `jaco image push` sends it to this one".to_owned(),
@@ -282,7 +335,7 @@ impl Starts {
                 images.pull(image, platform, &progress).await
             }
         };
-        let now = self.shared.member.clock.now();
+        let now = self.member.clock.now();
         {
             let mut local = self.shared.local.lock();
             match &pulled {

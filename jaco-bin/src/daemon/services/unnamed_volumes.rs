@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volumes::VolumeId;
@@ -15,27 +14,29 @@ use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
-use super::config::Config;
-use super::identity;
+use crate::daemon::config::Config;
+use crate::daemon::identity;
+use crate::daemon::member::LocalMember;
+use crate::daemon::supervisor::{report_progress, without_deadline};
 
 /// The record in the data directory.
 const FILE: &str = "unnamed-volumes.json";
-/// The pause between two requests to an engine that does not answer.
-const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The unnamed volumes of this node.
-pub(super) struct NodeUnnamedVolumes {
+pub(crate) struct NodeUnnamedVolumes {
     node: NodeName,
     cluster: ClusterId,
     runtime: Arc<dyn ContainerRuntime>,
     store: Arc<dyn VolumeStore>,
     path: PathBuf,
     record: Mutex<UnnamedVolumes>,
+    recovered: OnceCell<()>,
 }
 
 impl NodeUnnamedVolumes {
-    pub(super) fn new(
+    pub(crate) fn new(
         config: &Config,
         cluster: ClusterId,
         runtime: Arc<dyn ContainerRuntime>,
@@ -59,35 +60,35 @@ impl NodeUnnamedVolumes {
             store,
             path,
             record: Mutex::new(record),
+            recovered: OnceCell::new(),
         }
     }
 
     /// Adds volumes that the record lacks: those of containers that an earlier version created, and
     /// all of them after the record was lost. No container is removed before that.
-    pub(super) async fn catch_up(&self, state: impl Fn() -> Arc<ClusterState>) {
-        let found = loop {
-            let found = self.runtime.engine_volumes(&self.cluster).await;
-            let listed = self.store.list(&self.cluster).await;
-            match (found, listed) {
-                (Ok(found), Ok(listed)) => break (found, listed),
-                (Err(error), _) | (_, Err(error)) => {
-                    tracing::debug!(subsystem = "runtime", %error, "list volumes");
-                    tokio::time::sleep(RETRY_AFTER).await;
-                }
-            }
-        };
-        let state = state();
+    /// Does nothing after its first success.
+    pub(crate) async fn recover(&self, member: &LocalMember) -> Result<(), RuntimeError> {
+        // The engine is asked once per container, and the adapter limits each call.
+        let scan = self.recovered.get_or_try_init(|| self.scan_engine(member));
+        without_deadline(scan).await.copied()
+    }
+
+    async fn scan_engine(&self, member: &LocalMember) -> Result<(), RuntimeError> {
+        let mounted = self.runtime.engine_volumes(&self.cluster).await?;
+        let labelled = self.store.list(&self.cluster).await?;
+        let state = member.state();
         let noted = self.note(|record| {
-            for volume in &found.0 {
+            for volume in &mounted {
                 record.adopt(&state, volume);
             }
-            for volume in &found.1 {
+            for volume in &labelled {
                 record.recover(&state, volume);
             }
         });
         if let Err(error) = noted {
             tracing::warn!(subsystem = "runtime", %error, "note volumes");
         }
+        Ok(())
     }
 
     /// Changes the record on the disk, then in memory.
@@ -105,7 +106,7 @@ impl NodeUnnamedVolumes {
 
     /// Adds the volumes of a replica to its container. Fails if the record cannot be written: the
     /// data could not be found again.
-    pub(super) async fn mount(
+    pub(crate) async fn mount(
         &self,
         state: &ClusterState,
         wanted: &Desired,
@@ -128,7 +129,7 @@ impl NodeUnnamedVolumes {
     }
 
     /// Returns the engine's name of a volume, by the key that the cluster's state has.
-    pub(super) fn engine_name(&self, id: &VolumeId) -> String {
+    pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
         let record = self.record.lock();
         let volumes = record.all().iter();
         let mut named =
@@ -138,7 +139,7 @@ impl NodeUnnamedVolumes {
     }
 
     /// Returns the volumes without labels, which the engine does not list as the cluster's.
-    pub(super) fn adopted(&self) -> Vec<LocalVolume> {
+    pub(crate) fn adopted(&self) -> Vec<LocalVolume> {
         let record = self.record.lock();
         let adopted = record.all().iter().filter(|it| it.is_adopted);
         let local = adopted.map(|it| LocalVolume {
@@ -150,24 +151,25 @@ impl NodeUnnamedVolumes {
     }
 
     /// Forgets a volume that was removed.
-    pub(super) fn forget(&self, engine_name: &str) {
+    pub(crate) fn forget(&self, engine_name: &str) {
         // If this fails, the volume is removed again later, which is harmless.
         let _ = self.note(|record| record.forget(engine_name));
     }
 
     /// Returns a copy of the record.
-    pub(super) fn record(&self) -> UnnamedVolumes {
+    pub(crate) fn record(&self) -> UnnamedVolumes {
         self.record.lock().clone()
     }
 
     /// Removes obsolete volumes.
-    pub(super) async fn remove_obsolete(&self, state: &ClusterState) {
+    pub(crate) async fn remove_obsolete(&self, state: &ClusterState) {
         let mut obsolete = Vec::new();
         let noted = self.note(|record| obsolete = record.obsolete(state, &self.node));
         if noted.is_err() {
             return;
         }
         for volume in obsolete {
+            report_progress();
             let name = &volume.engine_name;
             match self.store.remove_volume(name).await {
                 Ok(()) => {

@@ -1,71 +1,78 @@
-//! Parts of images that operators have sent: what was sent once is not sent again, whether the push
-//! was cut off or the next image has the same layers (spec 09, `image push`).
+//! Caches the parts of pushed images, so that neither an interrupted push nor an image with the
+//! same layers sends them again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use jaco_adapters::contents::ContentStore;
-use jaco_adapters::system::{SystemClock, disk};
 use jaco_core::images::push::{Part, has_room, is_kept, stale};
-use jaco_core::ports::Clock;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::Parts;
+use jaco_core::ports::{BlobStore, Clock, DataDisk};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
-use crate::daemon::config::Config;
+use crate::daemon::supervisor::report_progress;
+
+const PART_LOST: &str = "a part that was sent before is lost: push the image again";
 
 /// The parts on this node.
 #[derive(Clone)]
-pub(in crate::daemon) struct Uploads {
-    config: Arc<Config>,
-    store: ContentStore,
+pub(crate) struct Uploads {
+    disk: Arc<dyn DataDisk>,
+    clock: Arc<dyn Clock>,
+    store: Arc<dyn BlobStore>,
     /// Shared by the pushes that rely on what is here. Alone, it may go.
     pushes: Arc<RwLock<()>>,
 }
 
 impl Uploads {
-    pub(super) fn new(config: Arc<Config>, store: ContentStore) -> Self {
+    pub(crate) fn new(
+        disk: Arc<dyn DataDisk>,
+        clock: Arc<dyn Clock>,
+        store: Arc<dyn BlobStore>,
+    ) -> Self {
         Self {
-            config,
+            disk,
+            clock,
             store,
             pushes: Arc::default(),
         }
     }
 
     /// The hashes of all parts.
-    pub(in crate::daemon) async fn held(&self) -> BTreeSet<String> {
-        let held = self.store.held().await.unwrap_or_default();
+    pub(crate) async fn held(&self) -> BTreeSet<String> {
+        let held = self.store.list().await.unwrap_or_default();
         held.into_keys().collect()
     }
 
     /// Removes the parts that are too old or too many, unless somebody pushes an image.
-    pub(super) async fn tidy(&self) {
+    pub(crate) async fn prune(&self) {
         let Ok(_alone) = self.pushes.try_write() else {
             return;
         };
-        let held = self.store.held().await.unwrap_or_default();
-        let stale = match self.has_room() {
-            true => stale(&held, SystemClock.now()),
-            false => held.into_keys().collect(),
+        let held = self.store.list().await.unwrap_or_default();
+        let stale = if self.has_room() {
+            stale(&held, self.clock.now())
+        } else {
+            held.into_keys().collect()
         };
         self.forget(stale).await;
     }
 
     /// Removes all parts. A push that relies on one fails, and the next one sends everything.
-    pub(super) async fn clear(&self) {
+    pub(crate) async fn clear(&self) {
         self.forget(self.held().await).await;
     }
 
     fn has_room(&self) -> bool {
-        disk(&self.config.data_dir).is_ok_and(has_room)
+        self.disk.usage().is_some_and(has_room)
     }
 
     /// The whole archive, of what arrives and what is here. Keeps what arrives.
-    pub(in crate::daemon) fn whole(&self, parts: Box<dyn Parts>) -> Box<dyn Archive> {
+    pub(crate) fn assemble(&self, parts: Box<dyn Parts>) -> Box<dyn Archive> {
         let uploads = self.clone();
         let using = Arc::clone(&self.pushes).try_read_owned().ok();
-        Box::new(Whole {
+        Box::new(AssembledImage {
             uploads,
             parts,
             _using: using,
@@ -79,17 +86,18 @@ impl Uploads {
         }
     }
 
-    async fn get(&self, hash: &str) -> Result<Vec<u8>, String> {
+    async fn get(&self, hash: &str) -> Option<Vec<u8>> {
         if let Ok(Some(bytes)) = self.store.get(hash).await {
             let _ = self.store.touch(hash).await.is_ok();
-            return Ok(bytes);
+            return Some(bytes);
         }
         self.clear().await;
-        Err("a part that was sent before is lost: push the image again".to_owned())
+        None
     }
 
     async fn forget(&self, hashes: impl IntoIterator<Item = String>) {
         for hash in hashes {
+            report_progress();
             if let Err(error) = self.store.remove(&hash).await {
                 tracing::warn!(subsystem = "runtime", %error, "remove part of an image");
             }
@@ -97,21 +105,26 @@ impl Uploads {
     }
 }
 
-struct Whole {
+struct AssembledImage {
     uploads: Uploads,
     parts: Box<dyn Parts>,
     _using: Option<OwnedRwLockReadGuard<()>>,
 }
 
 #[async_trait]
-impl Archive for Whole {
+impl Archive for AssembledImage {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         match self.parts.next().await? {
             Ok(Part::Sent(bytes)) => {
                 self.uploads.keep(&bytes).await;
                 Some(Ok(bytes))
             }
-            Ok(Part::Kept(hash)) => Some(self.uploads.get(&hash).await),
+            Ok(Part::Kept(hash)) => Some(
+                self.uploads
+                    .get(&hash)
+                    .await
+                    .ok_or_else(|| PART_LOST.to_owned()),
+            ),
             Err(reason) => Some(Err(reason)),
         }
     }

@@ -7,12 +7,14 @@ use std::time::Duration;
 use jaco_core::cluster::ClusterState;
 use parking_lot::Mutex;
 
+use crate::daemon::supervisor::report_progress;
+
 /// A name that does not resolve in this time is tried again later.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Looked up once, until forgotten; shared by the drivers that need them.
 #[derive(Default)]
-pub(super) struct Hosts(Mutex<BTreeMap<String, Known>>);
+pub(crate) struct Hosts(Mutex<BTreeMap<String, Known>>);
 
 /// The last answer for a host.
 #[derive(Clone, Copy)]
@@ -23,12 +25,13 @@ struct Known {
 
 impl Hosts {
     /// The addresses of the members' hosts, by host. Looks up those that were not looked up yet.
-    pub(super) async fn addresses(&self, state: &ClusterState) -> BTreeMap<String, IpAddr> {
+    pub(crate) async fn addresses(&self, state: &ClusterState) -> BTreeMap<String, IpAddr> {
         for node in state.nodes.values() {
             let host = node.host().trim_matches(['[', ']']);
             if self.0.lock().get(host).is_some_and(|it| it.is_current) {
                 continue;
             }
+            report_progress();
             // While the name server is down, the last known address is used.
             if let Some(address) = look_up(host).await {
                 let known = Known {
@@ -44,7 +47,7 @@ impl Hosts {
     }
 
     /// Looks all of them up again next time.
-    pub(super) fn refresh(&self) {
+    pub(crate) fn refresh(&self) {
         for known in self.0.lock().values_mut() {
             known.is_current = false;
         }

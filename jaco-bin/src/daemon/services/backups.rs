@@ -1,0 +1,179 @@
+//! Creates backups of the cluster's state. A scheduled backup replaces an older one only after a
+//! test restore has reproduced the state.
+
+use std::io;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::backup::BackupMeta;
+use jaco_core::cluster::backup::destination::Destination;
+use jaco_core::cluster::backup::job::Job;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::node::contents::{named, named_by};
+use jaco_core::ports::backup_store::BackupFile;
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::{BackupStore, BackupStoreError, DataDisk, SealError};
+use jaco_core::view::cluster::hash;
+
+use super::blobs::{BlobError, BlobService};
+use crate::daemon::member::LocalMember;
+
+/// The archive format and the stores. `wiring` composes it from several adapters.
+pub(crate) trait BackupMedia: Send + Sync {
+    /// Returns the store for a destination.
+    fn store(&self, destination: &Destination) -> Result<Box<dyn BackupStore>, BackupError>;
+
+    /// Returns a sealed archive of a state and its blobs. Blocks the thread.
+    fn write(&self, meta: &BackupMeta, state: &ClusterState) -> Result<Box<dyn Archive>, Error>;
+
+    /// Restores an archive into a scratch directory, and returns the state that a member would
+    /// find there. Blocks the thread.
+    fn restore(&self, file: Box<dyn BackupFile>) -> Result<ClusterState, Error>;
+}
+
+/// The reason why a scheduled backup failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackupError {
+    #[error("{path}: {source}")]
+    NoRoom { path: String, source: io::Error },
+    #[error("it was written and cannot be restored: {0}")]
+    NotRestorable(Box<BackupError>),
+    #[error("the restored state differs from the saved one")]
+    StateDiffers,
+    #[error("it takes longer than an hour")]
+    Timeout,
+    #[error(transparent)]
+    Store(#[from] BackupStoreError),
+    #[error(transparent)]
+    Credentials(#[from] SealError),
+    #[error(transparent)]
+    Archive(#[from] Error),
+}
+
+/// A backup that was stored and verified.
+#[derive(Debug)]
+pub(crate) struct TakenBackup {
+    pub(crate) bytes: u64,
+    /// The reason why older backups could not be removed.
+    pub(crate) prune_error: Option<BackupStoreError>,
+}
+
+/// The creator of manual and scheduled backups.
+pub(crate) struct BackupService {
+    pub(crate) member: LocalMember,
+    pub(crate) blobs: Arc<BlobService>,
+    pub(crate) disk: Arc<dyn DataDisk>,
+    pub(crate) media: Arc<dyn BackupMedia>,
+}
+
+impl BackupService {
+    /// Returns a sealed archive of a state and the blobs that it uses.
+    ///
+    /// # Errors
+    /// `storage_failed` if no member has one of the blobs.
+    pub(crate) async fn archive(
+        &self,
+        state: Arc<ClusterState>,
+    ) -> Result<Box<dyn Archive>, Error> {
+        for hash in named(&state) {
+            let fetched = self.blobs.fetch([hash.clone()], None).await;
+            fetched.map_err(|reason| lost(&state, &hash, &reason))?;
+        }
+        let term = self.member.consensus.status().term;
+        let meta = BackupMeta::of(&state, term, env!("CARGO_PKG_VERSION"))?;
+        let media = Arc::clone(&self.media);
+        tokio::task::spawn_blocking(move || media.write(&meta, &state))
+            .await
+            .map_err(Error::internal)?
+    }
+
+    /// Checks that files can be created, read, listed and removed at a destination.
+    pub(crate) async fn check(&self, destination: &Destination) -> Result<(), BackupError> {
+        let store = self.media.store(destination)?;
+        let name = format!("jaco-test-of-{}", self.member.name);
+        let text = b"a test of `jaco backup schedule`".to_vec();
+        store.put(&name, Box::new(SingleChunk(Some(text)))).await?;
+        let read = store.get(&name).await;
+        let listed = store.names().await;
+        store.remove(&name).await?;
+        read.and(listed)?;
+        Ok(())
+    }
+
+    /// Stores a scheduled backup, verifies it, and then removes surplus older ones.
+    pub(crate) async fn take(
+        &self,
+        job: &Job,
+        state: Arc<ClusterState>,
+    ) -> Result<TakenBackup, BackupError> {
+        let store = self.media.store(&job.destination)?;
+        // Its temporary copies share the disk with the raft log.
+        self.disk
+            .require_room(job.room())
+            .map_err(|source| BackupError::NoRoom {
+                path: self.disk.path(),
+                source,
+            })?;
+        for name in job.leftovers(&store.names().await?) {
+            store.remove(name).await?;
+        }
+        let archive = self.archive(Arc::clone(&state)).await?;
+        let bytes = store.put(&job.name, archive).await?;
+        if let Err(error) = self.verify(&*store, &job.name, state).await {
+            // It must not be mistaken for a usable backup.
+            let _ = store.remove(&job.name).await;
+            return Err(BackupError::NotRestorable(Box::new(error)));
+        }
+        store.keep(&job.name).await?;
+        let prune_error = prune(&*store, job).await.err();
+        Ok(TakenBackup { bytes, prune_error })
+    }
+
+    async fn verify(
+        &self,
+        store: &dyn BackupStore,
+        name: &str,
+        saved: Arc<ClusterState>,
+    ) -> Result<(), BackupError> {
+        let (file, media) = (store.get(name).await?, Arc::clone(&self.media));
+        let compare = move || {
+            if hash(&media.restore(file)?) == hash(&saved) {
+                Ok(())
+            } else {
+                Err(BackupError::StateDiffers)
+            }
+        };
+        tokio::task::spawn_blocking(compare)
+            .await
+            .map_err(Error::internal)?
+    }
+}
+
+async fn prune(store: &dyn BackupStore, job: &Job) -> Result<(), BackupStoreError> {
+    for name in job.surplus(&store.names().await?) {
+        store.remove(name).await?;
+    }
+    Ok(())
+}
+
+/// An archive that is entirely in memory.
+pub(super) struct SingleChunk(pub(super) Option<Vec<u8>>);
+
+#[async_trait]
+impl Archive for SingleChunk {
+    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
+        self.0.take().map(Ok)
+    }
+}
+
+/// Names the owner of a blob that no member has, which requires damage to several disks.
+fn lost(state: &ClusterState, hash: &str, reason: &BlobError) -> Error {
+    let mut names = state.deployments.keys();
+    let owner = names.find(|name| named_by(state, name).contains(hash));
+    let message = match owner {
+        Some(name) => format!("a file of deployment \"{name}\" is lost: apply it again"),
+        None => "a secret or config of the cluster is lost: set it again".to_owned(),
+    };
+    Error::new(ErrorCode::StorageFailed, message).with("reason", reason)
+}

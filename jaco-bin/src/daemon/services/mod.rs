@@ -1,0 +1,17 @@
+//! Services: work that needs several ports and is shared by loops and API calls. They depend on
+//! ports, never on adapters, so their tests need no cluster.
+
+pub(super) mod backups;
+pub(super) mod blobs;
+pub(super) mod bridges;
+pub(super) mod hosts;
+pub(super) mod images;
+pub(super) mod keys;
+pub(super) mod local_node;
+pub(super) mod notifier;
+mod pauses;
+#[cfg(test)]
+mod tests;
+pub(super) mod unnamed_volumes;
+pub(super) mod uploads;
+pub(super) mod volumes;

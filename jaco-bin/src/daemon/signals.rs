@@ -1,0 +1,96 @@
+//! The values that one loop publishes and others wait for.
+
+use std::sync::atomic::AtomicI64;
+use std::time::Duration;
+
+use jaco_core::cluster::node::{Isolation, MeshEnd};
+use jaco_core::ports::RuntimeError;
+use tokio::sync::{Notify, watch};
+
+use super::supervisor::without_deadline;
+
+/// The longest time that a container's start waits for the firewall.
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The progress of this node's loops.
+#[derive(Default)]
+pub(super) struct Signals {
+    /// The newest log index whose routes the ingress serves.
+    pub(super) routed_at: watch::Sender<u64>,
+    /// The newest log index whose names DNS resolves.
+    pub(super) resolved_at: watch::Sender<u64>,
+    /// The newest log index whose isolation was verified; none while there is no isolation.
+    pub(super) isolated_at: watch::Sender<Option<u64>>,
+    /// Notified once, after the first attempt to bring up the mesh.
+    pub(super) mesh_restored: Notify,
+    pub(super) network: watch::Sender<NetworkFacts>,
+    /// Seconds by which this host's clock is ahead of the leader's.
+    pub(super) clock_offset: AtomicI64,
+}
+
+/// The part of a node's report that describes its network.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct NetworkFacts {
+    /// Its end of the mesh while that is up.
+    pub(super) mesh: Option<MeshEnd>,
+    pub(super) isolation: Isolation,
+}
+
+impl NetworkFacts {
+    pub(super) fn are_known(&self) -> bool {
+        self.mesh.is_some() && self.isolation != Isolation::Pending
+    }
+}
+
+impl Signals {
+    pub(super) fn set_mesh(&self, mesh: Option<MeshEnd>) {
+        self.set_facts(|facts| facts.mesh = mesh);
+    }
+
+    pub(super) fn set_isolation(&self, isolation: Isolation) {
+        self.set_facts(|facts| facts.isolation = isolation);
+    }
+
+    fn set_facts(&self, change: impl FnOnce(&mut NetworkFacts)) {
+        self.network.send_if_modified(|facts| {
+            let before = facts.clone();
+            change(facts);
+            *facts != before
+        });
+    }
+
+    /// Waits until the firewall isolates everything up to a log index. No container starts earlier.
+    pub(super) async fn isolation_ready(&self, index: u64) -> Result<(), RuntimeError> {
+        let mut verified = self.isolated_at.subscribe();
+        let there = verified.wait_for(|at| at.is_some_and(|at| at >= index));
+        match tokio::time::timeout(ISOLATION_TIMEOUT, there).await {
+            Ok(_) => Ok(()),
+            Err(_) => Err(RuntimeError::Refused(
+                "the packet filter does not isolate containers on this node".to_owned(),
+            )),
+        }
+    }
+
+    /// Waits until the packet filter isolated containers for the first time.
+    pub(super) async fn is_isolated(&self) {
+        let mut verified = self.isolated_at.subscribe();
+        // The sender lives as long as the member.
+        let _ = verified.wait_for(Option::is_some).await.is_ok();
+    }
+
+    /// Waits until DNS resolves the names up to a log index. A container may never repeat a lookup
+    /// that failed at its start.
+    pub(super) async fn dns_ready(&self, index: u64) {
+        reached(&self.resolved_at, index).await;
+    }
+
+    /// Waits until the ingress serves the routes up to a log index.
+    pub(super) async fn ingress_ready(&self, index: u64) {
+        reached(&self.routed_at, index).await;
+    }
+}
+
+async fn reached(signal: &watch::Sender<u64>, index: u64) {
+    // If this takes long, the loop that sends the signal is the one that is stuck.
+    let _ = without_deadline(signal.subscribe().wait_for(|at| *at >= index)).await;
+}

@@ -1,0 +1,15 @@
+//! Runs every loop and background task of the daemon, and restarts the daemon if one crashes.
+//!
+//! The whole process restarts because loops share state, which a panic may have left inconsistent.
+//! The rules are in `jaco_core::node::supervision`.
+
+mod faults;
+mod monitor;
+mod reconciler;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+pub(super) use monitor::{Supervisor, report_progress, without_deadline};
+pub(super) use reconciler::{LoopSpec, Reads, Reconciler, Wake};
+pub(super) use tasks::TaskSet;

@@ -1,0 +1,189 @@
+//! Detects panics and missed deadlines, and records them for the next process.
+
+use std::any::Any;
+use std::fmt::Debug;
+use std::panic::AssertUnwindSafe;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, future, io};
+
+use futures::FutureExt;
+use jaco_core::node::supervision::{Crash, PassId, Supervision, TICK};
+use jaco_core::ports::Clock;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+
+use super::faults::InjectedFaults;
+use crate::secret_file;
+
+/// The record of crashes in the data directory.
+const CRASHES_FILE: &str = "crashes.json";
+
+tokio::task_local! {
+    /// The pass that the current task is running.
+    static CURRENT_PASS: PassGuard;
+}
+
+/// The owner of all loops and background tasks of one process.
+pub(crate) struct Supervisor {
+    status: Mutex<Supervision>,
+    clock: Arc<dyn Clock>,
+    crashes_file: PathBuf,
+    crashed: Notify,
+    pub(super) faults: InjectedFaults,
+}
+
+impl Supervisor {
+    /// Reads the crashes of earlier processes. A missing or damaged record counts as empty.
+    pub(crate) fn new(data_dir: &Path, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let crashes_file = data_dir.join(CRASHES_FILE);
+        let json = fs::read(&crashes_file).unwrap_or_default();
+        let crashes = serde_json::from_slice(&json).unwrap_or_default();
+        Arc::new(Self {
+            status: Mutex::new(Supervision::new(crashes)),
+            clock,
+            crashes_file,
+            crashed: Notify::new(),
+            faults: InjectedFaults::new(data_dir),
+        })
+    }
+
+    /// Returns the status of all loops.
+    pub(crate) fn status(&self) -> MutexGuard<'_, Supervision> {
+        self.status.lock()
+    }
+
+    /// Checks the loops' progress until the daemon must restart. Calls `feed_watchdog` after each
+    /// check that requires no restart.
+    pub(crate) async fn until_restart(&self, feed_watchdog: impl Fn()) {
+        while !self.status().is_restart_due() {
+            feed_watchdog();
+            // A sleep, not an interval: time during which the process is frozen must not count.
+            let _ = tokio::time::timeout(TICK, self.crashed.notified()).await;
+            self.faults.poll();
+            let overdue = self.status().tick();
+            for pass in overdue {
+                self.crash(pass.name, Crash::Hung, &pass.subject);
+            }
+        }
+    }
+
+    /// Runs work that must never end, such as a server.
+    pub(crate) fn spawn_forever(
+        self: &Arc<Self>,
+        name: &'static str,
+        work: impl Future<Output: Debug> + Send + 'static,
+    ) {
+        let this = Arc::clone(self);
+        tokio::spawn(async move {
+            let result = this.catch_panic(name, work).await;
+            this.crash(name, Crash::Ended, &format!("{result:?}"));
+        });
+    }
+
+    /// Runs `work`. Never returns after a panic, so that nothing mistakes the work for done.
+    pub(super) async fn catch_panic<T>(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = T>,
+    ) -> T {
+        match AssertUnwindSafe(work).catch_unwind().await {
+            Ok(output) => return output,
+            Err(panic) => self.crash(name, Crash::Panicked, panic_message(&*panic)),
+        }
+        future::pending().await
+    }
+
+    /// Runs `work`, which must make progress at least once per `deadline`.
+    pub(super) async fn with_deadline<T>(
+        self: &Arc<Self>,
+        name: &'static str,
+        subject: String,
+        deadline: Duration,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let fault = self.faults.take(name);
+        let deadline = if fault.is_some() { TICK } else { deadline };
+        let id = self.status().begin(name, subject, deadline);
+        let guard = PassGuard {
+            supervisor: Arc::clone(self),
+            id,
+        };
+        if let Some(fault) = fault {
+            fault.trigger().await;
+        }
+        CURRENT_PASS.scope(guard, work).await
+    }
+
+    /// Records the result of a pass. Returns true if it differs from the previous result.
+    pub(super) fn record(&self, name: &'static str, error: Option<String>) -> bool {
+        self.status().record(name, error, self.clock.now())
+    }
+
+    fn crash(&self, name: &'static str, crash: Crash, detail: &str) {
+        // Held until the record is written, so that the restart cannot overtake it.
+        let mut status = self.status();
+        let delay = status.crash(name, crash, self.clock.now());
+        tracing::error!(
+            subsystem = "supervisor",
+            "loop" = name,
+            cause = crash.as_str(),
+            detail,
+            delay_seconds = delay.as_secs(),
+            "loop crashed; restarting jacod"
+        );
+        let saved = serde_json::to_vec(status.crashes())
+            .map_err(io::Error::other)
+            .and_then(|json| secret_file::write(&self.crashes_file, &json));
+        if let Err(error) = saved {
+            tracing::warn!(subsystem = "supervisor", %error, "failed to write {CRASHES_FILE}");
+        }
+        self.crashed.notify_one();
+    }
+}
+
+/// Restarts the deadline of the current pass. Call it for each item of a list of slow operations.
+/// Does nothing outside a pass, for example in an API call.
+pub(crate) fn report_progress() {
+    update_current_pass(Supervision::progress);
+}
+
+/// Suspends the deadline of the current pass during a wait that a restart would not shorten, such
+/// as the wait for a leader.
+pub(crate) async fn without_deadline<T>(wait: impl Future<Output = T>) -> T {
+    struct Resume;
+
+    impl Drop for Resume {
+        fn drop(&mut self) {
+            update_current_pass(Supervision::resume);
+        }
+    }
+
+    update_current_pass(Supervision::suspend);
+    let _resume = Resume;
+    wait.await
+}
+
+fn update_current_pass(update: fn(&mut Supervision, PassId)) {
+    let _ = CURRENT_PASS.try_with(|pass| update(&mut pass.supervisor.status(), pass.id));
+}
+
+/// A running pass. Ends it on drop, which covers cancellation.
+struct PassGuard {
+    supervisor: Arc<Supervisor>,
+    id: PassId,
+}
+
+impl Drop for PassGuard {
+    fn drop(&mut self) {
+        self.supervisor.status().end(self.id);
+    }
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted
+        .or_else(|| panic.downcast_ref::<&str>().copied())
+        .unwrap_or_default()
+}

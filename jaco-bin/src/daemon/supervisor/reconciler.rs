@@ -1,0 +1,147 @@
+//! The one loop that runs every reconciler: wait, take a snapshot, reconcile, record, back off.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::node::supervision::IO_DEADLINE;
+use tokio::time::{Instant, sleep};
+
+use super::monitor::Supervisor;
+use crate::daemon::member::LocalMember;
+
+/// A loop that brings one part of the host or the cluster in line with the replicated state.
+#[async_trait]
+pub(crate) trait Reconciler: Send + 'static {
+    const SPEC: LoopSpec;
+
+    /// The reason why a pass failed. It appears in the journal and in `jaco doctor`.
+    type Error: Display + Send;
+
+    /// Runs once, before the first pass and before the state is current.
+    async fn prepare(&mut self) {}
+
+    /// Waits for an additional reason to run. Must be safe to cancel.
+    async fn woken(&mut self) {
+        std::future::pending::<()>().await;
+    }
+
+    /// Runs one pass and returns the longest time until the next one.
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Self::Error>;
+}
+
+/// The name and schedule of a reconciler.
+pub(crate) struct LoopSpec {
+    /// The name in metrics, the journal and `jaco doctor`.
+    pub(crate) name: &'static str,
+    /// The `subsystem` field of its log lines.
+    pub(crate) subsystem: &'static str,
+    pub(crate) wake: Wake,
+    pub(crate) reads: Reads,
+    /// The delay after each wake-up, which batches changes.
+    pub(crate) debounce: Duration,
+    /// The shortest time between the starts of two passes.
+    pub(crate) min_interval: Duration,
+    /// The delay after the first failed pass.
+    pub(crate) retry_after: Duration,
+    /// The longest time that a pass may make no progress.
+    pub(crate) deadline: Duration,
+}
+
+/// The events that start a pass, in addition to [`Reconciler::woken`].
+#[derive(PartialEq, Eq)]
+pub(crate) enum Wake {
+    Timer,
+    TimerOrStateChange,
+}
+
+/// The state that the first pass requires.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Reads {
+    /// The local copy, however old. The loop works without a leader.
+    LocalState,
+    /// Everything committed before the daemon started. Required for removing anything.
+    CurrentState,
+}
+
+impl LoopSpec {
+    /// Returns the schedule that most loops have.
+    pub(crate) const fn new(name: &'static str, subsystem: &'static str) -> Self {
+        Self {
+            name,
+            subsystem,
+            wake: Wake::TimerOrStateChange,
+            reads: Reads::LocalState,
+            debounce: Duration::ZERO,
+            min_interval: Duration::ZERO,
+            retry_after: Duration::from_secs(1),
+            deadline: IO_DEADLINE,
+        }
+    }
+}
+
+impl Supervisor {
+    /// Runs a reconciler until the process ends.
+    pub(crate) fn spawn_loop<R: Reconciler>(self: &Arc<Self>, member: &LocalMember, reconciler: R) {
+        self.spawn_forever(
+            R::SPEC.name,
+            Arc::clone(self).run(member.clone(), reconciler),
+        );
+    }
+
+    async fn run<R: Reconciler>(self: Arc<Self>, member: LocalMember, mut reconciler: R) {
+        let spec @ LoopSpec { name, deadline, .. } = R::SPEC;
+        self.with_deadline(name, String::new(), deadline, reconciler.prepare())
+            .await;
+        if spec.reads == Reads::CurrentState {
+            member.caught_up().await;
+        }
+        loop {
+            let (began, state) = (Instant::now(), member.state());
+            let pass = reconciler.reconcile(&state);
+            let result = self
+                .with_deadline(name, String::new(), deadline, pass)
+                .await;
+            self.report(&spec, result.as_ref().err().map(ToString::to_string));
+            let (timeout, min_interval) = match result {
+                Ok(timeout) => (timeout, spec.min_interval),
+                // Frequent state changes must not turn a failing loop into a busy one.
+                Err(_) => (
+                    self.status().retry_delay(name, spec.retry_after),
+                    spec.retry_after,
+                ),
+            };
+            let changed = member.consensus.applied_after(state.index);
+            // An idle loop must not keep an old snapshot in memory.
+            drop(state);
+            tokio::select! {
+                () = sleep(timeout) => {}
+                () = changed, if spec.wake == Wake::TimerOrStateChange => {}
+                () = reconciler.woken() => {}
+                () = self.faults.requested(name) => {}
+            }
+            let pause = min_interval
+                .saturating_sub(began.elapsed())
+                .max(spec.debounce);
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+        }
+    }
+
+    /// Records the result of a pass, and logs it unless it repeats the previous one.
+    fn report(&self, spec: &LoopSpec, error: Option<String>) {
+        let LoopSpec {
+            name, subsystem, ..
+        } = *spec;
+        if !self.record(name, error.clone()) {
+            return;
+        }
+        match error {
+            Some(error) => tracing::warn!(subsystem, "loop" = name, error, "loop failed; retrying"),
+            None => tracing::info!(subsystem, "loop" = name, "loop recovered"),
+        }
+    }
+}

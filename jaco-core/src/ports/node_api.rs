@@ -1,0 +1,80 @@
+//! The calls that members make to a node, outside consensus. Each trait has a local and a remote
+//! implementation.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use zeroize::Zeroizing;
+
+use super::container_exec::ContainerExec;
+use super::container_logs::ContainerLogs;
+use super::container_runtime::{Archive, RuntimeError};
+use super::volume_store::NodeVolumes;
+use crate::certs::Probed;
+use crate::id::Domain;
+use crate::view::check::CheckRow;
+use crate::view::image::ImageRow;
+
+/// The containers, images, volumes and network of one node.
+#[async_trait]
+pub trait NodeApi: Send + Sync + 'static {
+    /// Returns access to its containers' logs.
+    fn logs(&self) -> &dyn ContainerLogs;
+
+    /// Returns access to its containers' processes.
+    fn containers(&self) -> &dyn ContainerExec;
+
+    /// Returns access to its volumes.
+    fn volumes(&self) -> Arc<dyn NodeVolumes>;
+
+    /// Lists its images. With `prune`, removes the unused ones and lists only those.
+    async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError>;
+
+    /// Loads an image from an archive.
+    async fn load_image(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), NodeError>;
+
+    /// Runs its network checks.
+    async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError>;
+
+    /// Fetches a page over HTTP from that node.
+    async fn fetch_page(&self, address: IpAddr, host: &Domain, path: &str) -> Probed;
+}
+
+/// The blobs and state keys of one node.
+#[async_trait]
+pub trait NodeStorage: Send + Sync + 'static {
+    /// Returns a blob by its hash.
+    async fn blob(&self, hash: &str) -> Result<Vec<u8>, NodeError>;
+
+    /// Makes the node fetch the blobs that it lacks from the member at the address `from`.
+    async fn fetch_blobs(&self, hashes: Vec<String>, from: &str) -> Result<(), NodeError>;
+
+    /// Returns a state key by its name.
+    async fn state_key(&self, name: &str) -> Result<Zeroizing<[u8; 32]>, NodeError>;
+}
+
+/// A function that returns the API of the member at a cluster address. It connects on first use.
+pub type Dial<T> = Arc<dyn Fn(&str) -> Result<Arc<T>, NodeError> + Send + Sync>;
+
+/// The reason why a call to a node failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NodeError {
+    #[error("it does not answer")]
+    Timeout,
+    /// The node lacks the requested blob or key.
+    #[error("this node does not have it")]
+    NotFound,
+    #[error("its answer is invalid: {0}")]
+    InvalidAnswer(String),
+    /// The connection failed, or the node returned this error.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<RuntimeError> for NodeError {
+    fn from(error: RuntimeError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}

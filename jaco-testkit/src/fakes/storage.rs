@@ -1,0 +1,148 @@
+//! Blobs, backups and a disk in memory.
+
+use std::collections::BTreeMap;
+use std::io::{self, Cursor};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use async_trait::async_trait;
+use jaco_core::hash::sha256_hex;
+use jaco_core::node::contents::StoredContent;
+use jaco_core::ports::backup_store::BackupFile;
+use jaco_core::ports::container_runtime::{Archive, Disk};
+use jaco_core::ports::{BackupStore, BackupStoreError, BlobStore, DataDisk};
+use jaco_core::time::Timestamp;
+use parking_lot::Mutex;
+
+/// Blobs that were all received at time zero.
+#[derive(Default)]
+pub struct FakeBlobStore {
+    /// The bytes by hash. Tests may damage them.
+    pub blobs: Mutex<BTreeMap<String, Vec<u8>>>,
+    /// The number of calls of [`BlobStore::reseal`].
+    pub reseals: AtomicUsize,
+}
+
+#[async_trait]
+impl BlobStore for FakeBlobStore {
+    async fn put(&self, bytes: Vec<u8>) -> io::Result<String> {
+        let hash = sha256_hex(&bytes);
+        self.blobs.lock().insert(hash.clone(), bytes);
+        Ok(hash)
+    }
+
+    async fn get(&self, hash: &str) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.blobs.lock().get(hash).cloned())
+    }
+
+    async fn list(&self) -> io::Result<BTreeMap<String, StoredContent>> {
+        let stored = |bytes: &[u8]| StoredContent {
+            size: bytes.len() as u64,
+            since: Timestamp(0),
+        };
+        Ok(self
+            .blobs
+            .lock()
+            .iter()
+            .map(|(hash, bytes)| (hash.clone(), stored(bytes)))
+            .collect())
+    }
+
+    async fn touch(&self, hash: &str) -> io::Result<()> {
+        self.get(hash).await?.ok_or(io::ErrorKind::NotFound)?;
+        Ok(())
+    }
+
+    async fn remove(&self, hash: &str) -> io::Result<()> {
+        self.blobs.lock().remove(hash);
+        Ok(())
+    }
+
+    async fn reseal(&self) -> io::Result<()> {
+        self.reseals.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+/// A disk that is empty until a test fills it.
+#[derive(Default)]
+pub struct FakeDisk(AtomicBool);
+
+impl FakeDisk {
+    /// Leaves no free space.
+    pub fn fill(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl DataDisk for FakeDisk {
+    fn path(&self) -> String {
+        "/var/lib/jaco".to_owned()
+    }
+
+    fn usage(&self) -> Option<Disk> {
+        let size = 1 << 40;
+        Some(Disk {
+            size,
+            used: size * u64::from(self.0.load(Ordering::Relaxed)),
+        })
+    }
+
+    fn require_room(&self, _: u64) -> io::Result<()> {
+        if self.0.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+}
+
+/// A bucket. Clones share its files.
+#[derive(Clone, Default)]
+pub struct FakeBackupStore {
+    files: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
+    /// Rejects deletions, like a bucket with object lock.
+    pub is_locked: bool,
+}
+
+#[async_trait]
+impl BackupStore for FakeBackupStore {
+    async fn put(
+        &self,
+        name: &str,
+        mut archive: Box<dyn Archive>,
+    ) -> Result<u64, BackupStoreError> {
+        let mut bytes = Vec::new();
+        while let Some(chunk) = archive.next().await {
+            bytes.extend(chunk.map_err(io::Error::other)?);
+        }
+        let size = bytes.len() as u64;
+        self.files.lock().insert(name.to_owned(), bytes);
+        Ok(size)
+    }
+
+    async fn get(&self, name: &str) -> Result<Box<dyn BackupFile>, BackupStoreError> {
+        let bytes = self.files.lock().get(name).cloned();
+        Ok(Box::new(Cursor::new(
+            bytes.ok_or(BackupStoreError::NotFound)?,
+        )))
+    }
+
+    async fn keep(&self, _: &str) -> Result<(), BackupStoreError> {
+        Ok(())
+    }
+
+    async fn names(&self) -> Result<Vec<String>, BackupStoreError> {
+        Ok(self.files.lock().keys().cloned().collect())
+    }
+
+    async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
+        if self.is_locked {
+            return Err(BackupStoreError::Http {
+                status: 403,
+                code: None,
+            });
+        }
+        self.files.lock().remove(name);
+        Ok(())
+    }
+}
