@@ -98,11 +98,17 @@ pub fn run(bed: &Bed, time: Duration, seed: u64) -> Result<Found> {
 /// Declares everything anew and waits until it runs, one `web` on each host as before.
 fn settle(bed: &Bed, usage: &Usage<'_>, revision: &str) -> Result<()> {
     usage.declare(revision)?;
-    converge(bed)?;
+    // A rollout can leave the hosts uneven; the scheduler rebalances them afterwards.
+    poll_ok(UNTIL_CONVERGED, "each host runs one web replica", || {
+        converge(bed)?;
+        for host in bed.hosts() {
+            let names = containers(host)?;
+            let webs = names.iter().filter(|name| name.starts_with("shop-web-"));
+            ensure!(webs.count() == 1, "{} runs {names:?}", host.name());
+        }
+        Ok(())
+    })?;
     for host in bed.hosts() {
-        let webs = containers(host)?;
-        let webs = webs.iter().filter(|name| name.starts_with("shop-web-"));
-        ensure!(webs.count() == 1, "{} has another share", host.name());
         poll_ok(SOON, "visitors are served", || usage.visit(host))?;
     }
     Ok(())
