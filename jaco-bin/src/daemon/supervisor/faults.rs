@@ -1,7 +1,7 @@
 //! Makes a loop panic or hang on request, for tests. Release builds never read the request.
 //!
-//! A test writes `<loop> panic` or `<loop> hang` to `inject-fault` in the data directory. The
-//! affected pass gets a deadline of one tick, so that the test does not wait for minutes.
+//! A test writes `<loop> panic` or `<loop> hang` to `inject-fault` in the data directory. A
+//! hanging pass gets a deadline of one tick, so that the test does not wait for minutes.
 
 use std::path::{Path, PathBuf};
 use std::{fs, future};

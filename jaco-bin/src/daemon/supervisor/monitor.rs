@@ -14,7 +14,7 @@ use jaco_core::ports::Clock;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use super::faults::InjectedFaults;
+use super::faults::{InjectedFault, InjectedFaults};
 use crate::secret_file;
 
 /// The record of crashes in the data directory.
@@ -104,7 +104,10 @@ impl Supervisor {
         work: impl Future<Output = T>,
     ) -> T {
         let fault = self.faults.take(name);
-        let deadline = if fault.is_some() { TICK } else { deadline };
+        let deadline = match fault {
+            Some(InjectedFault::Hang) => TICK,
+            Some(InjectedFault::Panic) | None => deadline,
+        };
         let id = self.status().begin(name, subject, deadline);
         let guard = PassGuard {
             supervisor: Arc::clone(self),
