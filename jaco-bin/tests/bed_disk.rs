@@ -85,7 +85,10 @@ fn regression_a_full_disk_costs_one_member_for_a_while_and_no_write() {
                 .is_ok_and(|it| it.status == 200)
         };
         poll_until(SOON * 2, "it serves visitors", visit).unwrap();
-        done += u64::from(write(&bed, other, &log, round * 1000 + done as usize));
+        // A write that timed out may still commit. Repeating it creates no second revision.
+        let is_written = || write(&bed, other, &log, round * 1000 + done as usize);
+        poll_until(SOON, "a write is acknowledged", is_written).unwrap();
+        done += 1;
         assert_eq!(revision(other), before + done, "the others go on");
         std::fs::remove_file(filler).unwrap();
         poll_until(SOON * 3, "it is back by itself", || {
