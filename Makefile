@@ -1,4 +1,4 @@
-# JACO: everything that people and CI run. `make help` lists the targets.
+# Commands for developers and CI. `make help` lists the targets.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -11,6 +11,8 @@ MINUTES ?= 30
 BIN := target/debug
 RELEASE := target/release
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+# The last released commit.
+RELEASED := e4f6e08
 ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
 CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
@@ -18,7 +20,7 @@ BENCH := $(RELEASE)/jaco-bench
 CAPPED := prlimit --data=512000000
 JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
-# Test clusters mostly wait: more tests run at the same time than there are processors.
+# Test clusters mostly wait, so run more tests at once than there are processors.
 THREADS := $(shell echo $$((2 * $$(nproc))))
 NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 PROFILE ?= default
@@ -59,9 +61,9 @@ dist-cli: ## Cross-build the command line for macOS and Windows into dist/
 version: ## Print the version
 	@echo $(VERSION)
 
-# One set of packages for all that is measured: another one would be built anew.
+# All benchmarks share one set of packages, because a different set would trigger a rebuild.
 .PHONY: release
-release: ## Build jaco, jacod and what measures them
+release: ## Build jaco, jacod and the benchmarks with optimizations
 	@$(CARGO) build --release -p jaco-bin -p jaco-benches -p jaco-testkit
 
 .PHONY: demo
@@ -70,11 +72,11 @@ demo: deps ## Bring up a cluster and fetch a page through it (NODES=3 for three 
 	@packaging/demo.sh up $(NODES)
 
 .PHONY: demo-stop
-demo-stop: ## Remove what `make demo` made
+demo-stop: ## Remove the cluster of `make demo`
 	@packaging/demo.sh down
 
 .PHONY: lab
-lab: deps build ## Bring up a three-host lab to play with; `jaco-lab down` removes it
+lab: deps build ## Bring up an interactive three-host lab; `jaco-lab down` removes it
 	@$(BIN)/jaco-lab up --hosts 3 --cluster
 
 # All steps have the same profile and features (`--examples` turns on those of dev-dependencies), so
@@ -88,9 +90,13 @@ test: deps ## Run every check, and all but the long tests
 	$(CARGO) test --doc --workspace --quiet
 
 .PHONY: test-all
-test-all: ## Run the long tests too, each Docker Engine, other systems, and each benchmark briefly
+test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
-	@$(MAKE) test-engines test-benches test-cli test-arm64
+	@$(MAKE) test-compat test-engines test-benches test-cli test-arm64
+
+.PHONY: test-compat
+test-compat: deps ## Check that the API and the data of the last release still work
+	@packaging/compat.sh $(RELEASED)
 
 .PHONY: test-cli
 test-cli: ## Check that the command line compiles for macOS and Windows
@@ -104,14 +110,14 @@ test-arm64: deps dist-arm64 ## Run the core's tests and a node from the arm64 pa
 		printf '#!/bin/sh\nexec qemu-aarch64-static -L /usr/aarch64-linux-gnu %s "$$@"\n' \
 			$(CURDIR)/target/arm64/usr/bin/$$program | install /dev/stdin target/arm64/$$program; \
 	done
-	JACO_BIN_DIR=$(CURDIR)/target/arm64 $(CARGO) $(TESTS) --workspace the_examples_run_on_one_host
+	JACO_BIN_DIR=$(CURDIR)/target/arm64 $(CARGO) $(TESTS) --workspace examples_run_on_one_host
 
 .PHONY: test-engines
 test-engines: deps build ## Run the smoke suite on each engine, image store and firewall
 	@$(BIN)/jaco-lab smoke
 
 .PHONY: test-benches
-test-benches: deps ## Run each benchmark for a moment
+test-benches: deps ## Run each benchmark briefly
 	@packaging/install-deps.sh bench parity
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(CARGO) bench -p jaco-core --bench core -- --test
@@ -133,12 +139,12 @@ docs: ## Build the documentation as a site into target/site/
 	@$(MDBOOK) build docs
 
 .PHONY: advisories
-advisories: ## Look for known holes in dependencies (needs cargo-deny and the network)
+advisories: ## Check dependencies for known vulnerabilities (needs cargo-deny and the network)
 	@cargo-deny --version >/dev/null 2>&1 || { echo "install cargo-deny first: cargo install cargo-deny"; exit 1; }
 	cargo-deny check advisories
 
 .PHONY: bench
-bench: ## Run the benches of the core
+bench: ## Run the benchmarks of the core
 	$(CARGO) bench -p jaco-core --bench core
 
 .PHONY: soak
@@ -156,26 +162,26 @@ soak-leader-kills: deps build ## Kill the leader in each step of a rollout (ROUN
 		--rounds $(if $(filter file,$(origin ROUNDS)),30,$(ROUNDS))
 
 .PHONY: soak-partition
-soak-partition: deps build ## Cut a host off and mend the cut (ROUNDS=5)
+soak-partition: deps build ## Partition a host and heal the partition (ROUNDS=5)
 	@$(BIN)/jaco-lab soak partitions \
 		--rounds $(if $(filter file,$(origin ROUNDS)),5,$(ROUNDS))
 
 .PHONY: soak-churn
-soak-churn: deps build ## Have replicas come and go, look for what stays (ROUNDS=200)
+soak-churn: deps build ## Churn replicas and check for leaks (ROUNDS=200)
 	@$(BIN)/jaco-lab soak churn --rounds $(ROUNDS)
 
 .PHONY: soak-pressure
-soak-pressure: deps release ## Load one node for real until a replica is moved (15 min)
+soak-pressure: deps release ## Load one node until a replica is moved (15 min)
 	@$(RELEASE)/jaco-lab soak pressure
 
 .PHONY: soak-contents
-soak-contents: deps release ## Apply 16 MiB of configs again and again, one member down (ROUNDS=10)
+soak-contents: deps release ## Apply 16 MiB of configs repeatedly, with one member down (ROUNDS=10)
 	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) \
 		$(CARGO) test -p jaco-bin --test integration bed_contents -- --nocapture
 
 .PHONY: soak-pool
-soak-pool: deps build ## Have all 253 addresses of a network in use at once
+soak-pool: deps build ## Use all 253 addresses of a network at once
 	@$(CARGO) test -p jaco-bin --test integration bed_pools -- --ignored
 
 .PHONY: drill-restore
@@ -183,7 +189,7 @@ drill-restore: deps build ## Lose a cluster of three and restore it from a backu
 	@$(CARGO) test -p jaco-bin --test integration bed_backup
 
 .PHONY: bench-apply
-bench-apply: deps release ## Time from apply to running containers, beside Docker Swarm
+bench-apply: deps release ## Time from apply to running containers, compared with Docker Swarm
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) apply
 
 .PHONY: bench-scale
@@ -191,7 +197,7 @@ bench-scale: deps release ## Commands, memory and a restart with 1,000 replicas 
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) scale
 
 .PHONY: bench-failover
-bench-failover: deps release ## Loss of the leader and of a host, beside Docker Swarm (ROUNDS=10)
+bench-failover: deps release ## Loss of the leader and of a host, compared with Docker Swarm (ROUNDS=10)
 	@JACO_BENCH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) failover
 
@@ -200,12 +206,12 @@ soak-rollout: deps release ## Updates, scaling, drains, leader kills under load 
 	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) soak-rollout
 
-.PHONY: soak-strangers
-soak-strangers: deps release ## Silent, slow and forged visitors by the thousand (3 min)
-	@ulimit -n $$(ulimit -Hn) && JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) soak-strangers
+.PHONY: soak-hostile-clients
+soak-hostile-clients: deps release ## Thousands of idle, slow and spoofed connections (3 min)
+	@ulimit -n $$(ulimit -Hn) && JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) soak-hostile-clients
 
 .PHONY: bench-ingress
-bench-ingress: release ## The ingress beside nginx, HAProxy and Caddy, one worker each
+bench-ingress: release ## The ingress compared with nginx, HAProxy and Caddy, one worker each
 	@packaging/install-deps.sh bench
 	@$(BENCH) ingress
 
@@ -231,17 +237,17 @@ fuzz-manifests: release ## Fuzz the parsers of manifests within 512 MB (INPUTS=1
 	@JACO_FUZZ=$(INPUTS) $(CAPPED) $(BENCH) fuzz
 
 .PHONY: fuzz
-fuzz: fuzz-manifests ## The same, and the parsers of the ingress, the mesh and the ACME client
+fuzz: fuzz-manifests ## Fuzz all parsers of untrusted input: manifests, ingress, mesh, ACME
 	@JACO_FUZZ=$(INPUTS) $(CARGO) test --quiet --release -p jaco-adapters --lib \
 		--config 'target."cfg(unix)".runner="$(CAPPED)"' fuzz:: -- --nocapture
 
 .PHONY: bench-dns
-bench-dns: release ## Names of our own beside dnsmasq, one worker each
+bench-dns: release ## DNS for cluster names compared with dnsmasq, one worker each
 	@packaging/install-deps.sh bench
 	@$(BENCH) dns
 
 .PHONY: bench-mesh
-bench-mesh: deps release ## TCP over the encrypted mesh beside the bare link
+bench-mesh: deps release ## TCP over the encrypted mesh compared with the bare link
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) mesh
 
 .PHONY: parity-config
@@ -252,7 +258,7 @@ parity-config: ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<pa
 		manifest_reference -- --include-ignored --nocapture
 
 .PHONY: parity
-parity: parity-config deps build ## The same, and containers with those of docker-compose, key by key
+parity: parity-config deps build ## Also compare containers with those of docker-compose, key by key
 	@packaging/install-deps.sh parity
 	@$(BIN)/jaco-bench parity
 
@@ -261,7 +267,7 @@ soak-sim: release ## Simulate clusters under faults (SEEDS=20000)
 	@$(RELEASE)/jaco-sim --seeds $(SEEDS)
 
 .PHONY: soak-props
-soak-props: ## Ask every property of the core with other inputs (SEEDS=200)
+soak-props: ## Run the property tests with more seeds (SEEDS=200)
 	@$(CARGO) test --quiet --release -p jaco-core --tests --no-run
 	@for seed in $$(seq $(if $(filter file,$(origin SEEDS)),200,$(SEEDS))); do \
 		PROPTEST_RNG_SEED=$$seed $(CARGO) test --quiet --release -p jaco-core --tests \

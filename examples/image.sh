@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the image of the examples from the static busybox of this machine and loads it into an
+# Builds the image of the examples from the static busybox of this machine and loads it into an
 # engine: image.sh <docker command…>. Nothing is downloaded.
 set -eu
 

@@ -1,13 +1,13 @@
 //! Compiles the protobuf files without an external compiler.
 //!
-//! Each call that returns a `Document` gets the answer type of its row in `src/api/calls.rs`.
+//! Each call that returns a `Document` gets the response type of its row in `src/api/calls.rs`.
 
 use std::path::Path;
 
 const ROOT: &str = "src/api/proto";
 const FILES: &[&str] = &["jaco/v1/jaco.proto", "jaco/internal/v1/internal.proto"];
 
-/// Reads the sections with JSON answers as (client, rpc, answer type).
+/// Reads the sections with JSON responses as (client, rpc, response type).
 macro_rules! calls {
     (
         documents { $($documents:tt)* }
@@ -42,7 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let service_name = service.name().to_owned();
         for method in &mut service.method {
             let call = format!("{service_name}.{}", method.name());
-            // The answer type of `Deploy.Get` depends on the requested kind.
+            // The response type of `Deploy.Get` depends on the requested kind.
             if method.output_type() != ".jaco.v1.Document" || call == "Deploy.Get" {
                 continue;
             }

@@ -12,7 +12,7 @@ bin=$root/target/debug
 lab=demo
 domain=hello.localhost
 http=127.0.0.1:8080
-# On a tmpfs also where /run is none.
+# This must be a tmpfs, even if /run is not.
 memory=/dev/shm/jaco-demo
 PATH=$bin:$PATH:/usr/sbin:/sbin
 export JACO_SOCKET=$state/jaco.sock
@@ -108,7 +108,7 @@ up_many() {
         jaco-lab up --name $lab --hosts "$nodes" --cluster --binaries "$bin"
     fi
     on() { n=$1; shift; jaco-lab run --name $lab "$n" -- "$@"; }
-    # One image for all: nodes that each make their own would run different ones.
+    # Build the image once, because separate builds would have different digests.
     "$root/examples/image.sh" jaco-lab run --name $lab 1 -- docker
     for n in $(seq 2 "$nodes"); do
         on 1 docker save jaco-hello:1 | on "$n" docker load --quiet
@@ -135,7 +135,7 @@ Stop:
 NEXT
 }
 
-# Ends a process that a pid file names, and waits until it is gone.
+# Stops the process of a pid file and waits for it to exit.
 stop() {
     if running "$1"; then
         kill "$(cat "$1")"
@@ -144,7 +144,7 @@ stop() {
     rm -f "$1"
 }
 
-# Removes what the daemon told the kernel: it outlives the daemon, to keep containers apart.
+# Removes the daemon's firewall rules and interfaces, which outlive it to keep containers isolated.
 forget_rules() {
     nft delete table inet jaco 2>/dev/null || true
     local table rule

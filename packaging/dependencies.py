@@ -17,7 +17,7 @@ metadata = json.loads(subprocess.check_output(command, cwd=repository))
 packages = {package["id"]: package for package in metadata["packages"]}
 nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}
 
-# What is linked into the programs: not what builds or tests them.
+# List only crates that are linked into the programs, not build or test dependencies.
 pending = [id for id, package in packages.items() if package["name"] == "jaco-bin"]
 linked = set()
 while pending:

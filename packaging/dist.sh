@@ -3,7 +3,7 @@
 #
 #   dist.sh <directory of jaco and jacod> <output directory>
 #
-# Two builds of one commit give the same bytes. For arm64 binaries on another machine, set
+# Two builds of one commit produce identical bytes. For arm64 binaries on another machine, set
 # CROSS_COMPILE=aarch64-linux-gnu-. The last step is sign.sh.
 set -euo pipefail
 
@@ -20,16 +20,16 @@ else
     jaco() { "$binaries/jaco" "$@"; }
 fi
 version=$(jaco --version | cut -d' ' -f2)
-# Of the commit; without a repository, of the licence, which changes as seldom as anything.
+# Use the commit's date or, without a repository, that of the licence, which rarely changes.
 SOURCE_DATE_EPOCH=$(git -C "$root" log -1 --format=%ct 2>/dev/null || stat -c %Y "$root/LICENSE")
 export SOURCE_DATE_EPOCH
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 umask 022
-# Tests want it quick rather than small.
+# Tests prefer fast compression to small files.
 level=${COMPRESSION:-9}
 
-# Every file where it belongs on a host.
+# Lay out the files as they are installed on a host.
 tree=$work/tree
 put() { install -D -m "$1" "$2" "$tree$3"; }
 for program in jaco jacod; do

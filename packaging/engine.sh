@@ -3,8 +3,8 @@
 #
 #   engine.sh 28          the newest 28 in stable or unstable; 28.5 and 28.5.2 do as well
 #
-# Prints the folder with its programs, target/engines/<version>. That folder first in PATH is
-# enough. The packages come from the mirror that this machine's apt uses.
+# Prints the folder with its programs, target/engines/<version>. To use it, put that folder
+# first in PATH. The packages come from the mirror that this machine's apt uses.
 set -eu
 
 wanted=${1:?usage: engine.sh <version>}
@@ -23,7 +23,7 @@ trap 'rm -rf "$work"' EXIT
 mkdir -p "$work/lists/partial" "$work/archives/partial"
 cd "$work"
 
-# Runs an apt program with sources and caches of its own.
+# Runs an apt program with separate sources and caches.
 with_sources() {
     "$@" -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null \
         -o Dir::State::Lists="$work/lists" -o Dir::Cache="$work" -o Acquire::Languages=none \
@@ -48,10 +48,10 @@ for suite in stable unstable; do
     with_sources apt-get download docker.io docker-cli docker-buildx containerd runc >log 2>&1 ||
         fail "cannot download Docker Engine $version"
     for package in ./*.deb; do dpkg-deb --extract "$package" root; done
-    # Programs and the links between them, flat.
+    # Put the programs and their links into one folder.
     mkdir programs
     find root/usr/sbin root/usr/bin root/usr/libexec -type f -exec mv {} programs/ \;
-    # It may need a newer C library. The installed one does as well.
+    # This runc can need a newer C library; the installed one works too.
     programs/runc --version >log 2>&1 || rm programs/runc
     mv programs "$engines/$version" 2>/dev/null || [ -x "$engines/$version/dockerd" ] ||
         fail "cannot write $engines/$version"

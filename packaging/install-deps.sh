@@ -1,11 +1,11 @@
 #!/bin/sh
-# Installs the Debian packages that the bed and the benches run on.
+# Installs the Debian packages that test clusters and benchmarks need.
 #
 #   install-deps.sh bed bench        groups
 #   install-deps.sh wrk haproxy      or single packages
 #
 # Prints nothing and calls no apt when everything is present. Services that come with a
-# package are not started: a peer must not take the ports that a test wants.
+# package are not started: they would occupy ports that tests need.
 set -eu
 
 bed="docker.io nftables iproute2 iptables busybox-static docker-registry

@@ -81,7 +81,7 @@ main() {
     expected=$(awk -v file="$file" '$2 == file { print $1 }' SHA256SUMS)
     [ -n "$expected" ] || fail "this release has no $file"
     download "$file"
-    [ "$(sha256 "$file")" = "$expected" ] || fail "the checksum of $file is wrong; nothing was installed"
+    [ "$(sha256 "$file")" = "$expected" ] || fail "checksum mismatch for $file; nothing was installed"
 
     mkdir -p "$prefix/bin" "$prefix/share/jaco" || fail "set JACO_PREFIX to a directory that you can write"
     install -m 755 "$file" "$staged"

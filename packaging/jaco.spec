@@ -10,7 +10,7 @@ Recommends: (docker-ce or moby-engine or docker), ca-certificates
 %description
 JACO makes one cluster out of Docker hosts and runs compose files on it.
 
-# Nothing that tells when and where it was built; the programs are stripped already.
+# Omit the build time and host. The programs are already stripped.
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
@@ -20,7 +20,7 @@ JACO makes one cluster out of Docker hosts and runs compose files on it.
 
 %install
 cp -a %{jaco_tree}/. %{buildroot}
-# Where these distributions look for them; `/lib` is a link there.
+# These distributions use /usr/lib; `/lib` is a link there.
 mv %{buildroot}/lib/systemd %{buildroot}/usr/lib/systemd
 rmdir %{buildroot}/lib
 mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site-functions
@@ -44,5 +44,5 @@ sed -i 's,^lib/,usr/lib/,; s,vendor-completions,site-functions,' %{buildroot}/us
 /usr/lib/jaco/setup.sh install
 
 %preun
-# The argument is the number of versions that stay: an upgrade stops nothing.
+# The argument is the number of remaining versions, so an upgrade stops nothing.
 [ "$1" != 0 ] || /usr/lib/jaco/setup.sh stop

@@ -1,4 +1,5 @@
-//! JACO and Docker Swarm on one bed: making them, finding leaders, waiting until all is well.
+//! Runs JACO and Docker Swarm on the same hosts: forms the clusters, finds their leaders and waits
+//! for convergence.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -8,13 +9,14 @@ use anyhow::{Context, Result};
 use jaco_testkit::bed::{Bed, Host, cluster_status, poll_ok, poll_until};
 use serde_json::Value;
 
-/// How long a cluster may take for anything that is waited for.
+/// The timeout of every wait for a cluster.
 pub const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Makes a swarm of the bed's engines, all of them managers.
+/// Forms a swarm in which every engine is a manager.
 ///
 /// # Errors
-/// When an engine refuses.
+///
+/// Fails if an engine rejects a command.
 pub fn form_swarm(bed: &Bed) -> Result<()> {
     let first = bed.host(1);
     let address = first.address().to_string();
@@ -27,10 +29,11 @@ pub fn form_swarm(bed: &Bed) -> Result<()> {
     Ok(())
 }
 
-/// The host that leads the swarm.
+/// Returns the host that leads the swarm.
 ///
 /// # Errors
-/// When there is none within [`CONVERGENCE_TIMEOUT`].
+///
+/// Fails if there is no leader within [`CONVERGENCE_TIMEOUT`].
 pub fn swarm_leader(bed: &Bed) -> Result<&Host> {
     let format = "{{.ManagerStatus.Leader}}";
     poll_ok(CONVERGENCE_TIMEOUT, "the swarm has a leader", || {
@@ -39,37 +42,39 @@ pub fn swarm_leader(bed: &Bed) -> Result<&Host> {
             let answer = host.docker_text(&["node", "inspect", "self", "--format", format]);
             answer.is_ok_and(|text| text.trim() == "true")
         };
-        hosts.find(leads).context("no manager leads")
+        hosts.find(leads).context("no manager is the leader")
     })
 }
 
-/// The host that leads the cluster, by the word of those in `witnesses`.
+/// Returns the host that leads the cluster according to `witnesses`.
 ///
 /// # Errors
-/// When none of them knows it within [`CONVERGENCE_TIMEOUT`].
+///
+/// Fails if none of them reports a leader within [`CONVERGENCE_TIMEOUT`].
 pub fn jaco_leader<'a>(bed: &'a Bed, witnesses: &[&Host]) -> Result<&'a Host> {
     poll_ok(CONVERGENCE_TIMEOUT, "the cluster has a leader", || {
         let statuses = witnesses
             .iter()
             .filter_map(|host| cluster_status(host).ok());
         let mut names = statuses.filter_map(|status| status["leader"].as_str().map(str::to_owned));
-        let name = names.next().context("no node knows the leader")?;
+        let name = names.next().context("no node reports a leader")?;
         let mut hosts = bed.hosts().iter();
         let leader = hosts.find(|host| host.name() == name);
-        leader.context("the leader is no host of the bed")
+        leader.context("the leader is not a host of the test cluster")
     })
 }
 
-/// All hosts but one.
+/// Returns all hosts except `host`.
 pub fn others<'a>(bed: &'a Bed, host: &Host) -> Vec<&'a Host> {
     let all = bed.hosts().iter();
     all.filter(|other| other.index() != host.index()).collect()
 }
 
-/// Waits until every node of JACO sees all of them ready, as voters.
+/// Waits until every JACO node reports all nodes as ready voters.
 ///
 /// # Errors
-/// When they are not within [`CONVERGENCE_TIMEOUT`].
+///
+/// Fails after [`CONVERGENCE_TIMEOUT`].
 pub fn wait_for_jaco(bed: &Bed) -> Result<()> {
     let ready = |host: &Host| {
         let status = cluster_status(host).unwrap_or_default();
@@ -89,10 +94,11 @@ pub fn wait_for_jaco(bed: &Bed) -> Result<()> {
     })
 }
 
-/// Waits until every manager of the swarm sees all of them ready.
+/// Waits until every swarm manager reports all nodes as ready.
 ///
 /// # Errors
-/// When they are not within [`CONVERGENCE_TIMEOUT`].
+///
+/// Fails after [`CONVERGENCE_TIMEOUT`].
 pub fn wait_for_swarm(bed: &Bed) -> Result<()> {
     let ready = |host: &Host| {
         let list = host.docker_text(&["node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}"]);
@@ -109,10 +115,11 @@ pub fn wait_for_swarm(bed: &Bed) -> Result<()> {
     )
 }
 
-/// Waits until the engines of some hosts list exactly `count` running containers with a label.
+/// Waits until the engines of `hosts` list exactly `count` running containers with a label.
 ///
 /// # Errors
-/// When they do not within [`CONVERGENCE_TIMEOUT`].
+///
+/// Fails after [`CONVERGENCE_TIMEOUT`].
 pub fn wait_for_containers(hosts: &[&Host], label: &str, count: usize) -> Result<()> {
     let counted = || -> Result<usize> { hosts.iter().map(|host| running(host, label)).sum() };
     poll_until(
@@ -122,11 +129,12 @@ pub fn wait_for_containers(hosts: &[&Host], label: &str, count: usize) -> Result
     )
 }
 
-/// How many containers with a label the engine lists as running, asked on its own socket: a
-/// command line in between would take longer than what is measured.
+/// Counts the running containers with a label. Uses the engine's socket directly, because starting
+/// `docker` would distort the measurement.
 ///
 /// # Errors
-/// When the engine does not answer.
+///
+/// Fails if the engine does not respond.
 pub fn running(host: &Host, label: &str) -> Result<usize> {
     let filters = format!("{{\"label\":[\"{label}\"],\"status\":[\"running\"]}}");
     let encoded: String = filters.bytes().map(|byte| format!("%{byte:02X}")).collect();
@@ -139,7 +147,7 @@ pub fn running(host: &Host, label: &str) -> Result<usize> {
     socket.read_to_string(&mut answer)?;
     let (_, body) = answer
         .split_once("\r\n\r\n")
-        .context("the engine's answer has no body")?;
-    let list: Value = serde_json::from_str(body).context("the engine's answer is no JSON")?;
+        .context("the engine's response has no body")?;
+    let list: Value = serde_json::from_str(body).context("the engine's response is not JSON")?;
     Ok(list.as_array().map_or(0, Vec::len))
 }

@@ -1,4 +1,4 @@
-//! Shared parts of the peer benches: medians, and rows in the form that scripts read.
+//! Code shared by the benchmarks: medians, and machine-readable result rows.
 
 pub mod clusters;
 pub mod front;
@@ -6,7 +6,7 @@ pub mod parity;
 pub mod peer;
 pub mod web;
 
-/// The median of some figures; zero of none.
+/// Returns the median, or zero for an empty slice.
 pub fn median(figures: &mut [f64]) -> f64 {
     figures.sort_by(f64::total_cmp);
     match figures.len() {
@@ -16,19 +16,19 @@ pub fn median(figures: &mut [f64]) -> f64 {
     }
 }
 
-/// One row: our figure beside those of peers from the same run.
+/// A result row: JACO's figure and those of its peers from the same run.
 #[derive(Clone, Debug)]
 pub struct Row {
     name: String,
     ours: f64,
     unit: String,
-    /// The name, its figure, and the ratio round by round if there are rounds.
+    /// Each peer's name, figure and, if measured in rounds, median per-round ratio.
     peers: Vec<(String, f64, Option<f64>)>,
     worst: Option<f64>,
 }
 
 impl Row {
-    /// A row without peers.
+    /// Creates a row without peers.
     pub fn new(name: &str, ours: f64, unit: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -41,29 +41,29 @@ impl Row {
 
     /// Adds a peer's figure.
     #[must_use]
-    pub fn beside(mut self, peer: &str, figure: f64) -> Self {
+    pub fn with_peer(mut self, peer: &str, figure: f64) -> Self {
         self.peers.push((peer.to_owned(), figure, None));
         self
     }
 
-    /// Adds a peer's figure, and the middle of the ratios of the single rounds: a machine that is
-    /// slow for some of them moves it less than the ratio of the medians.
+    /// Adds a peer's figure and the median of the per-round ratios, which noise affects less than
+    /// the ratio of the medians.
     #[must_use]
-    pub fn beside_by_round(mut self, peer: &str, figure: f64, by_round: f64) -> Self {
+    pub fn with_peer_by_round(mut self, peer: &str, figure: f64, by_round: f64) -> Self {
         self.peers.push((peer.to_owned(), figure, Some(by_round)));
         self
     }
 
-    /// Adds the worst of our own figures.
+    /// Adds JACO's worst figure.
     #[must_use]
     pub fn worst(mut self, figure: f64) -> Self {
         self.worst = Some(figure);
         self
     }
 
-    /// Prints one line per peer: `bench <row> ours=… peer=…:… ratio=… unit=…`, then `worst=…`
-    /// and `by_round=…`, which is a ratio, as far as they are known. Without a peer, one line with
-    /// our own figure.
+    /// Prints one line per peer: `bench <row> ours=… peer=…:… ratio=… unit=…`, followed by
+    /// `worst=…` and the ratio `by_round=…` if they are set. Without peers, prints only JACO's
+    /// figure.
     pub fn print(&self) {
         let known = |name: &str, figure: Option<f64>| {
             figure.map_or_else(String::new, |figure| format!(" {name}={figure:.3}"))
@@ -96,7 +96,7 @@ mod tests {
     use super::median;
 
     #[test]
-    fn the_median_is_in_the_middle() {
+    fn median_of_odd_and_even_counts() {
         assert!((median(&mut [3.0, 1.0, 2.0]) - 2.0).abs() < 1e-9);
         assert!((median(&mut [4.0, 1.0, 2.0, 3.0]) - 2.5).abs() < 1e-9);
     }

@@ -1,4 +1,4 @@
-//! Programs beside which ours are measured: installing, starting, ending them.
+//! Installs, starts and stops the programs that JACO is compared with.
 
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
 use std::path::Path;
@@ -9,37 +9,39 @@ use anyhow::{Context, Result, ensure};
 
 const START_LIMIT: Duration = Duration::from_secs(10);
 
-/// Installs Debian packages that are missing.
+/// Installs missing Debian packages.
 ///
 /// # Errors
-/// When that does not succeed.
+///
+/// Fails if the installation fails.
 pub fn install(packages: &[&str]) -> Result<()> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/install-deps.sh");
     let status = Command::new("sh").arg(script).args(packages).status()?;
-    ensure!(status.success(), "the peers could not be installed");
+    ensure!(status.success(), "failed to install the peers");
     Ok(())
 }
 
-/// A number from the environment.
+/// Reads a number from the environment.
 pub fn setting(name: &str, default: usize) -> usize {
     let text = std::env::var(name).ok();
     text.and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-/// A port that is free on loopback, most likely.
+/// Returns a loopback port that was free at the time of the call.
 ///
 /// # Errors
-/// When there is none.
+///
+/// Fails if no port is free.
 pub fn free_port() -> Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     Ok(listener.local_addr()?.port())
 }
 
-/// A process that is killed when dropped, and by the kernel when this one dies.
+/// A child process that is killed on drop, or by the kernel when this process dies.
 pub struct Running(Child);
 
 impl Running {
-    /// Its pid.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.0.id()
     }
@@ -52,10 +54,11 @@ impl Drop for Running {
     }
 }
 
-/// Starts a program and waits until it takes TCP connections on an address.
+/// Starts a program and waits until it accepts TCP connections on an address.
 ///
 /// # Errors
-/// When it does not start, ends, or does not listen in time.
+///
+/// Fails if it does not start, exits, or does not listen in time.
 pub fn start(
     program: &str,
     arguments: &[&str],
@@ -79,7 +82,7 @@ pub fn start(
             "{program} does not listen on {address}"
         );
         let ended = running.0.try_wait()?;
-        ensure!(ended.is_none(), "{program} ended: {ended:?}");
+        ensure!(ended.is_none(), "{program} exited: {ended:?}");
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(running)

@@ -1,5 +1,5 @@
-//! An image whose web server keeps up with a load generator: the bed's own one starts a process
-//! for each request.
+//! Builds an image whose web server keeps up with a load generator. The default test image starts a
+//! process for each request.
 
 use std::fs;
 use std::path::Path;
@@ -9,12 +9,12 @@ use anyhow::{Context, Result, ensure};
 use jaco_testkit::bed::Bed;
 use tempfile::TempDir;
 
-/// What it is made of, as Debian packages.
+/// The Debian packages that the image is built from.
 pub const PACKAGES: [&str; 1] = ["nginx-light"];
 
 const NGINX: &str = "/usr/sbin/nginx";
 
-/// The scripts of the bed's image are asked behind it.
+/// The start script. nginx proxies CGI requests to the server of the default test image.
 const START: &str = r#"#!/bin/sh
 echo "web $VERSION $(hostname)" > /www/index.html
 httpd -f -p 127.0.0.1:8080 -h /www &
@@ -47,18 +47,20 @@ http {
 }
 ";
 
-/// Makes the image `name` from the bed's image `from` and puts it into the bed's registry.
-/// It answers `/` and `/cgi-bin/slow?N` as that one does.
+/// Builds the image `name` from the test image `from` and pushes it to the test registry. It serves
+/// `/` and `/cgi-bin/slow?N` like its base.
 ///
 /// # Errors
-/// When the engine or the registry refuses, and without [`PACKAGES`].
+///
+/// Fails if the build or the push fails, or if [`PACKAGES`] are missing.
 pub fn build(bed: &Bed, from: &str, name: &str) -> Result<()> {
     let context = TempDir::with_prefix("jaco-bench-web-")?;
     let root = context.path().join("root");
     for folder in ["etc", "bin", "tmp", "var/log/nginx", "var/lib/nginx"] {
         fs::create_dir_all(root.join(folder))?;
     }
-    fs::copy(NGINX, root.join("bin/nginx")).context("there is no nginx (nginx-light)")?;
+    fs::copy(NGINX, root.join("bin/nginx"))
+        .context("nginx is not installed (package nginx-light)")?;
     copy_libraries(&root)?;
     fs::write(root.join("etc/nginx.conf"), CONFIG)?;
     fs::write(root.join("start"), START)?;
@@ -71,10 +73,10 @@ pub fn build(bed: &Bed, from: &str, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The shared libraries of nginx, each at its place.
+/// Copies the shared libraries of nginx to the same paths below `root`.
 fn copy_libraries(root: &Path) -> Result<()> {
     let output = Command::new("ldd").arg(NGINX).output()?;
-    ensure!(output.status.success(), "ldd knows nothing of {NGINX}");
+    ensure!(output.status.success(), "ldd failed on {NGINX}");
     let text = String::from_utf8(output.stdout)?;
     for path in text.split_whitespace().filter(|word| word.starts_with('/')) {
         let place = root.join(&path[1..]);

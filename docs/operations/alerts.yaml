@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Thresholds are a beginning: change them to suit your services.
+# Alert rules for Prometheus. Adjust the thresholds to suit your services.
 groups:
   - name: jaco
     rules:
@@ -6,7 +6,7 @@ groups:
         expr: up{job="jaco"} == 0
         for: 2m
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           action: Run `jaco cluster status` and `jaco doctor` on another node.
       - alert: JacoProblem
         expr: max by (node) (jaco_doctor_problems) > 0

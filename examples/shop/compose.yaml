@@ -1,4 +1,4 @@
-# A small shop: pages, an interface that counts orders on a volume, and a cache that it asks.
+# A small shop: web pages, an API that counts orders on a volume, and a cache for the API.
 # Everything is plain busybox from the image of examples/image.sh.
 services:
   web:

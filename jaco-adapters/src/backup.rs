@@ -1,8 +1,8 @@
-//! Archives of the cluster's state (spec 11, Backup and restore): a tar with `meta.json`, which
-//! anybody may read, the sealed state, and the sealed contents that it names.
+//! The backup archive format: a tar file with a plaintext `meta.json`, the encrypted state and the
+//! encrypted blobs that the state refers to. See `docs/operations/backups.md`.
 //!
-//! Each record is sealed under a name that has the hash of `meta.json` in it. One that was changed,
-//! or that is of another backup, does not open.
+//! Each record is encrypted under a name that includes the hash of `meta.json`, so a record that
+//! was modified or taken from another backup fails to decrypt.
 
 pub mod s3;
 pub mod store;
@@ -27,15 +27,16 @@ use zeroize::Zeroizing;
 const META: &str = "meta.json";
 const SNAPSHOT: &str = "snapshot.bin";
 const CONTENTS: &str = "contents/";
-/// A tar consists of blocks of so many bytes, and ends with two of zeros.
+/// Size of a tar block, in bytes. An archive ends with two blocks of zeros.
 const BLOCK: usize = 512;
-/// Bytes that are given on at once.
-const PIECE_BYTES: usize = 512 << 10;
+/// Maximum size of one chunk of the archive stream, in bytes.
+const CHUNK_BYTES: usize = 512 << 10;
 
-/// A backup of this state, with the contents that it names.
+/// Creates a backup of `state`, including the blobs that it refers to.
 ///
 /// # Errors
-/// `internal` when the state cannot be written as JSON.
+///
+/// Returns `internal` if the state cannot be serialized.
 pub fn write(
     sealer: Arc<dyn Sealer>,
     meta: &BackupMeta,
@@ -53,11 +54,11 @@ pub fn write(
         contents,
         left: named(state).into_iter(),
         ready: (begin, 0),
-        is_over: false,
+        is_finished: false,
     }))
 }
 
-/// The names under which the records of one backup are sealed.
+/// The names under which the records of one backup are encrypted.
 struct RecordNames(String);
 
 impl RecordNames {
@@ -73,7 +74,9 @@ impl RecordNames {
 fn member(name: &str, bytes: &[u8]) -> Vec<u8> {
     let mut header = Header::new_ustar();
     header.set_entry_type(EntryType::Regular);
-    header.set_path(name).expect("the names are short");
+    header
+        .set_path(name)
+        .expect("record names fit in a tar header");
     header.set_mode(0o600);
     header.set_size(bytes.len() as u64);
     header.set_cksum();
@@ -86,18 +89,18 @@ struct BackupWriter {
     sealer: Arc<dyn Sealer>,
     names: RecordNames,
     contents: Arc<dyn BlobStore>,
-    /// The hashes of those that are yet to come.
+    /// Hashes of the blobs that have not been written yet.
     left: btree_set::IntoIter<String>,
-    /// What was made last, and how much of it was given on.
+    /// The current output buffer, and the number of its bytes already returned.
     ready: (Vec<u8>, usize),
-    is_over: bool,
+    is_finished: bool,
 }
 
 #[async_trait]
 impl Archive for BackupWriter {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        if self.ready.1 == self.ready.0.len() && !self.is_over {
-            let made = match self.left.next() {
+        if self.ready.1 == self.ready.0.len() && !self.is_finished {
+            let buffer = match self.left.next() {
                 Some(hash) => match read_blob(&*self.contents, &hash).await {
                     Ok(bytes) => {
                         let name = format!("{CONTENTS}{hash}");
@@ -105,35 +108,39 @@ impl Archive for BackupWriter {
                         member(&name, &sealed)
                     }
                     Err(reason) => {
-                        self.is_over = true;
+                        self.is_finished = true;
                         return Some(Err(reason.to_string()));
                     }
                 },
                 None => {
-                    self.is_over = true;
+                    self.is_finished = true;
                     vec![0; 2 * BLOCK]
                 }
             };
-            self.ready = (made, 0);
+            self.ready = (buffer, 0);
         }
-        let (made, given) = &mut self.ready;
-        let piece = made[*given..].chunks(PIECE_BYTES).next()?.to_vec();
-        *given += piece.len();
-        Some(Ok(piece))
+        let (buffer, offset) = &mut self.ready;
+        let chunk = buffer[*offset..].chunks(CHUNK_BYTES).next()?.to_vec();
+        *offset += chunk.len();
+        Some(Ok(chunk))
     }
 }
 
 async fn read_blob(blobs: &dyn BlobStore, hash: &str) -> io::Result<Vec<u8>> {
-    let deleted = || io::Error::other(format!("content {hash} was deleted meanwhile: try again"));
+    let deleted = || {
+        io::Error::other(format!(
+            "blob {hash} was deleted during the backup: try again"
+        ))
+    };
     blobs.get(hash).await?.ok_or_else(deleted)
 }
 
-/// A backup of which every record was opened.
+/// A backup whose records have all been verified.
 pub struct Backup {
     pub meta: BackupMeta,
     pub state: ClusterState,
     records: Records,
-    /// Where the content of each hash is.
+    /// The location of each blob in the file, by hash.
     contents: BTreeMap<String, ByteRange>,
 }
 
@@ -143,7 +150,7 @@ struct Records {
     names: RecordNames,
 }
 
-/// Bytes of the file.
+/// A range of bytes in the backup file.
 #[derive(Clone, Copy)]
 struct ByteRange {
     begin: u64,
@@ -151,13 +158,14 @@ struct ByteRange {
 }
 
 impl Backup {
-    /// Reads and checks all of it; writes nothing.
+    /// Reads and verifies the entire backup without writing anything.
     ///
     /// # Errors
-    /// `backup_invalid`.
+    ///
+    /// Returns `backup_invalid` if the file is not a backup, is incomplete or cannot be decrypted.
     pub fn open(mut file: Box<dyn BackupFile>, sealer: Arc<dyn Sealer>) -> Result<Self, Error> {
-        let mut places = places(&mut file).map_err(|_| not_a_backup())?;
-        let json = places.remove(META).ok_or_else(not_a_backup)?;
+        let mut ranges = ranges(&mut file).map_err(|_| not_a_backup())?;
+        let json = ranges.remove(META).ok_or_else(not_a_backup)?;
         let json = read(&mut file, json)?;
         let meta: BackupMeta = serde_json::from_slice(&json).map_err(|_| not_a_backup())?;
         meta.check_format()?;
@@ -167,17 +175,19 @@ impl Backup {
             sealer,
             names,
         };
-        let snapshot = places.remove(SNAPSHOT).ok_or_else(cut_off)?;
+        let snapshot = ranges.remove(SNAPSHOT).ok_or_else(truncated)?;
         let snapshot = records.open(SNAPSHOT, snapshot)?;
         let state: ClusterState = serde_json::from_slice(&snapshot).map_err(|error| {
             let version = &meta.version;
-            let message = format!("use JACO {version}, which made the backup: {error}");
+            let message = format!(
+                "backup was made by JACO {version}; restore it with that version ({error})"
+            );
             Error::new(ErrorCode::BackupInvalid, message)
         })?;
         let mut contents = BTreeMap::new();
         for hash in named(&state) {
-            let place = places.remove(&format!("{CONTENTS}{hash}"));
-            contents.insert(hash, place.ok_or_else(cut_off)?);
+            let range = ranges.remove(&format!("{CONTENTS}{hash}"));
+            contents.insert(hash, range.ok_or_else(truncated)?);
         }
         let backup = Self {
             meta,
@@ -191,64 +201,66 @@ impl Backup {
         Ok(backup)
     }
 
-    /// The hashes of the contents in it.
+    /// Returns the hashes of the blobs in the backup.
     pub fn hashes(&self) -> impl Iterator<Item = &str> {
         self.contents.keys().map(String::as_str)
     }
 
-    /// The bytes of a content.
+    /// Returns the decrypted bytes of a blob.
     ///
     /// # Errors
-    /// `backup_invalid`, also when it is not in there.
+    ///
+    /// Returns `backup_invalid` if the blob is missing or cannot be decrypted.
     pub fn content(&self, hash: &str) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let place = self.contents.get(hash).ok_or_else(cut_off)?;
-        self.records.open(&format!("{CONTENTS}{hash}"), *place)
+        let range = self.contents.get(hash).ok_or_else(truncated)?;
+        self.records.open(&format!("{CONTENTS}{hash}"), *range)
     }
 }
 
 impl Records {
-    fn open(&self, record: &str, place: ByteRange) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let sealed = read(&mut *self.file.lock(), place)?;
+    fn open(&self, record: &str, range: ByteRange) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let sealed = read(&mut *self.file.lock(), range)?;
         let opened = self.sealer.open(&self.names.of_record(record), &sealed);
         opened.map(Zeroizing::new).map_err(|_| {
-            let message = "the backup is sealed with another state key, or was changed";
+            let message =
+                "the backup was encrypted with a different state key, or has been modified";
             Error::new(ErrorCode::BackupInvalid, message).with("record", record)
         })
     }
 }
 
-/// Where each file of an archive begins.
-fn places(file: &mut dyn BackupFile) -> io::Result<BTreeMap<String, ByteRange>> {
-    let mut places = BTreeMap::new();
+/// Returns the location of each file in a tar archive.
+fn ranges(file: &mut dyn BackupFile) -> io::Result<BTreeMap<String, ByteRange>> {
+    let mut ranges = BTreeMap::new();
     for entry in tar::Archive::new(file).entries_with_seek()? {
         let entry = entry?;
         let name = entry.path()?.to_string_lossy().into_owned();
         let (begin, size) = (entry.raw_file_position(), entry.size());
-        places.insert(name, ByteRange { begin, size });
+        ranges.insert(name, ByteRange { begin, size });
     }
-    Ok(places)
+    Ok(ranges)
 }
 
-fn read(file: &mut dyn BackupFile, place: ByteRange) -> Result<Vec<u8>, Error> {
+fn read(file: &mut dyn BackupFile, range: ByteRange) -> Result<Vec<u8>, Error> {
     let length = file.seek(SeekFrom::End(0)).map_err(Error::internal)?;
-    // The size is whatever somebody wrote into the archive.
-    if place.begin.saturating_add(place.size) > length {
-        return Err(cut_off());
+    // The size comes from the archive and is untrusted.
+    if range.begin.saturating_add(range.size) > length {
+        return Err(truncated());
     }
-    let mut bytes = vec![0; usize::try_from(place.size).map_err(Error::internal)?];
-    file.seek(SeekFrom::Start(place.begin))
+    let mut bytes = vec![0; usize::try_from(range.size).map_err(Error::internal)?];
+    file.seek(SeekFrom::Start(range.begin))
         .map_err(Error::internal)?;
     file.read_exact(&mut bytes).map_err(Error::internal)?;
     Ok(bytes)
 }
 
 fn not_a_backup() -> Error {
-    let message = "this is not a backup of a cluster; `jaco backup` makes one";
+    let message = "this file is not a cluster backup; create one with `jaco backup`";
     Error::new(ErrorCode::BackupInvalid, message)
 }
 
-fn cut_off() -> Error {
-    Error::new(ErrorCode::BackupInvalid, "a part of the backup is missing")
+fn truncated() -> Error {
+    Error::new(ErrorCode::BackupInvalid, "the backup is incomplete")
 }
 
 #[cfg(test)]
@@ -291,8 +303,8 @@ mod tests {
         }
         let mut archive = write(sealer, &meta, state, blobs).unwrap();
         let mut bytes = Vec::new();
-        while let Some(piece) = block_on(archive.next()) {
-            bytes.extend(piece.unwrap());
+        while let Some(chunk) = block_on(archive.next()) {
+            bytes.extend(chunk.unwrap());
         }
         bytes
     }
@@ -313,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_holds_everything_and_shows_nothing() {
+    fn backup_contains_all_state_encrypted() {
         let state = state();
         let bytes = backup(&state);
         holds(&open(&bytes, 7).unwrap(), &state);
@@ -328,7 +340,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_changed_backup_is_refused_or_the_same(
+        fn modified_backup_is_rejected_or_unaffected(
             at in any::<prop::sample::Index>(),
             flip in 1..=255u8,
             is_cut in any::<bool>(),
@@ -349,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_another_backup_do_not_open() {
+    fn records_from_another_backup_are_rejected() {
         let mut state = state();
         let older = backup(&state);
         state.index += 1;

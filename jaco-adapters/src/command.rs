@@ -1,10 +1,10 @@
-//! Starting the host's administration programs.
+//! Runs the host's system administration programs.
 
 use std::path::{Path, PathBuf};
 
 use tokio::process::Command;
 
-/// Where they are. Daemons are often started without the `sbin` folders in their search path.
+/// Directories to search. Daemons often start without the `sbin` directories in their `PATH`.
 const FOLDERS: [&str; 6] = [
     "/usr/local/sbin",
     "/usr/sbin",
@@ -16,8 +16,8 @@ const FOLDERS: [&str; 6] = [
 
 /// Returns a command for a program such as `nft`.
 ///
-/// It has the full path, because with a search path of its own a command is started by copying the
-/// whole process, which takes long for a large daemon.
+/// Uses the full path, because a command with a custom `PATH` is spawned by forking the process,
+/// which is slow for a large daemon.
 pub(crate) fn command(name: &str) -> Command {
     let paths = FOLDERS.iter().map(|folder| Path::new(folder).join(name));
     let mut programs = paths.filter(|path| path.is_file());

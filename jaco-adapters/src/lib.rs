@@ -1,9 +1,9 @@
-//! The adapters of JACO: one module per technology, behind the ports of `jaco-core`.
+//! JACO's adapters: one module per technology, behind the ports of `jaco-core`.
 //!
 //! No adapter depends on another. They share three modules, which depend on no adapter:
 //! [`transport`] (TLS, HTTP, generated messages), [`system`] (clock, randomness) and `command`.
 //!
-//! Nodes run on Linux. Other systems get only the adapters of the command line.
+//! Nodes run on Linux. On other systems, only the adapters that the CLI needs are built.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 
 #[cfg(target_os = "linux")]

@@ -1,4 +1,4 @@
-//! Sends mail over SMTP.
+//! Sends email over SMTP.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use jaco_core::ports::mailer::Mail;
 use lettre::message::header::ContentType;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 
-/// For each step of the conversation.
+/// Timeout of each step of the SMTP exchange.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client that connects for each mail: there are few.
+/// An SMTP client that opens a new connection for each message, since messages are rare.
 pub struct SmtpMailer;
 
 #[async_trait]
@@ -21,16 +21,16 @@ impl Mailer for SmtpMailer {
     }
 }
 
-/// The reason why a mail was not delivered.
+/// The reason why an email was not delivered.
 #[derive(Debug, thiserror::Error)]
 enum MailError {
-    #[error("its address names no mail server")]
+    #[error("the URL has no valid mail server")]
     InvalidServer,
-    #[error("{0} is not a mail address")]
+    #[error("{0} is not an email address")]
     InvalidAddress(String),
     #[error(transparent)]
     Message(#[from] lettre::error::Error),
-    #[error("no answer")]
+    #[error("no response from the mail server")]
     Timeout,
     #[error(transparent)]
     Smtp(#[from] lettre::transport::smtp::Error),

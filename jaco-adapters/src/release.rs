@@ -1,4 +1,4 @@
-//! Downloads of releases: HTTP, and signatures of minisign.
+//! Downloads release files over HTTP and verifies minisign signatures.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use minisign_verify::{PublicKey, Signature};
 
 use crate::transport::web;
 
-/// How long a server may say nothing.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Places that host releases send to other places.
+/// Maximum time to wait for more data from the server.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of redirects. Release hosts commonly redirect to a download server.
 const MAX_REDIRECTS: usize = 5;
 
 /// The reason why a download failed. The messages omit the name of the file.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    #[error("no URL")]
+    #[error("invalid URL")]
     InvalidUrl,
     #[error(transparent)]
     Request(#[from] http::Error),
@@ -28,14 +28,14 @@ pub enum FetchError {
     Status(http::StatusCode),
     #[error("too many redirects")]
     TooManyRedirects,
-    #[error("it is larger than {max_bytes} bytes")]
+    #[error("file exceeds {max_bytes} bytes")]
     TooLarge { max_bytes: usize },
 }
 
 /// The reason why a signature was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum SignatureError {
-    #[error("the public key is damaged")]
+    #[error("the public key is malformed")]
     InvalidKey,
     #[error(transparent)]
     NotText(#[from] std::str::Utf8Error),
@@ -43,16 +43,17 @@ pub enum SignatureError {
     Invalid(#[from] minisign_verify::Error),
 }
 
-/// Fetches a file of at most so many bytes. Neither server nor way there are trusted.
+/// Downloads a file of at most `max_bytes`. The server and the transport are untrusted.
 ///
 /// # Errors
-/// [`FetchError`].
+///
+/// Fails if the URL is invalid, the request fails or the file is too large.
 pub async fn fetch(url: &str, max_bytes: usize) -> Result<Vec<u8>, FetchError> {
-    let client: web::WebClient = web::client(SILENCE_TIMEOUT);
+    let client: web::WebClient = web::client(IDLE_TIMEOUT);
     let mut uri: Uri = url.parse().map_err(|_| FetchError::InvalidUrl)?;
     for _ in 0..=MAX_REDIRECTS {
         let request = Request::get(uri.clone()).body(Full::default())?;
-        let answer = web::timely(SILENCE_TIMEOUT, client.request(request)).await?;
+        let answer = web::with_timeout(IDLE_TIMEOUT, client.request(request)).await?;
         if answer.status().is_success() {
             return read(answer.into_body(), max_bytes).await;
         }
@@ -61,7 +62,7 @@ pub async fn fetch(url: &str, max_bytes: usize) -> Result<Vec<u8>, FetchError> {
             .get(LOCATION)
             .filter(|_| answer.status().is_redirection());
         let next = location.and_then(|next| next.to_str().ok()?.parse::<Uri>().ok());
-        // A relative one would be of the server's own pages, which have no releases.
+        // Follow only absolute redirects. A relative one would point to a web page, not a release.
         let next = next.filter(|next| next.authority().is_some());
         uri = next.ok_or(FetchError::Status(answer.status()))?;
     }
@@ -71,7 +72,7 @@ pub async fn fetch(url: &str, max_bytes: usize) -> Result<Vec<u8>, FetchError> {
 async fn read(mut body: Incoming, max_bytes: usize) -> Result<Vec<u8>, FetchError> {
     let mut read = Vec::new();
     while let Some(frame) =
-        web::timely(SILENCE_TIMEOUT, async { body.frame().await.transpose() }).await?
+        web::with_timeout(IDLE_TIMEOUT, async { body.frame().await.transpose() }).await?
     {
         let data = frame.into_data().unwrap_or_default();
         if read.len() + data.len() > max_bytes {
@@ -82,10 +83,11 @@ async fn read(mut body: Incoming, max_bytes: usize) -> Result<Vec<u8>, FetchErro
     Ok(read)
 }
 
-/// Whether a signature of minisign is that of `bytes` by a public key, base64.
+/// Verifies a minisign signature of `bytes` with a base64-encoded public key.
 ///
 /// # Errors
-/// [`SignatureError`].
+///
+/// Fails if the key or the signature is malformed, or the signature does not match.
 pub fn verify(key: &str, bytes: &[u8], signature: &[u8]) -> Result<(), SignatureError> {
     let key = PublicKey::from_base64(key).map_err(|_| SignatureError::InvalidKey)?;
     let signature = std::str::from_utf8(signature)?;

@@ -1,4 +1,4 @@
-//! Posts messages over HTTP and HTTPS.
+//! Posts notifications to webhooks over HTTP and HTTPS.
 
 use std::time::Duration;
 
@@ -12,15 +12,16 @@ use jaco_core::ports::webhook::WebhookReply;
 
 use crate::transport::web;
 
-/// For connecting, and for the whole answer.
+/// Timeout for connecting, and for the complete response.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Of an answer. Longer ones are pages for people.
+/// Maximum size of a response body, in bytes. Longer bodies are usually HTML pages.
 const MAX_TEXT_BYTES: usize = 1_024;
 
-/// Some services reject requests without one.
+/// The `User-Agent` header. Some services reject requests without one.
 const AGENT: &str = concat!("jaco/", env!("CARGO_PKG_VERSION"));
 
-/// An HTTP client that is made for each message: there are few, and the host's CAs may change.
+/// A webhook sender that creates a new HTTP client for each message. Messages are rare, and the
+/// system's CAs may change.
 pub struct HttpWebhook;
 
 #[async_trait]
@@ -30,14 +31,14 @@ impl Webhook for HttpWebhook {
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, AGENT);
         let request = request.body(Full::new(Bytes::from(json)));
-        let request = request.map_err(|_| "its address is not a URL".to_owned())?;
+        let request = request.map_err(|_| "the webhook URL is invalid".to_owned())?;
         let client: web::WebClient = web::client(TIMEOUT);
-        let answer = web::timely(TIMEOUT, client.request(request))
+        let answer = web::with_timeout(TIMEOUT, client.request(request))
             .await
             .map_err(|error| error.to_string())?;
         let status = answer.status().as_u16();
-        // What it said is of use, and its status is enough.
-        let body = web::whole(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES).await;
+        // The body is only informative, so ignore errors in reading it.
+        let body = web::read_body(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES).await;
         let text = String::from_utf8(body.unwrap_or_default().to_vec()).unwrap_or_default();
         Ok(WebhookReply { status, text })
     }

@@ -1,4 +1,4 @@
-//! Orders from a real CA: Pebble on loopback, which here takes every challenge as answered.
+//! Tests ordering from a real CA: Pebble on loopback, configured to treat every challenge as valid.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use jaco_testkit::contract::certificate_authority::{World, suite};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 
-/// Ends with the test.
+/// A Pebble process that is killed on drop.
 struct Pebble {
     child: Child,
     directory: String,
@@ -27,13 +27,13 @@ const KID: &str = "kid-1";
 const HMAC_KEY: &str = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W";
 
 impl Pebble {
-    /// Forgets accounts and orders when it ends.
+    /// Starts Pebble. It keeps accounts and orders only in memory.
     fn start(dir: &Path, port: u16) -> Self {
-        Self::wanting(dir, port, false)
+        Self::start_with(dir, port, false)
     }
 
-    /// With `is_bound`, it takes accounts of its customers only.
-    fn wanting(dir: &Path, port: u16, is_bound: bool) -> Self {
+    /// Starts Pebble. If `is_bound` is set, it requires external account binding.
+    fn start_with(dir: &Path, port: u16, is_bound: bool) -> Self {
         let config = serde_json::json!({ "pebble": {
             "listenAddress": format!("127.0.0.1:{port}"),
             "certificate": dir.join("cert.pem"),
@@ -70,7 +70,7 @@ impl Drop for Pebble {
     }
 }
 
-/// Writes Pebble's own certificate and the root that it is of.
+/// Writes Pebble's TLS certificate and the root that issued it.
 fn make_certificates(dir: &Path) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
@@ -95,20 +95,20 @@ fn free_port() -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_are_bound_to_that_of_a_customer() {
+async fn external_account_binding_is_used() {
     let dir = TempDir::new().unwrap();
     make_certificates(dir.path());
     let authority = || {
         let lookup = Arc::new(UpstreamLookup::new(Vec::new(), Duration::from_secs(1)));
         AcmeAuthority::new(Some(&dir.path().join("root.pem")), lookup).unwrap()
     };
-    let pebble = Pebble::wanting(dir.path(), free_port(), true);
+    let pebble = Pebble::start_with(dir.path(), free_port(), true);
     let account = AccountKey {
         directory: pebble.directory.clone(),
         contact: None,
     };
     assert!(authority().register(&account).await.is_err());
-    // As some CAs write the key.
+    // Some CAs issue the key in padded standard base64.
     let padded = format!("{}==", HMAC_KEY.replace('-', "+").replace('_', "/"));
     let bound = authority().bound_to(KID, &padded).unwrap();
     bound.register(&account).await.unwrap();
@@ -116,10 +116,10 @@ async fn accounts_are_bound_to_that_of_a_customer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_authority_keeps_the_contract() {
+async fn authority_satisfies_contract() {
     let dir = TempDir::new().unwrap();
     make_certificates(dir.path());
-    // Names are looked up as the host does, where no resolver is given.
+    // Without upstream resolvers, names are resolved by the system resolver.
     let lookup = Arc::new(UpstreamLookup::new(Vec::new(), Duration::from_secs(1)));
     let root = dir.path().join("root.pem");
     let authority = AcmeAuthority::new(Some(&root), lookup).unwrap();
@@ -129,13 +129,13 @@ async fn the_authority_keeps_the_contract() {
         directory: forgetful.directory.clone(),
         contact: None,
     };
-    let strange = authority.register(&account).await.unwrap();
+    let unknown_credentials = authority.register(&account).await.unwrap();
     drop(forgetful);
     let pebble = Pebble::start(dir.path(), port);
     let world = World {
         directory: pebble.directory.clone(),
         nowhere: format!("https://localhost:{}/dir", free_port()),
-        strange,
+        unknown_credentials,
     };
     suite(&authority, &world).await;
 }

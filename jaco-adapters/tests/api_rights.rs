@@ -1,5 +1,5 @@
-//! The role matrix: every call of the API by everybody who may try it, from the table that the
-//! documentation is made of.
+//! The role matrix: tries every API call with every kind of caller, based on the table from which
+//! the documentation is generated.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use http_body_util::{BodyExt, Full};
 use jaco_adapters::api::client::messages as proto;
-use jaco_adapters::api::server::{ApiGate, Authentication, MANIFEST_TURNS, routes};
+use jaco_adapters::api::server::{ApiGate, Authentication, MANIFEST_PERMITS, routes};
 use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming::Connection;
 use jaco_core::access::rpc::{Need, RPCS, Rpc};
@@ -43,7 +43,7 @@ fn daemon() -> Arc<Daemon> {
     }
     cluster.settle();
     let mut state = cluster.state;
-    // Real clocks are compared with this one.
+    // The state's clock is compared with the real clock, so it must be plausible.
     state.clock = Timestamp(state.clock.0.max(1_700_000_000_000));
     let mut write = |command: Command| {
         let proposal = Proposal {
@@ -91,7 +91,7 @@ fn tokens() -> Vec<(&'static str, Rights, Option<Duration>)> {
     ]
 }
 
-/// A request about the deployment that the scoped token is not for.
+/// Builds a request for a deployment that the scoped token does not cover.
 fn request(rpc: &Rpc) -> Vec<u8> {
     let name = || "other".to_owned();
     let hush = || "hush".to_owned();
@@ -181,14 +181,14 @@ fn request(rpc: &Rpc) -> Vec<u8> {
     }
 }
 
-/// The code of what came back, or what was told.
+/// Performs a call and returns the response body or the error code.
 async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<String, ErrorCode> {
-    let entrance = match who {
+    let auth_mode = match who {
         Some("socket") => Authentication::Local,
         _ => Authentication::Remote,
     };
     let plane = || Arc::clone(daemon) as Arc<dyn ControlPlane>;
-    let service = Gated(ApiGate::new(plane(), entrance)).layer(routes(plane()));
+    let service = Gated(ApiGate::new(plane(), auth_mode)).layer(routes(plane()));
     let body = framed(request(rpc));
     let mut request = http::Request::post(format!("http://daemon/jaco.v1.{}", rpc.path))
         .header("content-type", "application/grpc")
@@ -203,19 +203,19 @@ async fn call(daemon: &Arc<Daemon>, who: Option<&str>, rpc: &Rpc) -> Result<Stri
     });
     let answer = service.oneshot(request).await.unwrap();
     let (head, mut body) = answer.into_parts();
-    let mut told = String::new();
+    let mut output = String::new();
     let mut trailers = head.headers;
     while let Ok(Some(Ok(frame))) =
         tokio::time::timeout(Duration::from_millis(200), body.frame()).await
     {
         match frame.into_data() {
-            Ok(data) => told.push_str(&String::from_utf8_lossy(&data)),
+            Ok(data) => output.push_str(&String::from_utf8_lossy(&data)),
             Err(frame) => trailers.extend(frame.into_trailers().unwrap_or_default()),
         }
     }
     let status = tonic::Status::from_header_map(&trailers);
     match status.filter(|status| status.code() != tonic::Code::Ok) {
-        None => Ok(told),
+        None => Ok(output),
         Some(status) => Err(error_in(&status).code),
     }
 }
@@ -239,14 +239,14 @@ const REFUSALS: [ErrorCode; 3] = [
 ];
 
 #[tokio::test]
-async fn every_call_takes_whom_its_row_takes_and_nobody_else() {
+async fn every_rpc_enforces_its_role() {
     let roles = HashMap::from([
         ("read", Role::Read),
         ("deploy", Role::Deploy),
         ("scoped", Role::Deploy),
         ("admin", Role::Admin),
     ]);
-    let everybody = [
+    let callers = [
         None,
         Some("unknown"),
         Some("read"),
@@ -258,7 +258,7 @@ async fn every_call_takes_whom_its_row_takes_and_nobody_else() {
         Some("socket"),
     ];
     for rpc in RPCS {
-        for who in everybody {
+        for who in callers {
             let daemon = daemon();
             let got = call(&daemon, who, rpc).await;
             let refusal = got.as_ref().err().copied();
@@ -270,17 +270,17 @@ async fn every_call_takes_whom_its_row_takes_and_nobody_else() {
                 (Some("revoked" | "expired"), _) => Some(ErrorCode::TokenRevoked),
                 (Some(name), Need::Role(role)) => {
                     let is_let = roles[name] >= role;
-                    // What else it takes, the row says.
+                    // These calls have requirements beyond their role.
                     let is_revoking = rpc.path == "Token/Revoke" && name != "admin";
                     let is_for_all = matches!(rpc.path, "File/Set" | "File/Remove");
                     let is_bound = is_for_all && name == "scoped";
                     (!is_let || is_revoking || is_bound).then_some(ErrorCode::PermissionDenied)
                 }
             };
-            // What a token is not bound to does not exist for it, or is refused.
+            // Deployments outside a token's scope are either invisible or rejected.
             if who == Some("scoped") && rpc.is_scoped && expected.is_none() {
                 match got {
-                    Ok(told) => assert!(!told.contains("other"), "{rpc:?}: {told}"),
+                    Ok(output) => assert!(!output.contains("other"), "{rpc:?}: {output}"),
                     Err(code) => assert!(
                         code == ErrorCode::PermissionDenied
                             || code == ErrorCode::DeploymentNotFound,
@@ -289,7 +289,7 @@ async fn every_call_takes_whom_its_row_takes_and_nobody_else() {
                 }
                 continue;
             }
-            // To look at secrets takes more than to look.
+            // Showing secrets requires more than the read role.
             let is_secret = rpc.path == "Deploy/Get" && who == Some("read");
             let expected = if is_secret {
                 Some(ErrorCode::PermissionDenied)
@@ -302,7 +302,7 @@ async fn every_call_takes_whom_its_row_takes_and_nobody_else() {
 }
 
 #[test]
-fn every_call_of_the_interface_has_a_row() {
+fn every_rpc_has_a_rights_row() {
     let text = include_str!("../src/api/proto/jaco/v1/jaco.proto");
     let mut service = "";
     let mut calls = BTreeSet::new();
@@ -321,10 +321,10 @@ fn every_call_of_the_interface_has_a_row() {
 }
 
 #[tokio::test]
-async fn failed_logins_are_told_once_and_secrets_shown_are_told_first() {
+async fn failed_logins_and_secret_reads_are_audited() {
     let daemon = daemon();
     let find = |path: &str| RPCS.iter().find(|rpc| rpc.path == path).unwrap();
-    // One gate counts; each call here makes a new one, so each tells once.
+    // Failures are counted per gate. Each call here creates a new gate, so each is reported once.
     assert!(
         call(&daemon, Some("unknown"), find("Deploy/Status"))
             .await
@@ -343,7 +343,7 @@ async fn failed_logins_are_told_once_and_secrets_shown_are_told_first() {
 }
 
 #[tokio::test]
-async fn a_stranger_is_refused_before_its_body_is_read() {
+async fn unauthenticated_request_is_rejected_before_its_body() {
     let daemon = daemon();
     let plane = || Arc::clone(&daemon) as Arc<dyn ControlPlane>;
     let service = Gated(ApiGate::new(plane(), Authentication::Remote)).layer(routes(plane()));
@@ -354,7 +354,9 @@ async fn a_stranger_is_refused_before_its_body_is_read() {
         .body(body)
         .unwrap();
     let answer = tokio::time::timeout(Duration::from_secs(5), service.oneshot(request)).await;
-    let answer = answer.expect("it does not wait for the body").unwrap();
+    let answer = answer
+        .expect("the gate does not wait for the body")
+        .unwrap();
     let status = tonic::Status::from_header_map(answer.headers()).unwrap();
     assert_eq!(status.code(), tonic::Code::Unauthenticated);
 }
@@ -370,7 +372,7 @@ async fn image_push_and_prune_are_audited() {
         ("Deploy/PushImage", "image_push"),
         ("Cluster/PruneImages", "image_prune"),
     ] {
-        // The event comes first, whatever the outcome.
+        // The event is recorded first, regardless of the outcome.
         let _ = call(&daemon, Some("admin"), rpc(path)).await;
         let state = daemon.state(false).await.unwrap();
         let event = state.audit.last().unwrap();
@@ -387,7 +389,7 @@ async fn waiting_plans_are_bounded_and_do_not_block_status() {
     for _ in 0..MAX_THREADS {
         let (started, has_started) = oneshot::channel();
         let (release, released) = oneshot::channel::<()>();
-        tokio::spawn(MANIFEST_TURNS.run(move || {
+        tokio::spawn(MANIFEST_PERMITS.run(move || {
             started.send(()).unwrap();
             Ok(released.blocking_recv())
         }));

@@ -1,4 +1,5 @@
-//! Where scheduled backups are kept: only what is whole has a name, and nothing leads elsewhere.
+//! Tests of the backup stores: only complete archives get their final name, and symlinks are not
+//! followed.
 
 use std::fs;
 use std::io::Read;
@@ -15,19 +16,19 @@ use jaco_core::ports::{BackupStore, BackupStoreError};
 use crate::store;
 use crate::store::USER;
 
-/// An archive of these pieces, the last of which may be an error.
-struct Pieces(Vec<Result<Vec<u8>, String>>);
+/// An archive made of these chunks, the last of which may be an error.
+struct ChunkList(Vec<Result<Vec<u8>, String>>);
 
 #[async_trait]
-impl Archive for Pieces {
+impl Archive for ChunkList {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         (!self.0.is_empty()).then(|| self.0.remove(0))
     }
 }
 
-fn whole(text: &str) -> Box<dyn Archive> {
-    let pieces = text.as_bytes().chunks(3).map(|piece| Ok(piece.to_vec()));
-    Box::new(Pieces(pieces.collect()))
+fn archive_of(text: &str) -> Box<dyn Archive> {
+    let chunks = text.as_bytes().chunks(3).map(|chunk| Ok(chunk.to_vec()));
+    Box::new(ChunkList(chunks.collect()))
 }
 
 async fn read(store: &dyn BackupStore, name: &str) -> Result<String, BackupStoreError> {
@@ -36,15 +37,21 @@ async fn read(store: &dyn BackupStore, name: &str) -> Result<String, BackupStore
     Ok(text)
 }
 
-/// What every store does.
-async fn keeps_only_what_is_whole(store: &dyn BackupStore) {
-    assert_eq!(store.put("a.backup", whole("first one")).await.unwrap(), 9);
+/// Checks the behaviour that every store must have.
+async fn publishes_only_complete_archives(store: &dyn BackupStore) {
+    assert_eq!(
+        store
+            .put("a.backup", archive_of("first one"))
+            .await
+            .unwrap(),
+        9
+    );
     assert_eq!(read(store, "a.backup").await.unwrap(), "first one");
     store.keep("a.backup").await.unwrap();
-    store.put("b.backup", whole("second")).await.unwrap();
+    store.put("b.backup", archive_of("second")).await.unwrap();
     store.keep("b.backup").await.unwrap();
     let broken = vec![Ok(b"thi".to_vec()), Err("a member is lost".to_owned())];
-    let refused = store.put("c.backup", Box::new(Pieces(broken))).await;
+    let refused = store.put("c.backup", Box::new(ChunkList(broken))).await;
     assert!(
         refused
             .unwrap_err()
@@ -62,12 +69,12 @@ async fn keeps_only_what_is_whole(store: &dyn BackupStore) {
 }
 
 #[tokio::test]
-async fn a_directory_keeps_only_what_is_whole_and_shows_it_to_nobody() {
+async fn directory_store_publishes_complete_private_files() {
     let place = tempfile::tempdir().unwrap();
     let path = place.path().join("backups");
     let store = Directory::new(&path);
-    keeps_only_what_is_whole(&store).await;
-    store.put("c.backup", whole("third")).await.unwrap();
+    publishes_only_complete_archives(&store).await;
+    store.put("c.backup", archive_of("third")).await.unwrap();
     let mut names = store.names().await.unwrap();
     names.sort();
     assert_eq!(names, ["b.backup", "c.backup.partial"]);
@@ -78,17 +85,17 @@ async fn a_directory_keeps_only_what_is_whole_and_shows_it_to_nobody() {
 }
 
 #[tokio::test]
-async fn a_directory_of_backups_follows_no_link() {
+async fn directory_store_does_not_follow_symlinks() {
     let place = tempfile::tempdir().unwrap();
     let at = |name: &str| place.path().join(name);
     fs::create_dir(at("real")).unwrap();
     symlink(at("real"), at("link")).unwrap();
-    let refused = Directory::new(at("link")).put("a", whole("x")).await;
+    let refused = Directory::new(at("link")).put("a", archive_of("x")).await;
     assert!(refused.unwrap_err().to_string().contains("not a directory"));
     let unmounted = Directory::new(at("disk/backups"))
-        .put("a", whole("x"))
+        .put("a", archive_of("x"))
         .await;
-    assert!(unmounted.is_err(), "it would fill the wrong disk");
+    assert!(unmounted.is_err(), "a missing parent must not be created");
 
     let store = Directory::new(at("real"));
     fs::write(at("victim"), "untouched").unwrap();
@@ -97,7 +104,7 @@ async fn a_directory_of_backups_follows_no_link() {
     }
     assert!(store.names().await.unwrap().is_empty());
     assert!(store.get("a").await.is_err());
-    store.put("a", whole("new")).await.unwrap();
+    store.put("a", archive_of("new")).await.unwrap();
     assert_eq!(read(&store, "a").await.unwrap(), "new");
     store.keep("a").await.unwrap();
     assert_eq!(fs::read_to_string(at("victim")).unwrap(), "untouched");
@@ -116,7 +123,7 @@ fn bucket(address: SocketAddr, folder: &str) -> Bucket {
 }
 
 #[tokio::test]
-async fn a_store_that_checks_signatures_keeps_only_what_is_whole() {
+async fn s3_store_publishes_only_complete_objects() {
     let place = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -124,20 +131,24 @@ async fn a_store_that_checks_signatures_keeps_only_what_is_whole() {
     let scratch = tempfile::tempdir().unwrap();
     for folder in ["", "clusters/shop"] {
         let store = ObjectStore::new(&bucket(address, folder), USER.1, scratch.path()).unwrap();
-        keeps_only_what_is_whole(&store).await;
+        publishes_only_complete_archives(&store).await;
     }
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
 
     let wrong = ObjectStore::new(&bucket(address, ""), "battery-staple", scratch.path()).unwrap();
-    let refused = wrong.put("a", whole("x")).await.unwrap_err().to_string();
-    assert_eq!(refused, "it answers 403, SignatureDoesNotMatch");
+    let refused = wrong
+        .put("a", archive_of("x"))
+        .await
+        .unwrap_err()
+        .to_string();
+    assert_eq!(refused, "server returned 403 (SignatureDoesNotMatch)");
     let nowhere = Bucket {
         name: "another".to_owned(),
         ..bucket(address, "")
     };
     let nowhere = ObjectStore::new(&nowhere, USER.1, scratch.path()).unwrap();
     let refused = nowhere.names().await.unwrap_err().to_string();
-    assert_eq!(refused, "it answers 404, NoSuchBucket");
+    assert_eq!(refused, "server returned 404 (NoSuchBucket)");
 }
 
 #[tokio::test]
@@ -148,8 +159,8 @@ async fn store_cannot_return_more_than_was_written() {
     store::serve(listener, place.path());
     let open = || ObjectStore::new(&bucket, USER.1, scratch.path()).unwrap();
     let store = open();
-    store.put("a", whole("short")).await.unwrap();
-    open().put("a", whole("much longer")).await.unwrap();
+    store.put("a", archive_of("short")).await.unwrap();
+    open().put("a", archive_of("much longer")).await.unwrap();
     let refused = read(&store, "a").await.unwrap_err().to_string();
     assert!(refused.contains("more than the 5 bytes"), "{refused}");
 }

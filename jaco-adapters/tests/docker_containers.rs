@@ -1,4 +1,4 @@
-//! What a container of the Docker adapter finds inside, on a real engine. Needs root.
+//! Tests what the Docker adapter's containers see from inside, on a real engine. Needs root.
 
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use jaco_testkit::contract::container_runtime::request;
 use crate::docker::{Fixture, seconds};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_finds_inside_what_was_asked_for() {
+async fn container_spec_is_visible_inside_container() {
     let fixture = Fixture::new("inside");
     files_have_their_content_mode_and_owner(&fixture).await;
-    a_container_writes_copies_of_its_own(&fixture).await;
-    every_kind_of_mount_is_there(&fixture).await;
+    writable_files_are_copied(&fixture).await;
+    all_mount_kinds_work(&fixture).await;
     endpoints_have_their_fixed_addresses(&fixture).await;
-    the_host_network_is_that_of_the_host(&fixture).await;
-    the_process_gets_its_limits(&fixture).await;
+    host_network_is_shared(&fixture).await;
+    process_limits_are_applied(&fixture).await;
     health_is_seen(&fixture, Some(check("true")), Some(HealthStatus::Healthy)).await;
     health_is_seen(
         &fixture,
@@ -36,7 +36,7 @@ async fn a_container_finds_inside_what_was_asked_for() {
     )
     .await;
     health_is_seen(&fixture, Some(Healthcheck::Disabled), None).await;
-    nothing_is_left(&fixture);
+    assert_cleaned_up(&fixture);
 }
 
 async fn files_have_their_content_mode_and_owner(fixture: &Fixture) {
@@ -67,19 +67,19 @@ async fn files_have_their_content_mode_and_owner(fixture: &Fixture) {
     assert_eq!(fixture.exec("files", script), expected);
     let read_only = fixture.exec("files", "echo x > /etc/app/new || echo refused");
     assert!(read_only.ends_with("refused"), "{read_only}");
-    assert_eq!(fixture.laid_out(), ["files"]);
+    assert_eq!(fixture.replicas_with_files(), ["files"]);
     let folder = std::fs::metadata(fixture.files.path().join("files")).unwrap();
     assert_eq!(folder.permissions().mode() & 0o777, 0o700);
 
-    // A refused start does not take the files of the container that runs.
+    // A rejected start must not delete the files of the running container.
     let mut other = request.clone();
     other.labels.insert("jaco.generation".into(), "2".into());
     let refused = runtime.start(&other).await.unwrap_err().to_string();
     assert!(refused.contains("in use"), "{refused}");
     assert_eq!(fixture.exec("files", "cat /run/secrets/key"), "s3cret");
-    assert_eq!(fixture.laid_out(), ["files"]);
+    assert_eq!(fixture.replicas_with_files(), ["files"]);
     runtime.remove(&id).await.unwrap();
-    assert!(fixture.laid_out().is_empty());
+    assert!(fixture.replicas_with_files().is_empty());
 
     request.spec.mounts = vec![files(
         "/x",
@@ -87,17 +87,17 @@ async fn files_have_their_content_mode_and_owner(fixture: &Fixture) {
         &[file("../out", "a", 0o444, 0)],
     )];
     let refused = runtime.start(&request).await.unwrap_err().to_string();
-    assert!(refused.contains("leaves its folder"), "{refused}");
-    assert!(fixture.laid_out().is_empty());
+    assert!(refused.contains("escapes its directory"), "{refused}");
+    assert!(fixture.replicas_with_files().is_empty());
 }
 
-async fn a_container_writes_copies_of_its_own(fixture: &Fixture) {
+async fn writable_files_are_copied(fixture: &Fixture) {
     let mut request = request(&fixture.world(), "copies", &fixture.running());
     let tree = [
         file("a.conf", "a", 0o640, 0),
         file("sub/deep/run", "b", 0o755, 0),
     ];
-    // It hides what the image has at that place, and works although the rest is read-only.
+    // The copy hides the image's files at that path, and is writable despite `read_only`.
     request.spec.mounts = vec![files("/etc", FileKind::Bind, &tree)];
     request.spec.read_only = true;
     for (key, text) in [("a", "alpha\n"), ("b", "#!/bin/sh\necho ran\n")] {
@@ -118,7 +118,7 @@ async fn a_container_writes_copies_of_its_own(fixture: &Fixture) {
     assert!(!seen.contains("\n/etc/passwd"), "{seen}");
     runtime.remove(&id).await.unwrap();
 
-    // A single file, in a folder that the image does not have.
+    // Copy a single file into a directory that the image does not have.
     request.spec.read_only = false;
     request.spec.mounts = vec![files(
         "/srv/new/a.conf",
@@ -132,10 +132,10 @@ async fn a_container_writes_copies_of_its_own(fixture: &Fixture) {
         assert_eq!(fixture.exec("copies", script), "alpha\nmore");
         runtime.remove(&id).await.unwrap();
     }
-    assert!(fixture.laid_out().is_empty());
+    assert!(fixture.replicas_with_files().is_empty());
 }
 
-async fn every_kind_of_mount_is_there(fixture: &Fixture) {
+async fn all_mount_kinds_work(fixture: &Fixture) {
     let mut request = request(&fixture.world(), "mounts", &fixture.running());
     let labels = [
         (CLUSTER_LABEL, fixture.cluster.as_str()),
@@ -184,10 +184,10 @@ async fn every_kind_of_mount_is_there(fixture: &Fixture) {
         let host = fixture.bed.host(1);
         host.docker_text(&["volume", "ls", "--quiet"]).unwrap()
     };
-    let message = "the unnamed one goes, the named one stays";
+    let message = "the anonymous volume is removed and the named one is kept";
     assert_eq!(volumes(), "jaco_shop_data", "{message}");
 
-    // A container of an earlier version has no label, and may have data in an unnamed volume.
+    // A container from an earlier version has no label and may keep data in an anonymous volume.
     request.labels.remove(VOLUMES_LABEL);
     let id = runtime.start(&request).await.unwrap();
     assert_eq!(fixture.exec("mounts", "cat /named/f"), "named");
@@ -195,7 +195,7 @@ async fn every_kind_of_mount_is_there(fixture: &Fixture) {
     let paths: Vec<&str> = found.iter().map(|it| it.path.as_str()).collect();
     assert_eq!(paths, ["/unnamed"]);
     runtime.remove(&id).await.unwrap();
-    assert!(volumes().contains(&found[0].name), "it stays");
+    assert!(volumes().contains(&found[0].name), "the volume is kept");
 
     let missing = BindSource {
         path: "/no/such/folder".to_owned(),
@@ -245,7 +245,7 @@ async fn endpoints_have_their_fixed_addresses(fixture: &Fixture) {
         "ping -c 1 -W 5 10.244.7.78 && ping -c 1 -W 5 10.244.8.78",
     );
 
-    // An address that is taken is refused in the engine's words, and is free after the removal.
+    // An address in use is rejected with the engine's message, and is free after the removal.
     let refused = runtime
         .start(&on_both("net-3", 78))
         .await
@@ -262,7 +262,7 @@ async fn endpoints_have_their_fixed_addresses(fixture: &Fixture) {
     }
 }
 
-async fn the_host_network_is_that_of_the_host(fixture: &Fixture) {
+async fn host_network_is_shared(fixture: &Fixture) {
     let mut request = request(&fixture.world(), "agent", &fixture.running());
     request.network = ContainerNetwork::Host;
     let runtime: &dyn ContainerRuntime = &fixture.runtime;
@@ -273,7 +273,7 @@ async fn the_host_network_is_that_of_the_host(fixture: &Fixture) {
     runtime.remove(&id).await.unwrap();
 }
 
-async fn the_process_gets_its_limits(fixture: &Fixture) {
+async fn process_limits_are_applied(fixture: &Fixture) {
     let limit = Ulimit {
         soft: 123,
         hard: 456,
@@ -331,7 +331,10 @@ async fn health_is_seen(
         let seen = tokio::task::block_in_place(|| handle.block_on(observed));
         seen.unwrap()[0].health
     };
-    poll_until(seconds(30), "the health is known", || health() == expected).unwrap();
+    poll_until(seconds(30), "the health status is known", || {
+        health() == expected
+    })
+    .unwrap();
     fixture.remove_all().await;
 }
 
@@ -345,8 +348,8 @@ fn check(command: &str) -> Healthcheck {
     }
 }
 
-fn nothing_is_left(fixture: &Fixture) {
-    assert!(fixture.laid_out().is_empty());
+fn assert_cleaned_up(fixture: &Fixture) {
+    assert!(fixture.replicas_with_files().is_empty());
     let containers = fixture.bed.host(1).docker_text(&["ps", "--all", "--quiet"]);
     assert_eq!(containers.unwrap(), "");
 }

@@ -1,5 +1,5 @@
-//! The Docker adapter against a real engine: the contracts of its ports, and what only a real
-//! engine can show. Needs root.
+//! Tests the Docker adapter against a real engine: the contracts of its ports, and behaviour that
+//! only a real engine shows. Needs root.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ use jaco_testkit::contract::{self, container_runtime::request};
 use crate::docker::{Fixture, names, seconds};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_engine_keeps_the_contracts() {
+async fn docker_satisfies_contracts() {
     let fixture = Fixture::new("contract");
     let world = fixture.world();
     contract::container_runtime::suite(&fixture.runtime, &world).await;
@@ -36,12 +36,12 @@ async fn the_engine_keeps_the_contracts() {
         },
     };
     contract::bridge_networks::suite(&fixture.runtime, &world).await;
-    logs_keep_the_contract(&fixture).await;
+    logs_satisfy_contract(&fixture).await;
     lines_of_a_terminal_are_clean(&fixture).await;
-    assert!(fixture.laid_out().is_empty());
+    assert!(fixture.replicas_with_files().is_empty());
 }
 
-async fn logs_keep_the_contract(fixture: &Fixture) {
+async fn logs_satisfy_contract(fixture: &Fixture) {
     let host = fixture.bed.host(1);
     let long = "x".repeat(40_000);
     let script = "head -c 40000 /dev/zero | tr '\\0' x; echo; usleep 20000; echo error >&2; \
@@ -100,7 +100,7 @@ async fn read_log(logs: &dyn ContainerLogs, replica: &str) -> Vec<LogLine> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_or_hung_engine_fails_calls_in_time_and_is_found_again() {
+async fn calls_fail_promptly_and_recover_after_engine_outage() {
     let fixture = Fixture::new("outage");
     let host = fixture.bed.host(1);
     let runtime: &dyn ContainerRuntime = &fixture.runtime;
@@ -128,7 +128,7 @@ async fn a_lost_or_hung_engine_fails_calls_in_time_and_is_found_again() {
 
     let pid = host.engine().pid().unwrap().to_string();
     signal("-STOP", &pid);
-    // A call that was under way when the signal came may still be answered.
+    // A call that was in progress when the signal arrived may still succeed.
     let refused = async {
         loop {
             if let broken @ Err(_) = observe().await {
@@ -139,7 +139,7 @@ async fn a_lost_or_hung_engine_fails_calls_in_time_and_is_found_again() {
     let hung = tokio::time::timeout(seconds(60), refused).await;
     signal("-CONT", &pid);
     assert!(is_unreachable(&hung.expect("the call has a deadline")));
-    poll_until(seconds(20), "the engine goes on", || {
+    poll_until(seconds(20), "the engine resumes", || {
         host.engine().answers()
     })
     .unwrap();
@@ -148,7 +148,7 @@ async fn a_lost_or_hung_engine_fails_calls_in_time_and_is_found_again() {
 }
 
 #[tokio::test]
-async fn an_engine_that_is_not_there_is_an_error_of_the_call_and_not_of_the_setup() {
+async fn unreachable_docker_fails_calls_not_construction() {
     let files = tempfile::tempdir().unwrap();
     for host in ["unix:///nowhere/docker.sock", "tcp://127.0.0.1:1", ""] {
         let runtime = DockerRuntime::connect(host, files.path().to_owned());
@@ -162,7 +162,7 @@ async fn an_engine_that_is_not_there_is_an_error_of_the_call_and_not_of_the_setu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hooks_run_after_the_start_and_before_the_stop() {
+async fn hooks_run_after_start_and_before_stop() {
     let fixture = Fixture::new("hooks");
     let runtime: &dyn ContainerRuntime = &fixture.runtime;
     let shared = fixture.host_dir("shared");
@@ -176,7 +176,7 @@ async fn hooks_run_after_the_start_and_before_the_stop() {
     assert_eq!(names(&shared), ["started", "stopping"]);
     let said = std::fs::read_to_string(shared.join("stopping")).unwrap();
     assert_eq!(said, "hello\n");
-    assert!(fixture.laid_out().is_empty());
+    assert!(fixture.replicas_with_files().is_empty());
 
     request.spec.post_start = vec![fixture.hook("echo not today; exit 4")];
     let refused = runtime.start(&request).await.unwrap_err().to_string();
@@ -190,7 +190,7 @@ async fn hooks_run_after_the_start_and_before_the_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_gets_its_own_signal_and_its_grace_period() {
+async fn stop_uses_configured_signal_and_grace_period() {
     let fixture = Fixture::new("grace");
     let runtime: &dyn ContainerRuntime = &fixture.runtime;
     let shared = fixture.host_dir("shared");
@@ -203,9 +203,11 @@ async fn a_container_gets_its_own_signal_and_its_grace_period() {
     };
     let id = fixture.run("stubborn", spec).await;
     assert_eq!(fixture.inspect("stubborn")["Config"]["StopTimeout"], 1);
-    // The engine's own grace period alone would be ten seconds.
+    // The engine's default grace period would be ten seconds.
     let removed = tokio::time::timeout(seconds(9), runtime.remove(&id)).await;
-    removed.expect("it is killed after a second").unwrap();
+    removed
+        .expect("the container is killed after a second")
+        .unwrap();
     assert_eq!(names(&shared), ["said"]);
     assert_eq!(runtime.observe(&fixture.cluster).await, Ok(Vec::new()));
 }

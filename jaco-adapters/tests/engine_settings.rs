@@ -1,4 +1,4 @@
-//! Settings of Docker Engine 29, which Debian does not package, against a stub of its API.
+//! Tests settings of Docker Engine 29 against a stub of its API, since Debian does not package it.
 
 use std::convert::Infallible;
 use std::fs;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
 
-/// An engine without networks.
+/// A stub engine that has no networks.
 struct StubEngine {
     runtime: DockerRuntime,
     /// The bodies of the requests that it received.
@@ -64,7 +64,7 @@ impl StubEngine {
 }
 
 #[tokio::test]
-async fn networks_accept_the_mesh_on_the_nftables_backend() {
+async fn networks_accept_mesh_on_nftables_backend() {
     let mut cluster = Cluster::of(1);
     let spec = deployment("shop", [("web", service(1, "a"))]);
     cluster.deploy(spec).unwrap();
@@ -81,8 +81,8 @@ async fn networks_accept_the_mesh_on_the_nftables_backend() {
 }
 
 #[tokio::test]
-async fn the_disk_of_containerd_counts_when_it_has_the_images() {
-    // Mounts that only this thread sees.
+async fn containerd_disk_counts_when_it_stores_images() {
+    // Use a mount namespace that only this thread sees.
     unshare(CloneFlags::CLONE_NEWNS).unwrap();
     let (none, tmpfs) = (None::<&str>, Some("tmpfs"));
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();

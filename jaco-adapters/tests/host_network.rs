@@ -1,5 +1,5 @@
-//! The kernel's mesh, routes and packet filter keep the promises of their ports, in a network
-//! namespace of their own.
+//! Runs the contract tests of the mesh, routes and firewall against the kernel, in a separate
+//! network namespace.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use jaco_adapters::wireguard::WireGuardMesh;
 use jaco_testkit::contract::host_network;
 use nix::sched::{CloneFlags, unshare};
 
-/// Runs one command of a system's tool here.
+/// Runs a system command in the current namespace.
 fn system(line: &str) {
     let mut words = line.split(' ');
     let mut command = Command::new(words.next().unwrap());
@@ -17,12 +17,12 @@ fn system(line: &str) {
 }
 
 #[test]
-fn the_kernel_keeps_the_contracts_of_the_host() {
-    // This thread alone moves, and with it what it starts.
+fn kernel_adapters_satisfy_contracts() {
+    // This moves only the current thread and the processes that it starts.
     unshare(CloneFlags::CLONE_NEWNET).unwrap();
     system("ip link set lo up");
     system("ip link add bridge0 type bridge");
-    // What an engine would have made.
+    // The engine would normally create this chain.
     system("iptables -N DOCKER-USER");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,4 +1,4 @@
-//! What a host uses is read where its kernel says it: control groups of both versions, `/proc`.
+//! Tests reading host usage from cgroup v1, cgroup v2 and `/proc`.
 
 use std::fs;
 use std::path::Path;
@@ -39,7 +39,7 @@ fn write_v1(root: &Path) {
 }
 
 #[test]
-fn a_control_group_in_the_place_of_the_root_is_the_host_and_proc_is_what_is_left() {
+fn nested_cgroup_is_preferred_over_proc() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     assert_eq!(seen(root), None);
@@ -52,21 +52,21 @@ fn a_control_group_in_the_place_of_the_root_is_the_host_and_proc_is_what_is_left
     assert_eq!(
         seen(root),
         Some((270_000, 5 * 1024)),
-        "the root of version 1"
+        "the root of cgroup v1"
     );
     write(root, "sys/fs/cgroup/cpu.stat", "usage_usec 77\n");
     write(root, "sys/fs/cgroup/memory.stat", "inactive_file 1\n");
     assert_eq!(
         seen(root),
         Some((270_000, 5 * 1024)),
-        "the root of version 2"
+        "the root of cgroup v2"
     );
     write(root, "sys/fs/cgroup/memory.current", "5\n");
     assert_eq!(seen(root), Some((77, 4)));
 }
 
 #[test]
-fn this_host_uses_something() {
+fn real_host_reports_nonzero_usage() {
     let (cpu, memory) = seen(Path::new("/")).unwrap();
     assert!(cpu > 0 && memory > 0);
 }

@@ -1,4 +1,4 @@
-//! Mail to a server that takes it, and to none.
+//! Tests of sending email to working and broken servers.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -23,10 +23,10 @@ fn mail(server: String) -> Mail {
 }
 
 #[tokio::test]
-async fn a_server_gets_sender_recipients_and_text() {
+async fn server_receives_sender_recipients_and_text() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let (sender, said) = channel();
+    let (sender, received) = channel();
     thread::spawn(move || {
         let mut stream = BufReader::new(listener.accept().unwrap().0);
         let mut is_text = false;
@@ -56,7 +56,7 @@ async fn a_server_gets_sender_recipients_and_text() {
         .send(mail(format!("smtp://{address}/")))
         .await
         .unwrap();
-    let said: Vec<String> = said.try_iter().collect();
+    let received: Vec<String> = received.try_iter().collect();
     for line in [
         "MAIL FROM:<jaco@a.example>",
         "RCPT TO:<ops@a.example>",
@@ -66,17 +66,17 @@ async fn a_server_gets_sender_recipients_and_text() {
         "..",
     ] {
         assert!(
-            said.iter().any(|own| own.starts_with(line)),
-            "{line}: {said:#?}"
+            received.iter().any(|own| own.starts_with(line)),
+            "{line}: {received:#?}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_password_is_neither_told_nor_sent_without_encryption() {
+async fn password_is_not_leaked_or_sent_unencrypted() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let (sender, said) = channel();
+    let (sender, received) = channel();
     thread::spawn(move || {
         let mut stream = BufReader::new(listener.accept().unwrap().0);
         write!(stream.get_mut(), "220 hello\r\n").unwrap();
@@ -89,8 +89,8 @@ async fn a_password_is_neither_told_nor_sent_without_encryption() {
     let server = format!("smtp://jaco:hunter2@{address}/");
     let reason = SmtpMailer.send(mail(server)).await.unwrap_err();
     assert!(!reason.contains("hunter2"), "{reason}");
-    let said = said.recv().unwrap();
-    assert!(!said.contains("AUTH"), "{said}");
+    let received = received.recv().unwrap();
+    assert!(!received.contains("AUTH"), "{received}");
     for server in ["smtps://127.0.0.1:1/", "smtps://", "no server"] {
         let reason = SmtpMailer.send(mail(server.to_owned())).await.unwrap_err();
         assert!(!reason.is_empty());

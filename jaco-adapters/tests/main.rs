@@ -1,5 +1,5 @@
-//! The integration tests of the adapters, one module for each.
-// A test that fails reports where.
+//! The integration tests of the adapters, with one module for each.
+// A panic is an adequate test failure.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod acme_contract;

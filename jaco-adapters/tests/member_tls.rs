@@ -1,5 +1,5 @@
-//! TLS between members: each connection is a whole handshake, a refused key gets none, and a new CA
-//! locks nobody out.
+//! Tests of TLS between members: every connection performs a full handshake, revoked keys are
+//! rejected, and a CA rotation locks out no member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,14 +23,17 @@ fn member(ca: &str, ca_key: &str, name: &str) -> pki::TlsIdentity {
     pki::TlsIdentity { chain, key }
 }
 
-fn nobody() -> tls::Refused {
+fn refuses_none() -> tls::Refused {
     Arc::new(|_, _| false)
 }
 
-/// Whether a member that trusts `client.0` reaches one that trusts `server.0`, both ways.
+/// Returns true if a member that trusts `client.0` and one that trusts `server.0` accept each
+/// other.
 async fn reaches(client: (&str, &pki::TlsIdentity), server: (&str, &pki::TlsIdentity)) -> bool {
-    let acceptor = TlsAcceptor::from(tls::member_server(server.0, server.1, nobody()).unwrap());
-    let connector = TlsConnector::from(tls::member_client(client.0, client.1, nobody()).unwrap());
+    let acceptor =
+        TlsAcceptor::from(tls::member_server(server.0, server.1, refuses_none()).unwrap());
+    let connector =
+        TlsConnector::from(tls::member_client(client.0, client.1, refuses_none()).unwrap());
     let (near, far) = tokio::io::duplex(1 << 16);
     let name = "127.0.0.1".try_into().unwrap();
     let accept = async {
@@ -47,7 +50,7 @@ async fn reaches(client: (&str, &pki::TlsIdentity), server: (&str, &pki::TlsIden
 }
 
 #[tokio::test]
-async fn members_of_the_old_ca_and_of_the_new_one_accept_each_other() {
+async fn members_of_old_and_new_ca_accept_each_other() {
     let (first, first_key) = pki::new_authority("test").unwrap();
     let (second, second_key) = pki::new_authority("test").unwrap();
     let (third, third_key) = pki::new_authority("test").unwrap();
@@ -72,7 +75,7 @@ async fn members_of_the_old_ca_and_of_the_new_one_accept_each_other() {
     assert!(reaches((&both, &new), (&first, &old)).await);
     assert!(reaches((&first, &old), (&all, &newest)).await);
     assert!(reaches((&all, &newest), (&first, &old)).await);
-    // Once every member has a new one, the old CA vouches for nobody.
+    // Once every member has a new certificate, those from the old CA are no longer trusted.
     assert!(!reaches((&first, &old), (&second, &new)).await);
     let authority = pki::authority(&new.chain).unwrap();
     assert_eq!(authority.1, second);
@@ -81,14 +84,14 @@ async fn members_of_the_old_ca_and_of_the_new_one_accept_each_other() {
 }
 
 #[tokio::test]
-async fn no_session_is_resumed() {
+async fn sessions_are_never_resumed() {
     let (ca, ca_key) = pki::new_authority("test").unwrap();
     let (server, client) = (member(&ca, &ca_key, "n1"), member(&ca, &ca_key, "n2"));
     let is_refused = Arc::new(AtomicBool::new(false));
     let asked = Arc::clone(&is_refused);
     let refused: tls::Refused = Arc::new(move |_, _| asked.load(Ordering::SeqCst));
     let server = TlsAcceptor::from(tls::member_server(&ca, &server, refused).unwrap());
-    let client = TlsConnector::from(tls::member_client(&ca, &client, nobody()).unwrap());
+    let client = TlsConnector::from(tls::member_client(&ca, &client, refuses_none()).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -103,7 +106,7 @@ async fn no_session_is_resumed() {
         let tcp = TcpStream::connect(address).await?;
         let name = "127.0.0.1".try_into().unwrap();
         let mut stream = client.connect(name, tcp).await?;
-        // A ticket would come with the first byte; so would the refusal.
+        // A session ticket or a rejection would arrive with the first byte.
         stream.read_exact(&mut [0]).await?;
         Ok(stream.get_ref().1.handshake_kind().unwrap())
     };
@@ -113,6 +116,6 @@ async fn no_session_is_resumed() {
     is_refused.store(true, Ordering::SeqCst);
     assert!(
         dial().await.is_err(),
-        "the key is refused, whatever was kept of it"
+        "the revoked key is rejected despite any cached session"
     );
 }

@@ -1,4 +1,4 @@
-//! What a collector gets.
+//! Tests of the spans and metrics that a collector receives.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn collector() -> (String, Receiver<Sent>) {
 }
 
 #[test]
-fn spans_continue_the_trace_of_whoever_calls() {
+fn spans_continue_callers_trace() {
     let (url, received) = collector();
     let spans = Collector::new(&url, "jacod", "n1").spans().unwrap();
     let theirs = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -34,7 +34,7 @@ fn spans_continue_the_trace_of_whoever_calls() {
         continue_trace(&call, &TraceParent::parse(theirs).unwrap());
         let _entered = call.enter();
         let commit = tracing::info_span!(target: SPANS, "commit");
-        tracing::info_span!("somebody else's");
+        tracing::info_span!("unrelated span");
         parent_of_calls(&commit).unwrap().to_string()
     });
     spans.finish();
@@ -59,12 +59,12 @@ fn spans_continue_the_trace_of_whoever_calls() {
 }
 
 #[test]
-fn without_a_collector_nobody_says_where_a_call_belongs() {
+fn no_traceparent_without_collector() {
     assert_eq!(parent_of_calls(&tracing::Span::current()), None);
 }
 
 #[tokio::test]
-async fn a_collector_gets_the_numbers_of_the_page() {
+async fn collector_receives_prometheus_metrics() {
     let (url, received) = collector();
     let measured = Arc::new(Metrics::new());
     measured.record(Measured::Commit(Duration::from_millis(3)));

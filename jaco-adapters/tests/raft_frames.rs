@@ -1,4 +1,4 @@
-//! What members send each other: bytes that make no sense are refused, and change nothing.
+//! Tests that malformed messages between members are rejected without any effect.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ const CASES: usize = 300;
 const DEADLINE: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(20);
 
-/// A group of one, and the way to it that other members have.
+/// A single-member raft group, with a client such as another member would have.
 struct Member {
     consensus: RaftConsensus,
     client: RaftClient<Channel>,
@@ -80,7 +80,7 @@ impl Member {
         }
     }
 
-    /// Writes once it leads; the index that the write has.
+    /// Waits for leadership, commits a write and returns its index.
     async fn write(&self) -> u64 {
         let (author, command) = (Author::Token("a".to_owned()), command());
         let begin = Instant::now();
@@ -88,14 +88,14 @@ impl Member {
             let written = self.consensus.write(&author, command.clone());
             match written.await {
                 Err(ConsensusError::NoLeader) => tokio::time::sleep(POLL).await,
-                // The command itself is refused, in order.
+                // The command is committed, and then rejected by the state machine as expected.
                 done => {
                     assert!(done.unwrap().is_err());
                     return self.consensus.snapshot().index;
                 }
             }
         }
-        panic!("it does not lead");
+        panic!("the member did not become leader");
     }
 }
 
@@ -106,22 +106,22 @@ fn command() -> Command {
     }
 }
 
-/// Anything, and JSON with a part overwritten, cut out or doubled.
-fn spoiled(json: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
+/// Generates arbitrary bytes, and JSON with a part overwritten, removed or duplicated.
+fn corrupted(json: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
     let part = prop::collection::vec(any::<u8>(), 0..8);
-    let spoiled = (any::<Index>(), 0..40usize, part).prop_map(move |(at, length, part)| {
+    let corrupted = (any::<Index>(), 0..40usize, part).prop_map(move |(at, length, part)| {
         let from = at.index(json.len());
         let to = (from + length).min(json.len());
         let mut bytes = json.clone();
         bytes.splice(from..to, part);
         bytes
     });
-    prop_oneof![spoiled, prop::collection::vec(any::<u8>(), 0..200)]
+    prop_oneof![corrupted, prop::collection::vec(any::<u8>(), 0..200)]
 }
 
-/// Draws frames that are no `T`.
+/// Generates frames that do not decode as a `T`.
 fn malformed<T: DeserializeOwned>(json: Vec<u8>) -> Vec<Vec<u8>> {
-    let (mut runner, strategy) = (TestRunner::default(), spoiled(json));
+    let (mut runner, strategy) = (TestRunner::default(), corrupted(json));
     let draw = |_| strategy.new_tree(&mut runner).unwrap().current();
     let drawn: Vec<Vec<u8>> = (0..CASES).map(draw).collect();
     let no_t = |bytes: &Vec<u8>| serde_json::from_slice::<T>(bytes).is_err();
@@ -129,12 +129,12 @@ fn malformed<T: DeserializeOwned>(json: Vec<u8>) -> Vec<Vec<u8>> {
 }
 
 fn refused<T>(answer: Result<T, Status>) {
-    let status = answer.err().expect("what does not decode is refused");
+    let status = answer.err().expect("a malformed frame is rejected");
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");
 }
 
 #[tokio::test]
-async fn frames_that_do_not_decode_are_refused_and_change_nothing() {
+async fn malformed_frames_are_rejected_without_effect() {
     let member = Member::start().await;
     let before = member.write().await;
     let mut client = member.client.clone();
@@ -166,7 +166,7 @@ async fn frames_that_do_not_decode_are_refused_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn snapshots_that_make_no_sense_are_refused_and_change_nothing() {
+async fn malformed_snapshots_are_rejected_without_effect() {
     let member = Member::start().await;
     let before = member.write().await;
     let mut client = member.client.clone();
@@ -202,8 +202,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn no_frame_of_another_member_panics(
-        bytes in spoiled(serde_json::to_vec(&Proposal {
+    fn frame_decoding_never_panics(
+        bytes in corrupted(serde_json::to_vec(&Proposal {
             at: Timestamp(1),
             identity: Identity::new("a"),
             author: None,

@@ -1,4 +1,5 @@
-//! Members ask each other about unknown keys and new commands, over mutual TLS on the loopback.
+//! Tests of inquiries between members about unknown keys and new commands, over mutual TLS on
+//! loopback.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,8 +23,8 @@ use tonic::transport::Server;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Returns `n1`, which has no leader, and has seen the removal of `n3` but not the join of `n4`.
-/// It reaches `n2`, which has seen both and serves `routes`.
+/// Returns `n1`, which has no leader and has seen the removal of `n3` but not the join of `n4`. It
+/// can reach `n2`, which has seen both and serves `routes`.
 async fn stale_member(dir: &TempDir, routes: fn(&RaftConsensus) -> Routes) -> RaftConsensus {
     let (ca, ca_key) = pki::new_authority("test").unwrap();
     let (key, request) = pki::new_request("n").unwrap();
@@ -88,7 +89,7 @@ async fn may_append(gate: &MemberGate, key_hash: &str) -> bool {
 }
 
 #[tokio::test]
-async fn leaderless_member_accepts_only_keys_with_a_voucher() {
+async fn leaderless_member_accepts_only_vouched_keys() {
     let dir = TempDir::new().unwrap();
     let member = stale_member(&dir, |it| Routes::new(it.service())).await;
     let (gate, begin) = (member.gate(), Instant::now());
@@ -96,14 +97,14 @@ async fn leaderless_member_accepts_only_keys_with_a_voucher() {
     while accepted < 10 {
         assert!(!may_append(&gate, "self-signed").await);
         accepted += u32::from(may_append(&gate, "key-n4").await);
-        assert!(begin.elapsed() < DEADLINE, "n4 is still refused");
+        assert!(begin.elapsed() < DEADLINE, "n4 is still rejected");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(!member.is_too_new(&Command::ImagePrune).await);
 }
 
 #[tokio::test]
-async fn new_command_is_too_new_for_a_member_without_the_call() {
+async fn new_command_is_too_new_for_member_without_the_call() {
     let dir = TempDir::new().unwrap();
     let member = stale_member(&dir, |_| Routes::default()).await;
     assert!(member.is_too_new(&Command::ImagePrune).await);

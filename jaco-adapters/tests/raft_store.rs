@@ -1,4 +1,4 @@
-//! The log and state on disk: the consensus library's own suite, and loss of power.
+//! Tests of the log and state on disk: openraft's own test suite, and power loss.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -35,15 +35,15 @@ impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
     }
 }
 
-/// The suite starts a runtime of its own for each of its tests.
+/// The suite starts its own runtime for each of its tests.
 #[test]
-fn the_store_passes_the_suite_of_the_consensus_library() {
+fn store_passes_openraft_suite() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let suite = Suite::<Types, LogStore, StateMachine, Builder, TempDir>::test_all(Builder);
     runtime.block_on(suite).unwrap();
 }
 
-/// A disk that, at a loss of power, keeps only what was synced, plus any part of what was not.
+/// A simulated disk that, on power loss, keeps synced data and an arbitrary part of unsynced data.
 #[derive(Clone, Debug, Default)]
 struct Disk(Arc<Mutex<Platters>>);
 
@@ -52,13 +52,13 @@ struct Platters {
     seen: Vec<u8>,
     synced: Vec<u8>,
     unsynced: Vec<(usize, Vec<u8>)>,
-    /// Calls that change the disk until it fails; it works for ever without.
+    /// Number of modifying calls before the disk starts to fail, or `None` if it never fails.
     fails_after: Option<usize>,
 }
 
 impl Disk {
-    /// What is left after power is lost: of each write that was not synced, the given share of
-    /// its first bytes, or nothing.
+    /// Returns the disk after a power loss. Of each unsynced write, only a prefix survives, whose
+    /// length is determined by `shares`.
     fn after_power_loss(&self, shares: &[u8]) -> Disk {
         let platters = self.0.lock().unwrap();
         let mut left = platters.synced.clone();
@@ -79,11 +79,12 @@ impl Disk {
         })))
     }
 
-    /// The platters for a change, unless the disk fails now; from then on it always does.
+    /// Returns the contents for modification, unless the disk fails now. Once it has failed, it
+    /// always fails.
     fn change(&self) -> std::io::Result<MutexGuard<'_, Platters>> {
         let mut platters = self.0.lock().unwrap();
         match &mut platters.fails_after {
-            Some(0) => Err(std::io::Error::other("the disk fails")),
+            Some(0) => Err(std::io::Error::other("simulated disk failure")),
             Some(left) => {
                 *left -= 1;
                 Ok(platters)
@@ -154,9 +155,9 @@ fn entry(index: u64) -> EntryOf<Types> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Writes `acknowledged` entries, then more that power is lost in the middle of.
+    /// Writes `acknowledged` entries, then loses power while writing more.
     #[test]
-    fn what_was_acknowledged_survives_a_loss_of_power(
+    fn acknowledged_entries_survive_power_loss(
         acknowledged in 1u64..20,
         shares in prop::collection::vec(any::<u8>(), 1..8),
     ) {
@@ -169,7 +170,8 @@ proptest! {
             for index in 0..acknowledged {
                 store.append([entry(index)], IOFlushed::noop()).await.unwrap();
             }
-            // Not synced: a value that may be lost, and a file that is cut off while open.
+            // Leave unsynced state: a value that may be lost, and a file that is never closed
+            // cleanly.
             let committed = Some(entry(acknowledged - 1).log_id);
             store.save_committed(committed).await.unwrap();
             let mut again = open(&disk.after_power_loss(&shares));
@@ -184,10 +186,10 @@ proptest! {
     }
 }
 
-/// Fails the disk at each call in turn: what was acknowledged before is there afterwards, and the
-/// write that met the failure says so.
+/// Fails the disk at each call in turn. Entries that were acknowledged earlier must survive, and
+/// the affected write must return an error.
 #[tokio::test]
-async fn regression_a_disk_that_fails_at_any_call_takes_nothing_that_was_acknowledged() {
+async fn regression_disk_failure_keeps_acknowledged_entries() {
     for fails_after in 0.. {
         let disk = Disk::default();
         let mut store = open(&disk);
@@ -214,13 +216,13 @@ async fn regression_a_disk_that_fails_at_any_call_takes_nothing_that_was_acknowl
             "after {fails_after} calls"
         );
         if is_whole {
-            return assert!(fails_after > 10, "it was never tried");
+            return assert!(fails_after > 10, "the failure was never triggered");
         }
     }
 }
 
 #[tokio::test]
-async fn a_log_of_another_state_key_is_refused() {
+async fn log_with_different_state_key_is_rejected() {
     let disk = Disk::default();
     open(&disk)
         .append([entry(0)], IOFlushed::noop())
@@ -236,7 +238,7 @@ async fn a_log_of_another_state_key_is_refused() {
 }
 
 #[tokio::test]
-async fn a_follower_is_sent_no_more_at_once_than_fits_one_message() {
+async fn follower_batch_fits_in_one_message() {
     let dir = TempDir::new().unwrap();
     let db = Database::create(dir.path().join("log.redb")).unwrap();
     let mut store = LogStore::new(db, sealer()).unwrap();
@@ -264,7 +266,7 @@ async fn a_follower_is_sent_no_more_at_once_than_fits_one_message() {
 }
 
 #[tokio::test]
-async fn a_log_that_is_sealed_anew_opens_with_the_new_key_alone() {
+async fn reencrypted_log_opens_only_with_new_key() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("log.redb");
     let sealer = Arc::new(AesSealer::new(&[7; 32]));

@@ -1,4 +1,4 @@
-//! Downloads from servers that mean well, and from others.
+//! Tests of downloads from well-behaved and misbehaving servers.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -6,7 +6,7 @@ use std::thread;
 
 use jaco_adapters::release::{FetchError, fetch};
 
-/// Serves one file, in as many ways as there are paths. Returns where.
+/// Serves one file in a different way at each path. Returns the server's URL.
 fn server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -30,7 +30,7 @@ fn server() -> String {
 }
 
 #[tokio::test]
-async fn a_file_comes_whole_and_in_bounds_or_not_at_all() {
+async fn download_is_complete_and_bounded_or_fails() {
     let url = server();
     let get = async |path: &str, max_bytes| fetch(&format!("{url}/{path}"), max_bytes).await;
     assert_eq!(get("file", 5).await.unwrap(), b"hello");

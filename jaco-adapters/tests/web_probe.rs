@@ -1,4 +1,4 @@
-//! The probe of pages on loopback, at port 80 of addresses that nobody else uses. Needs root.
+//! Tests the web probe on port 80 of otherwise unused loopback addresses. Needs root.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
@@ -12,10 +12,10 @@ use jaco_core::ports::WebProbe;
 use jaco_testkit::contract::web_probe::{World, suite};
 
 const SERVER: Ipv4Addr = Ipv4Addr::new(127, 44, 0, 1);
-const NOBODY: Ipv4Addr = Ipv4Addr::new(127, 44, 0, 2);
+const CLOSED: Ipv4Addr = Ipv4Addr::new(127, 44, 0, 2);
 const MUTE: Ipv4Addr = Ipv4Addr::new(127, 44, 0, 3);
 
-/// Without other members.
+/// A probe for a node without other members.
 struct Alone;
 
 #[async_trait]
@@ -47,15 +47,15 @@ fn serve(listener: &TcpListener) {
 }
 
 #[tokio::test]
-async fn the_probe_keeps_the_contract() {
+async fn probe_satisfies_contract() {
     let server = TcpListener::bind((SERVER, 80)).unwrap();
     thread::spawn(move || serve(&server));
-    // Its kernel accepts for it.
+    // The kernel accepts connections for this listener, which never responds.
     let _mute = TcpListener::bind((MUTE, 80)).unwrap();
     let world = World {
         server: SERVER.into(),
         host: Domain::from("ours.test"),
-        nobody: NOBODY.into(),
+        nobody: CLOSED.into(),
         mute: MUTE.into(),
     };
     suite(&Alone, &world).await;

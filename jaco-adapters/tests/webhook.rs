@@ -1,4 +1,4 @@
-//! Messages to receivers that take them, refuse them, or say nothing.
+//! Tests of webhooks that accept, reject or ignore messages.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -12,7 +12,7 @@ use jaco_core::ports::webhook::WebhookReply;
 const JSON: &str = r#"{"text":"hello"}"#;
 
 #[tokio::test]
-async fn a_message_arrives_as_it_is_and_the_answer_comes_back() {
+async fn message_is_posted_unchanged_and_reply_returned() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let (seen, requests) = mpsc::channel();
@@ -21,9 +21,9 @@ async fn a_message_arrives_as_it_is_and_the_answer_comes_back() {
             let mut stream = stream.unwrap();
             let mut request = String::new();
             while !request.ends_with(JSON) {
-                let mut piece = [0; 512];
-                let read = stream.read(&mut piece).unwrap();
-                request += std::str::from_utf8(&piece[..read]).unwrap();
+                let mut chunk = [0; 512];
+                let read = stream.read(&mut chunk).unwrap();
+                request += std::str::from_utf8(&chunk[..read]).unwrap();
             }
             let answer = if request.starts_with("POST /good?key=1 ") {
                 "204 No Content\r\n\r\n".to_owned()

@@ -1,5 +1,6 @@
-//! Why the last upgrade of this host failed. `jaco self-upgrade` keeps it beside the programs, as
-//! no daemon may run at the time; the next one that does tells the cluster.
+//! Records why the last upgrade of this host failed. `jaco self-upgrade` writes the file next to
+//! the binaries because the daemon may be down; the next daemon that starts reports it to the
+//! cluster.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
@@ -10,7 +11,7 @@ use jaco_core::cluster::node::FailedUpgrade;
 
 const FILE: &str = "jacod.failed";
 
-/// Replaces what is kept in the directory of the programs.
+/// Writes the failure record in `directory`, or deletes it if `failed` is `None`.
 pub(crate) fn keep(directory: &Path, failed: Option<&FailedUpgrade>) -> io::Result<()> {
     let path = directory.join(FILE);
     match fs::remove_file(&path) {
@@ -22,11 +23,11 @@ pub(crate) fn keep(directory: &Path, failed: Option<&FailedUpgrade>) -> io::Resu
     };
     let mut file = File::create_new(path)?;
     file.write_all(&serde_json::to_vec(failed)?)?;
-    // The daemon is another user.
+    // The daemon runs as a different user and must be able to read the file.
     file.set_permissions(Permissions::from_mode(0o644))
 }
 
-/// Reads what is kept in the directory of the programs.
+/// Reads the failure record in `directory`, if there is one.
 pub(crate) fn read(directory: &Path) -> Option<FailedUpgrade> {
     serde_json::from_slice(&fs::read(directory.join(FILE)).ok()?).ok()
 }
@@ -38,11 +39,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_failure_is_kept_until_an_upgrade_succeeds() {
+    fn last_failure_is_kept_until_upgrade_succeeds() {
         let host = tempfile::tempdir().unwrap();
         let failed = |at| FailedUpgrade {
             version: "1.0.1".to_owned(),
-            reason: "it does not answer".to_owned(),
+            reason: "jacod does not respond".to_owned(),
             at: Timestamp(at),
         };
         for last in [None, Some(failed(1)), Some(failed(2)), None] {

@@ -1,4 +1,4 @@
-//! The two programs of JACO: the daemon (Linux) and the command line (Linux, macOS, Windows).
+//! JACO's two programs: the daemon (Linux) and the CLI (Linux, macOS and Windows).
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 
 pub mod cli;

@@ -1,4 +1,4 @@
-//! Files that only their owner may read.
+//! Atomic writes of files that only their owner may read.
 
 use std::fs;
 use std::io::{self, Write};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::platform;
 
-/// Written beside the old one, synced, then renamed over it; mode 0600 throughout.
+/// Writes a temporary file with mode 0600, syncs it and renames it to `path`.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let partial = path.with_extension(format!("{}.partial", std::process::id()));
     let mut file = platform::private_file()

@@ -1,4 +1,4 @@
-//! The address of a node among those of its bridges, over restarts (spec 11, "Which address").
+//! A node keeps its address across restarts, although its bridges add more addresses.
 
 use std::process::Command;
 
@@ -15,14 +15,14 @@ fn ip(host: &Host, words: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The only node as its cluster knows it.
+/// Returns the cluster's record of its only node.
 fn node(host: &Host) -> Value {
     let status = cluster_status(host).unwrap_or_default();
     status["nodes"][0].clone()
 }
 
 #[test]
-fn regression_a_node_with_many_bridges_comes_back_with_its_address() {
+fn regression_node_with_bridges_keeps_its_address() {
     let bed = bed("address", 1);
     let host = bed.host(1);
     bed.form_cluster().unwrap();
@@ -38,7 +38,7 @@ fn regression_a_node_with_many_bridges_comes_back_with_its_address() {
     let address = before["address"].as_str().unwrap();
     assert!(address.starts_with(&host.address().to_string()), "{before}");
 
-    // Everything ends; what the engine made of interfaces stays.
+    // Stop everything. The engine's interfaces remain.
     host.stop_daemon().unwrap();
     host.stop_engine().unwrap();
     let bridges = ip(host, "-4 -br addr show type bridge");
@@ -48,9 +48,9 @@ fn regression_a_node_with_many_bridges_comes_back_with_its_address() {
     );
     host.start_engine().unwrap();
     host.start_daemon().unwrap();
-    poll_until(SOON, "the node is as it was", || node(host) == before).unwrap();
+    poll_until(SOON, "the node is unchanged", || node(host) == before).unwrap();
 
-    // Another address in the place of its own is not what the others know.
+    // The other nodes know the old address, so a different one must be rejected.
     host.stop_daemon().unwrap();
     let own = format!("{}/24 dev eth0", host.address());
     ip(host, &format!("addr del {own}"));
@@ -66,15 +66,15 @@ fn regression_a_node_with_many_bridges_comes_back_with_its_address() {
     );
     ip(host, &format!("addr add {own}"));
     host.start_daemon().unwrap();
-    poll_until(SOON, "the node is as it was", || node(host) == before).unwrap();
+    poll_until(SOON, "the node is unchanged", || node(host) == before).unwrap();
 }
 
 #[test]
-fn regression_a_host_with_several_addresses_is_told_to_name_one() {
+fn regression_ambiguous_address_must_be_configured() {
     let bed = bed("several", 2);
     let host = bed.host(1);
     ip(host, "addr add 192.168.7.1/24 dev eth0");
-    // The daemon runs; it is the membership that needs an address.
+    // The daemon starts; only membership needs an address.
     host.start_daemon().unwrap();
     let refused = refusal(host, &["cluster", "init", "--no-systemd-enable"]);
     assert_eq!(refused["code"], "config_invalid", "{refused}");

@@ -1,4 +1,4 @@
-//! The state of a cluster, saved while it changes and restored on a host that is new (spec 11).
+//! Backs up a cluster during writes and restores it on a new host.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,7 +27,7 @@ fn restore(host: &Host, input: &str, words: &[&str]) -> Output {
     host.run(command.arg(config).args(words)).unwrap()
 }
 
-/// The code of a refused attempt, which leaves nothing behind.
+/// Returns the error code of a rejected restore, and checks that it left no files.
 fn refused(host: &Host, input: &str, words: &[&str]) -> String {
     let output = restore(host, input, words);
     assert!(!output.status.success());
@@ -41,7 +41,7 @@ fn issue_token(host: &Host, name: &str) {
     host.jaco_text(&["token", "issue", "--name", name]).unwrap();
 }
 
-/// The names of the tokens that a host knows.
+/// Returns the names of the tokens in a host's state.
 fn tokens(host: &Host) -> Vec<String> {
     let list = host.jaco_json(&["token", "list"]).unwrap();
     let tokens = list["tokens"].as_array().unwrap().iter();
@@ -49,8 +49,8 @@ fn tokens(host: &Host) -> Vec<String> {
     names.collect()
 }
 
-/// The leader sends one backup for all to a store, which is restored for a test as well.
-fn keeps_one_in_a_store(bed: &Bed) {
+/// Checks that the leader uploads one backup for the cluster and test-restores it.
+fn check_backup_in_store(bed: &Bed) {
     let registry = bed.registry().address();
     let (address, _) = registry.rsplit_once(':').unwrap();
     let listen = || TcpListener::bind((address, 0)).unwrap();
@@ -81,7 +81,7 @@ fn keeps_one_in_a_store(bed: &Bed) {
     .unwrap();
 }
 
-/// Every member keeps as many backups of its own as it should, each restored for a test.
+/// Checks that every member keeps the configured number of test-restored backups.
 fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
     let host = bed.host(2);
     let kept = || -> BTreeSet<String> {
@@ -104,7 +104,7 @@ fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
         .unwrap();
         earlier = kept();
     }
-    keeps_one_in_a_store(bed);
+    check_backup_in_store(bed);
     let status = host.jaco_text(&["cluster", "status"]).unwrap();
     assert!(status.contains("last backup "), "{status}");
     let refused = refusal(host, &["backup", "schedule", "/proc/backups"]);
@@ -113,7 +113,7 @@ fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
 }
 
 #[test]
-fn a_backup_under_writes_brings_the_cluster_back_on_a_new_host() {
+fn backup_during_writes_restores_on_a_new_host() {
     let bed = bed("backup", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -127,7 +127,7 @@ fn a_backup_under_writes_brings_the_cluster_back_on_a_new_host() {
     let scheduled = first.directory().parent().unwrap().join("scheduled");
     keeps_scheduled_backups(&bed, scheduled.to_str().unwrap());
 
-    // Whatever was confirmed before the backup began is in it, and nothing that began after it.
+    // The backup contains every write confirmed before it started, and none that started after it.
     let file = project.path("cluster.backup");
     fs::write(&file, "an older one").unwrap();
     let (is_saved, confirmed) = (AtomicBool::new(false), AtomicBool::new(false));
@@ -164,7 +164,7 @@ fn a_backup_under_writes_brings_the_cluster_back_on_a_new_host() {
         "{refusal}"
     );
 
-    // All hosts are lost. What is left is the archive and a copy of the key.
+    // All hosts are lost. Only the archive and a copy of the key remain.
     let key = project.path("state.key");
     fs::copy(first.daemon().state_key(), &key).unwrap();
     for host in bed.hosts() {
@@ -208,13 +208,13 @@ fn a_backup_under_writes_brings_the_cluster_back_on_a_new_host() {
         &file,
         &["--state-key", &key, "--name", &second.name()],
     );
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
     let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(restored["former_nodes"].as_array().unwrap().len(), 3);
     assert!(restored["active_tokens"].to_string().contains("before"));
     second.start_daemon().unwrap();
-    poll_until(SOON, "the one member leads", || {
+    poll_until(SOON, "the only member is the leader", || {
         let status = cluster_status(second).unwrap_or_default();
         let nodes = status["nodes"].as_array().map_or(0, Vec::len);
         status["leader"] == second.name() && nodes == 1

@@ -1,4 +1,4 @@
-//! Images that are built on the operator's machine and are in no registry (spec 09).
+//! Images that are built on the operator's machine and sent to nodes without a registry.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,9 +38,9 @@ fn changed(applied: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn what_is_built_here_runs_on_every_node_without_a_registry() {
+fn built_images_are_distributed_without_a_registry() {
     let bed = bed("build", 3);
-    // Parts of images are only kept on a disk with room, which that of this machine may not have.
+    // Layers are cached only if the disk has enough free space, which this machine's might not.
     bed.host(1).daemon().limit_disk(DISK).unwrap();
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -69,7 +69,7 @@ fn what_is_built_here_runs_on_every_node_without_a_registry() {
     }
     let shows = |text: &str| {
         for host in bed.hosts() {
-            poll_ok(SOON, "the page is there", || {
+            poll_ok(SOON, "the page is served", || {
                 let response = host.http_get("shop", "127.0.0.1:8080", "/")?;
                 anyhow::ensure!(response.text().contains(text), "{}", response.text());
                 Ok(())
@@ -90,7 +90,7 @@ fn what_is_built_here_runs_on_every_node_without_a_registry() {
     assert_eq!(changed(&apply(host, &project)), ["web"]);
     shows("second");
 
-    // What was sent once is not sent again, even if the engines have forgotten it.
+    // Cached layers are not sent again, even after the engines have deleted the image.
     let large = "cd $(mktemp -d) && head -c 5000000 /dev/urandom > data && \
                  printf 'FROM jaco-hello:1\\nCOPY data /data\\n' > Dockerfile && \
                  docker build --quiet --tag large:1 .";
@@ -113,17 +113,17 @@ fn what_is_built_here_runs_on_every_node_without_a_registry() {
     }
     assert_eq!(parts(), sent);
 
-    // An image for other machines is refused by name.
+    // An image for another architecture is rejected with a specific error.
     let script = "cd $(mktemp -d) && docker save jaco-hello:1 | tar x && rm -f repositories && \
                   sed -i 's/amd64/arm64/' [0-9a-f]*.json && \
                   sed -i 's/jaco-hello:1/arm:1/' manifest.json && tar c * | docker load";
     let imported = host.run(Command::new("sh").args(["-c", script])).unwrap();
     assert!(imported.status.success(), "{imported:?}");
     let refused = host.jaco(&["image", "push", "arm:1"]).unwrap();
-    let told = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let message = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        told.contains("which is for arm64: node-1 has amd64"),
-        "{told}"
+        message.contains("built for arm64: node-1 has amd64"),
+        "{message}"
     );
     assert_eq!(refused.status.code(), Some(1));
 }

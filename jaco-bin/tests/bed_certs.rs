@@ -1,4 +1,4 @@
-//! Certificates of a real CA on real hosts (spec 08, Certificates).
+//! Certificates from a real ACME server, on a test cluster.
 
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -15,7 +15,7 @@ use crate::support::{apply, balancer, bed, leader, voters};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Three hosts whose daemons order from the bed's CA.
+/// Starts three hosts that order certificates from the test CA.
 fn cluster(name: &str, settings: &[(&str, &str)]) -> Bed {
     let bed = bed(name, 3);
     let acme = bed.acme();
@@ -40,7 +40,7 @@ fn write(bed: &Bed, project: &Project, domains: &[String]) {
     support::write_web(bed, project, &routes, 1);
 }
 
-/// A domain's line of `jaco cert list`.
+/// Returns a domain's row of `jaco cert list`.
 fn row(host: &Host, domain: &str) -> Value {
     let list = host.jaco_json(&["cert", "list"]).unwrap();
     let rows = list["certs"].as_array().unwrap();
@@ -57,7 +57,7 @@ fn wait_for(host: &Host, domain: &str, state: &str) -> Value {
     row
 }
 
-/// Runs a program with some input; its standard output.
+/// Runs a program with `input` on stdin and returns its stdout.
 fn run(program: &str, arguments: &[&str], input: &[u8]) -> String {
     let mut child = Command::new(program)
         .args(arguments)
@@ -71,7 +71,7 @@ fn run(program: &str, arguments: &[&str], input: &[u8]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The serial of the certificate that an address shows for a name; empty when it shows none.
+/// Returns the serial of the certificate that an address presents for a name, or an empty string.
 fn shown(from: &Host, address: Ipv4Addr, name: &str) -> String {
     let at = format!("{address}:443");
     let words = ["s_client", "-connect", &at, "-servername", name];
@@ -81,7 +81,7 @@ fn shown(from: &Host, address: Ipv4Addr, name: &str) -> String {
     serial.trim_start_matches('0').to_lowercase()
 }
 
-/// What curl gets within TLS, trusting the CA's root only: the HTTP version and the status.
+/// Fetches a page over TLS, trusting only the test CA, and returns the HTTP version and the status.
 fn fetched(bed: &Bed, from: &Host, address: Ipv4Addr, name: &str) -> String {
     let root = from.directory().join("issuer-root.pem");
     std::fs::write(&root, bed.acme().issuer_root().unwrap()).unwrap();
@@ -110,8 +110,8 @@ fn plain(from: &Host, address: Ipv4Addr, name: &str) -> u16 {
 }
 
 #[test]
-fn regression_every_domain_is_issued_through_any_node_and_served_by_all_at_once() {
-    // A third of all good nonces is refused.
+fn regression_certificates_are_issued_and_served_everywhere() {
+    // The CA rejects 30 % of all valid nonces.
     let bed = cluster("certs", &[("PEBBLE_WFE_NONCEREJECT", "30")]);
     let addresses: Vec<Ipv4Addr> = bed.hosts().iter().map(Host::address).collect();
     let domains: Vec<String> = (0..20).map(|n| format!("d{n}.test")).collect();
@@ -142,7 +142,7 @@ fn regression_every_domain_is_issued_through_any_node_and_served_by_all_at_once(
     let issued = events(host, "certificate_issued");
     assert_eq!(issued.len(), domains.len());
 
-    // A renewal is served by all at the next handshake, and nobody was restarted.
+    // Every node serves a renewed certificate from the next handshake on, without a restart.
     let (domain, pids) = (&domains[0], pids(&bed));
     let before = shown(host, addresses[0], domain);
     host.jaco_text(&["cert", "renew", domain]).unwrap();
@@ -158,9 +158,9 @@ fn regression_every_domain_is_issued_through_any_node_and_served_by_all_at_once(
     }
     assert_eq!(pids, self::pids(&bed));
 
-    // With the deployment its certificates go.
+    // Deleting the deployment deletes its certificates.
     host.jaco_text(&["delete", "web"]).unwrap();
-    poll_until(SOON, "no certificate is shown", || {
+    poll_until(SOON, "no certificate is served", || {
         shown(host, addresses[0], domain).is_empty()
     })
     .unwrap();
@@ -171,12 +171,12 @@ fn pids(bed: &Bed) -> Vec<Option<i32>> {
 }
 
 #[test]
-fn regression_acme_fails_and_plain_http_goes_on() {
+fn regression_plain_http_is_served_while_acme_fails() {
     let bed = cluster("certfail", &[]);
     let (host, address) = (bed.host(1), bed.host(3).address());
     let [lost, unseen, late] = ["lost.test", "unseen.test", "late.test"].map(str::to_owned);
     let project = Project::new("certfail").unwrap();
-    // One domain leads to an address that no node reaches, which only the CA can judge.
+    // One domain resolves to an address that no node reaches, so only the CA can check it.
     bed.acme()
         .set_addresses(&lost, &[Ipv4Addr::new(10, 99, 0, 200)])
         .unwrap();
@@ -186,7 +186,7 @@ fn regression_acme_fails_and_plain_http_goes_on() {
     assert_eq!(first["details"]["stage"], "validation", "{first}");
     let reason = first["last_error"].as_str().unwrap();
     assert!(reason.contains("lost.test"), "{reason}");
-    // One is found by the nodes, but not by the CA.
+    // Another is reachable from the nodes, but not from the CA.
     bed.acme().set_addresses(&unseen, &[address]).unwrap();
     let blind = "add table inet blind\n\
                  add chain inet blind out { type filter hook output priority 0; }\n\
@@ -199,7 +199,7 @@ fn regression_acme_fails_and_plain_http_goes_on() {
     let reason = second["last_error"].as_str().unwrap();
     assert!(reason.contains("unseen.test"), "{reason}");
     bed.switch().nft("delete table inet blind\n").unwrap();
-    // For the last there is no CA.
+    // For the last one, the CA is down.
     bed.acme().set_addresses(&late, &[address]).unwrap();
     bed.acme().stop().unwrap();
     write(
@@ -217,7 +217,7 @@ fn regression_acme_fails_and_plain_http_goes_on() {
     }
     let failures = events(host, "certificate_failed").len();
 
-    // Who leads next knows what failed, and waits as long.
+    // The next leader inherits the failure and its back-off.
     let before = row(host, &late);
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
     let old = leader(&bed).unwrap();
@@ -231,7 +231,7 @@ fn regression_acme_fails_and_plain_http_goes_on() {
     bed.host(old).start_daemon().unwrap();
     assert_eq!(events(witness, "certificate_failed").len(), failures);
 
-    // The CA comes back as one that has forgotten everything; an operator has it tried at once.
+    // The CA returns without its accounts, and an operator requests an immediate retry.
     bed.acme().start(&[]).unwrap();
     bed.acme().set_addresses(&lost, &[address]).unwrap();
     for domain in [&lost, &unseen, &late] {
@@ -253,7 +253,7 @@ fn leader_of(host: &Host) -> Option<String> {
 }
 
 #[test]
-fn regression_domains_behind_a_tcp_balancer_are_issued_whichever_node_is_asked() {
+fn regression_certificates_are_issued_behind_a_tcp_balancer() {
     let bed = cluster("balanced", &[]);
     let address = balancer::start(&bed);
     let domains: Vec<String> = (0..5).map(|n| format!("b{n}.test")).collect();

@@ -1,4 +1,4 @@
-//! The command line against a real daemon and engine: what is touched, what is printed.
+//! The command line against a real daemon and engine: its effects and its output.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -19,7 +19,7 @@ fn one_host(name: &str) -> Bed {
     bed
 }
 
-/// Two services, one of which reads an env file.
+/// Writes two services, one of which reads an env file.
 fn two_services(bed: &Bed, project: &Project) {
     project
         .write(
@@ -56,7 +56,7 @@ fn changed(
 }
 
 #[test]
-fn regression_only_what_changed_in_meaning_is_replaced() {
+fn regression_only_meaningful_changes_replace_containers() {
     let bed = one_host("touch");
     let host = bed.host(1);
     let project = Project::new("touch").unwrap();
@@ -65,7 +65,7 @@ fn regression_only_what_changed_in_meaning_is_replaced() {
     let before = containers(host);
     assert_eq!(before.len(), 3);
 
-    // regression_re_apply_with_only_comments_or_key_order_changed
+    // Changing only comments or the order of keys replaces nothing.
     let image = bed.image("sleep:1");
     let compose = format!(
         "# a comment\nservices:\n  b: {{image: '{image}'}}\n  a:\n    env_file: a.env\n    \
@@ -76,7 +76,7 @@ fn regression_only_what_changed_in_meaning_is_replaced() {
     assert_eq!(answer["changed"], false, "{answer}");
     assert_eq!(containers(host), before);
 
-    // regression_container_kept_with_old_env_after_the_env_file_changed
+    // Changing the env file replaces the containers that read it.
     project.write("a.env", "GREETING=goodbye\n").unwrap();
     let answer = apply(host, &project);
     assert_eq!(
@@ -100,8 +100,11 @@ fn regression_only_what_changed_in_meaning_is_replaced() {
     assert_eq!(changed(&after, &containers(host)), [(2, 3), (1, 1)]);
 
     host.jaco_text(&["delete", "pair"]).unwrap();
-    poll_until(SOON, "everything is gone", || containers(host).is_empty()).unwrap();
-    poll_until(SOON, "the network is gone", || {
+    poll_until(SOON, "all containers are removed", || {
+        containers(host).is_empty()
+    })
+    .unwrap();
+    poll_until(SOON, "the network is removed", || {
         let filter = "label=jaco.cluster_id";
         host.docker_text(&["network", "ls", "-q", "--filter", filter])
             .unwrap()
@@ -111,17 +114,17 @@ fn regression_only_what_changed_in_meaning_is_replaced() {
 }
 
 #[test]
-fn the_console_and_a_shell_show_the_cluster() {
+fn console_and_shell_completion_show_the_cluster() {
     let bed = one_host("console");
     let host = bed.host(1);
     let project = Project::new("console").unwrap();
     deploy_web(&bed, &project, 1);
     apply(host, &project);
-    the_console_shows_and_does_what_its_caller_may(host, &project);
-    a_shell_completes_names_of_the_cluster(host);
+    check_console_rights(host, &project);
+    check_shell_completion(host);
 }
 
-/// The flags of somebody who has a token and the cluster's CA.
+/// Returns the flags for remote access with a token and the cluster's CA.
 fn remote_flags(host: &Host, project: &Project, token: &str) -> Vec<String> {
     let node = std::fs::read(host.daemon().data().join("node.json")).unwrap();
     let node: Value = serde_json::from_slice(&node).unwrap();
@@ -133,7 +136,7 @@ fn remote_flags(host: &Host, project: &Project, token: &str) -> Vec<String> {
     flags.map(str::to_owned).to_vec()
 }
 
-fn a_shell_completes_names_of_the_cluster(host: &Host) {
+fn check_shell_completion(host: &Host) {
     let completed = |line: &str| {
         let script = format!(
             "source <(jaco completion bash); COMP_WORDS=({line}); \
@@ -158,7 +161,7 @@ fn a_shell_completes_names_of_the_cluster(host: &Host) {
     }
 }
 
-fn the_console_shows_and_does_what_its_caller_may(host: &Host, project: &Project) {
+fn check_console_rights(host: &Host, project: &Project) {
     let console = Console::open(host, &[]);
     let page = Request::get(&console.address, &console.path);
     let answer = console.send(&page);
@@ -181,7 +184,7 @@ fn the_console_shows_and_does_what_its_caller_may(host: &Host, project: &Project
         json!({"action": "scale", "deployment": deployment, "service": service,
             "replicas": replicas})
     };
-    // The same change again, after another one, is a change of its own.
+    // Repeating an earlier change after a different one must not be deduplicated.
     for count in [2, 1, 2] {
         let answer = console.send(&console.change(&scale(count)));
         assert_eq!(answer.status, 200, "{answer:?}");
@@ -202,11 +205,11 @@ fn the_console_shows_and_does_what_its_caller_may(host: &Host, project: &Project
 }
 
 #[test]
-fn refusals_name_their_code_and_change_nothing() {
+fn rejected_commands_report_their_code_and_change_nothing() {
     let bed = bed("refuse", 1);
     bed.start_daemons().unwrap();
     let host = bed.host(1);
-    // regression: any RPC before init
+    // Every call fails before the cluster is initialized.
     for words in [
         &["node", "list"][..],
         &["status"],
@@ -259,7 +262,7 @@ fn refusals_name_their_code_and_change_nothing() {
 }
 
 #[test]
-fn remote_callers_need_a_token_that_still_counts() {
+fn remote_callers_need_a_valid_token() {
     let bed = one_host("remote");
     let host = bed.host(1);
     let issued = host
@@ -288,20 +291,20 @@ fn remote_callers_need_a_token_that_still_counts() {
     host.jaco_text(&["token", "revoke", "dev"]).unwrap();
     assert_eq!(refused(remote(&token, &["status"])), "token_revoked");
     assert_eq!(refused(remote(&token, &["node", "list"])), "token_revoked");
-    // A server of another CA is not trusted, and gets no token.
+    // A server with another CA is not trusted and never receives the token.
     let other = another_ca();
     let with_other = remote(&token, &["status"]);
     project.write("ca.pem", other).unwrap();
     assert_eq!(refused(with_other), "tls_untrusted");
 }
 
-/// A certificate of a CA that signed nothing here.
+/// Returns the certificate of an unrelated CA.
 fn another_ca() -> &'static str {
     include_str!("support/other-ca.pem")
 }
 
 #[test]
-fn a_join_token_of_another_cluster_or_used_twice_is_refused() {
+fn foreign_or_reused_join_token_is_rejected() {
     let bed = bed("tokens", 3);
     bed.start_daemons().unwrap();
     bed.host(1).jaco_text(&["cluster", "init"]).unwrap();
@@ -314,7 +317,7 @@ fn a_join_token_of_another_cluster_or_used_twice_is_refused() {
         line.split_whitespace().skip(1).map(str::to_owned).collect()
     };
     let (ours, theirs) = (line(1), line(2));
-    // The token of cluster 1 shown to a node of cluster 2: not sent, because its CA differs.
+    // The token of cluster 1 is not sent to a node of cluster 2, because the CA differs.
     let mut crossed = ours.clone();
     crossed[3] = theirs[3].clone();
     let words: Vec<&str> = crossed.iter().map(String::as_str).collect();
@@ -328,7 +331,7 @@ fn a_join_token_of_another_cluster_or_used_twice_is_refused() {
 }
 
 #[test]
-fn one_command_deploys_a_folder_and_says_where_it_is() {
+fn deploy_applies_a_folder_and_prints_its_url() {
     let bed = one_host("deploy");
     let host = bed.host(1);
     let project = Project::new("deploy").unwrap();
@@ -341,27 +344,27 @@ fn one_command_deploys_a_folder_and_says_where_it_is() {
     let deploy = |words: &[&str]| {
         let words = [&["deploy", folder], words].concat();
         let output = host.jaco(&words).unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        (output.status.success(), said)
+        let printed = String::from_utf8(output.stderr).unwrap();
+        (output.status.success(), printed)
     };
-    let (is_done, said) = deploy(&[]);
-    assert!(is_done, "{said}");
-    let url = said.split_once("web is at http://").unwrap().1;
+    let (is_done, printed) = deploy(&[]);
+    assert!(is_done, "{printed}");
+    let url = printed.split_once("web is at http://").unwrap().1;
     let domain = url.split_once('/').unwrap().0;
-    assert!(domain.ends_with(".10-99-0-1.sslip.io"), "{said}");
+    assert!(domain.ends_with(".10-99-0-1.sslip.io"), "{printed}");
     poll_until(SOON, "the route answers", || {
         let answer = host.http_get(domain, "127.0.0.1:80", "/");
         answer.is_ok_and(|answer| answer.status == 200)
     })
     .unwrap();
-    // The file is there now: it says what the domain is.
-    let (is_done, said) = deploy(&[]);
-    assert!(is_done && said.contains(domain), "{said}");
+    // `jaco.yaml` exists now and determines the domain.
+    let (is_done, printed) = deploy(&[]);
+    assert!(is_done && printed.contains(domain), "{printed}");
     assert!(!deploy(&["--domain", "shop.example.com"]).0);
 }
 
 #[test]
-fn an_apply_and_the_containers_that_it_starts_are_one_trace() {
+fn apply_and_container_starts_share_one_trace() {
     let collector = ("JACO_OTLP_ENDPOINT", "http://127.0.0.1:4318");
     let bed = builder("traces", 1).environment(collector.0, collector.1);
     let bed = bed.build().unwrap();
@@ -385,7 +388,7 @@ fn an_apply_and_the_containers_that_it_starts_are_one_trace() {
     let applied = host.enter(|| apply.output()).unwrap().unwrap();
     assert!(applied.status.success(), "{applied:?}");
 
-    // Names and the trace stand in the protobuf as they are.
+    // Span names and the trace ID appear verbatim in the protobuf encoding.
     let mut missing = vec![
         "cli.apply",
         "jaco.v1.Deploy/Apply",

@@ -1,4 +1,4 @@
-//! A cluster of real daemons on real engines: forming, failing, coming back (spec 04).
+//! Formation, failure and recovery of a cluster of real daemons and engines.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ fn all_containers(bed: &Bed) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_cluster_of_three_outlives_its_leader_and_its_own_restart() {
+fn cluster_survives_leader_loss_and_full_restart() {
     let bed = bed("life", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
 
-    // Any node takes an apply, and spread puts one replica on each host.
+    // Any node accepts an apply, and `spread` puts one replica on each host.
     let project = Project::new("life").unwrap();
     deploy_web(&bed, &project, 3);
     let leading = leader(&bed).unwrap();
@@ -43,7 +43,7 @@ fn a_cluster_of_three_outlives_its_leader_and_its_own_restart() {
     }
     let before = all_containers(&bed);
 
-    // Without its leader the cluster soon takes writes again.
+    // The cluster accepts writes again soon after it loses its leader.
     bed.host(leading).kill_daemon().unwrap();
     follower
         .jaco_text(&["token", "issue", "--name", "after-the-kill"])
@@ -56,10 +56,10 @@ fn a_cluster_of_three_outlives_its_leader_and_its_own_restart() {
     assert_eq!(
         all_containers(&bed),
         before,
-        "a daemon's death touches no container"
+        "killing a daemon does not affect containers"
     );
 
-    // All daemons at once: same state, same containers.
+    // Restarting all daemons at once preserves the state and the containers.
     for host in bed.hosts() {
         host.stop_daemon().unwrap();
     }
@@ -87,7 +87,7 @@ fn a_cluster_of_three_outlives_its_leader_and_its_own_restart() {
 }
 
 #[test]
-fn the_voter_set_follows_the_table_from_one_to_five_and_back() {
+fn voter_count_follows_member_count() {
     let bed = bed("walk", 5);
     bed.start_daemons().unwrap();
     let first = bed.host(1);
@@ -111,7 +111,7 @@ fn the_voter_set_follows_the_table_from_one_to_five_and_back() {
         assert!(!containers(leaving).is_empty());
         let name = leaving.name();
         first.jaco_text(&["node", "remove", &name]).unwrap();
-        // It was drained before it left.
+        // The node was drained before its removal.
         assert_eq!(replicas(first, "web", "running"), 5);
         assert!(containers(leaving).is_empty());
         poll_until(
@@ -130,7 +130,7 @@ fn the_voter_set_follows_the_table_from_one_to_five_and_back() {
         })
         .unwrap();
     }
-    // One that left can come back.
+    // A removed host can join again.
     let line = first.jaco_text(&["node", "issue-join-token"]).unwrap();
     let words: Vec<&str> = line.split_whitespace().skip(1).collect();
     bed.host(2).jaco_text(&words).unwrap();
@@ -155,7 +155,7 @@ fn no_acknowledged_apply_is_lost_to_sigkill() {
 }
 
 #[test]
-fn wrong_join_tokens_are_limited_for_each_address() {
+fn failed_joins_are_throttled_per_address() {
     let bed = bed("tokens", 3);
     bed.start_daemons().unwrap();
     let first = bed.host(1);
@@ -172,7 +172,7 @@ fn wrong_join_tokens_are_limited_for_each_address() {
         assert_eq!(error["code"], "join_token_invalid");
         assert!(error["details"]["next_try_at"].is_null(), "{error}");
     }
-    // Not even the right one is looked at now, but another host may show it.
+    // This address is throttled even with the right token, but another host can use it.
     let error = refusal(&bed, 2, &right);
     assert_eq!(error["code"], "join_token_invalid", "{error}");
     assert!(error["details"]["next_try_at"].is_string(), "{error}");

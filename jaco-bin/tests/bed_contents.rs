@@ -1,4 +1,4 @@
-//! Large contents: configs that are together as large as a deployment may have (spec 02).
+//! Deployments whose configs add up to the size limit.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,10 +10,11 @@ use jaco_testkit::project::Project;
 use crate::support::{apply, bed, refusal};
 
 const MIB: usize = 1 << 20;
-/// Resident memory of a daemon, KiB: of the tests' build, which is larger, and of a release.
-const MOST_MEMORY: [u64; 2] = [200 * 1024, 150 * 1024];
+/// The limit on a daemon's resident memory in KiB, for a test build and for a release build.
+const MAX_MEMORY_KIB: [u64; 2] = [200 * 1024, 150 * 1024];
 
-/// A service with `count` configs of nearly 1 MiB, none of which is like one of another round.
+/// Writes a service with `count` configs of almost 1 MiB each, all different from those of other
+/// rounds.
 fn write(bed: &Bed, project: &Project, count: usize, round: usize) {
     let mut names = String::new();
     let mut declared = String::new();
@@ -41,7 +42,7 @@ fn contents(host: &Host) -> BTreeSet<String> {
         .collect()
 }
 
-/// All members have the same state and the same contents.
+/// Returns true if all members have the same state and the same blobs.
 fn are_equal(hosts: &[Host]) -> bool {
     let views = hosts.iter().map(|host| {
         let status = cluster_status(host).unwrap_or_default();
@@ -57,16 +58,16 @@ fn memory(host: &Host) -> u64 {
     pid.map_or(0, |pid| memory_of(pid, "VmRSS").unwrap() / 1024)
 }
 
-/// `make soak-contents` does more rounds, with the binaries of a release.
+/// Returns the number of rounds. `make soak-contents` raises it and uses release binaries.
 fn rounds() -> usize {
     let rounds = std::env::var("JACO_SOAK_ROUNDS").ok();
     rounds.map_or(4, |rounds| rounds.parse().unwrap())
 }
 
 #[test]
-fn regression_large_configs_unseat_no_leader_and_lose_no_member() {
+fn regression_large_configs_keep_leader_and_members() {
     let (bed, rounds) = (bed("contents", 4), rounds());
-    let most_memory = MOST_MEMORY[usize::from(std::env::var_os("JACO_BIN_DIR").is_some())];
+    let most_memory = MAX_MEMORY_KIB[usize::from(std::env::var_os("JACO_BIN_DIR").is_some())];
     bed.form_cluster_of(3).unwrap();
     let (host, members) = (bed.host(1), &bed.hosts()[..3]);
     let project = Project::new("web").unwrap();
@@ -77,7 +78,7 @@ fn regression_large_configs_unseat_no_leader_and_lose_no_member() {
         error["message"].as_str().unwrap().contains("at most"),
         "{error}"
     );
-    assert!(contents(host).is_empty(), "nothing of it was sent");
+    assert!(contents(host).is_empty(), "nothing was uploaded");
     let term = cluster_status(host).unwrap()["raft_term"].clone();
     let mut most = 0;
     for round in 1..=rounds {
@@ -97,17 +98,17 @@ fn regression_large_configs_unseat_no_leader_and_lose_no_member() {
     assert_eq!(
         cluster_status(host).unwrap()["raft_term"],
         term,
-        "nobody was elected"
+        "the leader did not change"
     );
     poll_until(SOON * 6, "all members are equal", || are_equal(members)).unwrap();
-    // What only gone revisions named goes after an hour.
+    // Blobs that only dropped revisions refer to are kept for an hour.
     assert_eq!(contents(host).len(), rounds * 16);
     bed.host(4).start_daemon().unwrap();
     let joined = Instant::now();
     join(host, bed.host(4)).unwrap();
     // Ten revisions are kept: those of the last five rounds.
     let has_all = || contents(bed.host(4)).len() >= rounds.min(5) * 16;
-    poll_until(SOON * 6, "the new member has the contents", has_all).unwrap();
+    poll_until(SOON * 6, "the new member has the blobs", has_all).unwrap();
     let equal = joined.elapsed().as_secs_f64();
     println!("soak contents rounds={rounds} most_kib={most} new_member_equal_after_s={equal:.1}");
 }

@@ -1,4 +1,4 @@
-//! Clusters that are reached from a machine beside them (spec 09, `context`).
+//! Access to a cluster from another machine through a context.
 
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
@@ -16,7 +16,7 @@ use crate::support::laptop::Laptop;
 use crate::support::network::events;
 use crate::support::{bed, voters};
 
-/// A line for a new identity, as an operator gets it on a node.
+/// Exports a context line for a new identity on a node.
 fn line(bed: &Bed, words: &[&str]) -> String {
     let words = [&["context", "export", "--name"], words].concat();
     bed.host(1).jaco_text(&words).unwrap()
@@ -37,17 +37,17 @@ fn contexts(laptop: &Laptop) -> Vec<(String, bool)> {
 }
 
 #[test]
-fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
+fn exported_context_grants_its_tokens_rights() {
     let bed = bed("lines", 1);
     bed.form_cluster().unwrap();
     let laptop = Laptop::new(&bed);
-    let (code, _, told) = laptop.jaco(&["status"], "");
-    assert_eq!(code, 3, "{told}");
+    let (code, _, message) = laptop.jaco(&["status"], "");
+    assert_eq!(code, 3, "{message}");
     for part in ["no local daemon at", "no context", "jaco context add"] {
-        assert!(told.contains(part), "{told}");
+        assert!(message.contains(part), "{message}");
     }
 
-    // Kept where nobody else reads it, under the name of the cluster.
+    // The context is stored under the cluster's name, readable only by its owner.
     let dev = line(&bed, &["dev"]);
     let added = laptop.json(&["context", "add"], &dev);
     assert_eq!(added["current"], true, "{added}");
@@ -55,15 +55,15 @@ fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
     let file = format!(".config/jaco/contexts/{name}.context");
     let mode = fs::metadata(laptop.home.path(&file)).unwrap().permissions();
     assert_eq!(mode.mode() & 0o777, 0o600);
-    let (code, table, told) = laptop.jaco(&["context", "list"], "");
-    assert_eq!(code, 0, "{told}");
+    let (code, table, message) = laptop.jaco(&["context", "list"], "");
+    assert_eq!(code, 0, "{message}");
     assert!(
         table.contains("10.99.0.1:7000") && !table.contains("jaco://"),
         "{table}"
     );
     assert_eq!(laptop.jaco(&["secret", "set", "word"], "1").0, 0);
 
-    // After a day it learns which nodes there are.
+    // After a day, the context refreshes its list of nodes.
     let path = laptop.home.path(&file);
     let Remote::Api(access) = Remote::parse(&fs::read_to_string(&path).unwrap()).unwrap() else {
         panic!("{dev}");
@@ -79,9 +79,12 @@ fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
     kept.set_modified(SystemTime::now() - day).unwrap();
     assert_eq!(laptop.jaco(&["status"], "").0, 0);
     let now = fs::read_to_string(&path).unwrap();
-    assert!(now == *Remote::Api(access).file(), "not brought up to date");
+    assert!(
+        now == *Remote::Api(access).file(),
+        "the context was not refreshed"
+    );
 
-    // Another token, other rights; the name may be given.
+    // A second context has its own token, rights and name.
     let reader = line(&bed, &["reader", "--role", "read"]);
     laptop.json(&["context", "add", &reader, "--name", "look"], "");
     assert_eq!(
@@ -100,7 +103,7 @@ fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
     laptop.json(&["context", "remove", "look"], "");
     assert_eq!(contexts(&laptop), [(name.to_owned(), false)]);
 
-    // A pipeline keeps nothing.
+    // A pipeline passes the line in a variable and stores nothing.
     let pipeline = |line: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
         command.args(["cluster", "status", "-o", "json"]);
@@ -109,7 +112,7 @@ fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
     assert!(pipeline(&dev).contains("cluster_id"));
     assert!(pipeline("").contains("jaco context export"));
 
-    // Who is not of that CA does not get the token: it would be told as a failed login.
+    // A server with another CA never receives the token; otherwise there would be a failed login.
     let Remote::Api(access) = Remote::parse(&dev).unwrap() else {
         panic!("{dev}");
     };
@@ -123,7 +126,7 @@ fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
     assert_eq!(contexts(&laptop).len(), 1);
     assert_eq!(events(bed.host(1), "login_failed"), Vec::<Value>::new());
 
-    // Without a token, through the socket of the first host that ssh reaches.
+    // An SSH context needs no token: it uses the socket of the first reachable host.
     let socket = bed.host(1).daemon().socket().display().to_string();
     let ssh = format!(
         "#!/bin/sh\nshift; [ $1 = ssh://ops@node-1 ] && shift && JACO_SOCKET={socket} exec \"$@\"\n"
@@ -139,14 +142,14 @@ fn whoever_has_the_line_reaches_the_cluster_with_the_rights_of_its_token() {
     let far = ["--context", "far", "token", "list"];
     let tokens = laptop.json(&far, "");
     assert_eq!(tokens["tokens"].as_array().unwrap().len(), 3, "{tokens}");
-    // What cannot be repeated finds it too.
+    // Calls that cannot be retried find the reachable host too.
     let saved = laptop.home.path("backup");
     let saved = laptop.json(&["--context", "far", "backup", "--output", &saved], "");
     assert!(saved["code"].is_null(), "{saved}");
 }
 
 #[test]
-fn a_context_goes_on_with_another_node_and_no_write_is_lost_or_doubled() {
+fn context_fails_over_without_lost_or_duplicate_writes() {
     let bed = bed("contexts", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -163,8 +166,8 @@ fn a_context_goes_on_with_another_node_and_no_write_is_lost_or_doubled() {
 
     let is_over = AtomicBool::new(false);
     let run = |words: &[&str]| {
-        let (code, _, told) = laptop.jaco(words, "value");
-        anyhow::ensure!(code == 0, "{words:?}: {told}");
+        let (code, _, message) = laptop.jaco(words, "value");
+        anyhow::ensure!(code == 0, "{words:?}: {message}");
         Ok(())
     };
     let disturb = || {
@@ -172,11 +175,11 @@ fn a_context_goes_on_with_another_node_and_no_write_is_lost_or_doubled() {
             preferred.kill_daemon()?;
             preferred.start_daemon()?;
         }
-        // It answers, and can do nothing: that the others do not take the value it finds out late.
+        // The preferred node responds but has no majority, and learns late that the write failed.
         bed.partition(&[1], &[2, 3])?;
         run(&["secret", "set", "word"])?;
         bed.heal()?;
-        // It does not answer.
+        // The preferred node does not respond.
         preferred.link_down()?;
         run(&["node", "label", "node-3", "silent=1"])
     };
@@ -194,6 +197,6 @@ fn a_context_goes_on_with_another_node_and_no_write_is_lost_or_doubled() {
         disturbed.unwrap();
         writing.join().unwrap().unwrap()
     });
-    let told = events(bed.host(2), "node_label");
-    assert_eq!(told.len(), written + 1, "{told:?}");
+    let message = events(bed.host(2), "node_label");
+    assert_eq!(message.len(), written + 1, "{message:?}");
 }

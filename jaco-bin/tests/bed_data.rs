@@ -1,4 +1,4 @@
-//! Volumes and containers of another node: copied, filled, entered (spec 09, `volume`, `exec`).
+//! Volume copies, `exec` and `forward` for containers on another node.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -9,7 +9,7 @@ use jaco_testkit::project::Project;
 
 use crate::support::{apply, bed, containers, refusal, shell};
 
-/// A database on the second host that writes all the time, with what was there before.
+/// Deploys a database on the second host that starts with imported data and writes continuously.
 fn deploy(bed: &Bed, project: &Project) {
     let host = bed.host(1);
     project.write("seed/first", "imported").unwrap();
@@ -21,7 +21,7 @@ fn deploy(bed: &Bed, project: &Project) {
     let seed = project.path("seed");
     let import = ["volume", "import", "data/db", &seed, "--node", &node];
     let filled = host.jaco_text(&import).unwrap();
-    assert_eq!(filled, format!("Filled data/db on {node}"));
+    assert_eq!(filled, format!("Copied the data into data/db on {node}"));
     let compose = format!(
         "services:\n  db:\n    image: '{}'\n    volumes: ['db:/data']\n    \
          stop_grace_period: 1s\n    \
@@ -39,7 +39,8 @@ fn exec(host: &Host, line: &str, input: Option<&[u8]>) -> (i32, String, String) 
     shell(host, &["exec", "data/db"], line, input)
 }
 
-/// A sealed archive restores whole or not at all, also after the key has been replaced.
+/// Checks that an encrypted archive is restored completely or not at all, also after a key
+/// rotation.
 fn check_sealed(host: &Host, project: &Project) {
     let file = project.path("db.sealed");
     host.jaco_text(&["volume", "backup", "other/db", &file, "--sealed"])
@@ -64,7 +65,7 @@ fn check_sealed(host: &Host, project: &Project) {
 
     host.jaco_text(&["state", "rotate-key"]).unwrap();
     let restore = ["volume", "restore", "sealed/db", &file];
-    poll_until(SOON, "the old key is forgotten", || {
+    poll_until(SOON, "the old key is dropped", || {
         let text = std::fs::read_to_string(host.daemon().state_key());
         text.is_ok_and(|text| text.lines().count() == 1)
     })
@@ -81,7 +82,7 @@ fn check_sealed(host: &Host, project: &Project) {
     assert_eq!(read.output().unwrap().stdout, b"too");
 }
 
-/// A program on this host talks to one in a container of another, which no route leads to.
+/// Checks that a local client reaches a container on another host that has no route.
 fn check_forward(host: &Host) {
     let serve = exec(host, "httpd -p 8080 -h /data", None);
     assert_eq!(serve.0, 0, "{serve:?}");
@@ -100,24 +101,28 @@ fn check_forward(host: &Host) {
     }
     forward.kill().unwrap();
     forward.wait().unwrap();
-    let told = host.jaco_text(&["audit", "--type", "exec"]).unwrap();
-    assert_eq!(told.matches("port=8080").count(), 1, "{told}");
+    let message = host.jaco_text(&["audit", "--type", "exec"]).unwrap();
+    assert_eq!(message.matches("port=8080").count(), 1, "{message}");
 }
 
 #[test]
-fn volumes_and_containers_of_another_node_are_at_hand() {
+fn exec_forward_and_volumes_work_across_nodes() {
     let bed = bed("data", 2);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
     let project = Project::new("data").unwrap();
     deploy(&bed, &project);
     let before = containers(bed.host(2));
-    assert_eq!(before.len(), 1, "it runs where its data is");
+    assert_eq!(
+        before.len(),
+        1,
+        "the replica runs on the node with its data"
+    );
 
     for host in bed.hosts() {
         let line = "cat /data/first /data/deep/er; echo oops >&2; exit 7";
-        let told = exec(host, line, None);
-        assert_eq!(told, (7, "importedtoo".to_owned(), "oops\n".to_owned()));
+        let message = exec(host, line, None);
+        assert_eq!(message, (7, "importedtoo".to_owned(), "oops\n".to_owned()));
         let long = vec![b'x'; 3 << 20];
         let counted = exec(host, "wc -c", Some(&long));
         assert_eq!((counted.0, counted.1.trim()), (0, "3145728"));
@@ -128,7 +133,7 @@ fn volumes_and_containers_of_another_node_are_at_hand() {
 
     check_forward(host);
 
-    // A backup stops the writer for as long as it takes, and no longer. The engine shows a paused
+    // A backup pauses the writer only for the duration of the copy. The engine reports a paused
     // container as unhealthy until its next check.
     let file = project.path("db.tar.gz");
     host.jaco_text(&["volume", "backup", "data/db", &file])
@@ -139,7 +144,7 @@ fn volumes_and_containers_of_another_node_are_at_hand() {
             .trim()
             .parse::<u64>()
     };
-    let then = poll_ok(SOON, "it goes on", || Ok(lines()?)).unwrap();
+    let then = poll_ok(SOON, "the container is resumed", || Ok(lines()?)).unwrap();
     poll_until(SOON, "it writes again", || {
         lines().is_ok_and(|now| now > then)
     })
@@ -157,7 +162,7 @@ fn volumes_and_containers_of_another_node_are_at_hand() {
     .unwrap();
     assert_eq!(containers(bed.host(2)), before, "it was not replaced");
 
-    // What is cut off leaves nothing, be it the file or whoever sends it.
+    // A truncated archive and an interrupted upload both leave no volume behind.
     let used = refusal(host, &["volume", "restore", "data/db", &file]);
     assert_eq!(used["details"]["used_by"], "data-db-1");
     let mut cut = Command::new(env!("CARGO_BIN_EXE_jaco"));
@@ -178,10 +183,10 @@ fn volumes_and_containers_of_another_node_are_at_hand() {
         let listed = host.jaco_json(&["volume", "list", "other"]).unwrap();
         listed["volumes"].as_array().unwrap().len()
     };
-    poll_until(SOON, "it has begun", || volumes() == 1).unwrap();
+    poll_until(SOON, "the restore has started", || volumes() == 1).unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
-    poll_until(SOON, "nothing is left of it", || volumes() == 0).unwrap();
+    poll_until(SOON, "the partial volume is removed", || volumes() == 0).unwrap();
     host.jaco_text(&["volume", "restore", "other/db", &file])
         .unwrap();
     let again = project.path("again.tar.gz");
@@ -201,7 +206,7 @@ fn volumes_and_containers_of_another_node_are_at_hand() {
         .unwrap();
     assert_eq!(left.lines().count(), 1, "{left}");
 
-    poll_until(SOON, "what it uses", || {
+    poll_until(SOON, "the volume's size is reported", || {
         let top = host.jaco_json(&["top"]).unwrap();
         let used = &top["replicas"][0];
         used["cpu_millis"].as_u64() > Some(0) && used["memory_bytes"].as_u64() > Some(0)

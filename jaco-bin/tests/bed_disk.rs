@@ -1,4 +1,4 @@
-//! Disks that are full: one member less for a while, nothing lost (spec 04, Failure).
+//! A full disk takes one member out temporarily and loses no writes.
 
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
@@ -8,7 +8,7 @@ use crate::support::{apply, bed, deploy_web, leader, refusal};
 
 const DISK: usize = 64 << 20;
 
-/// Writes a revision of some hundred kilobytes that runs nothing.
+/// Applies a revision of a few hundred kilobytes that runs no replicas.
 fn write(bed: &Bed, host: &Host, project: &Project, number: usize) -> bool {
     let image = bed.image("web:1");
     let filler = "x".repeat(200_000);
@@ -38,7 +38,7 @@ fn is_ready(host: &Host, name: &str) -> bool {
 }
 
 #[test]
-fn regression_a_full_disk_costs_one_member_for_a_while_and_no_write() {
+fn regression_full_disk_loses_no_write_and_member_rejoins() {
     let bed = bed("disk", 3);
     for host in bed.hosts() {
         host.daemon().limit_disk(DISK).unwrap();
@@ -54,9 +54,9 @@ fn regression_a_full_disk_costs_one_member_for_a_while_and_no_write() {
     )
     .unwrap();
     for round in 0..2 {
-        // The leader's disk, then that of a follower.
+        // Fill the leader's disk first, then a follower's.
         let mut leads = 0;
-        poll_until(SOON, "somebody leads", || {
+        poll_until(SOON, "there is a leader", || {
             leads = leader(&bed).unwrap_or_default();
             leads > 0
         })
@@ -66,17 +66,13 @@ fn regression_a_full_disk_costs_one_member_for_a_while_and_no_write() {
         let before = revision(other);
         let filler = full.daemon().fill_disk().unwrap();
         let mut done = 0;
-        poll_until(SOON * 6, "its daemon ends", || {
+        poll_until(SOON * 6, "its daemon exits", || {
             done += u64::from(write(&bed, other, &log, round * 1000 + done as usize));
             full.daemon().pid().is_none()
         })
         .unwrap();
-        assert!(
-            full.daemon()
-                .log_tail(50)
-                .contains("the replicated log failed")
-        );
-        // As its service manager does.
+        assert!(full.daemon().log_tail(50).contains("raft storage failed"));
+        // Restart it, as its service manager would.
         full.daemon().start().unwrap();
         let error = refusal(full, &["cluster", "status"]);
         assert_eq!(error["code"], "storage_failed", "{error}");
@@ -84,14 +80,18 @@ fn regression_a_full_disk_costs_one_member_for_a_while_and_no_write() {
             full.http_get("web.example.com", "127.0.0.1:80", "/")
                 .is_ok_and(|it| it.status == 200)
         };
-        poll_until(SOON * 2, "it serves visitors", visit).unwrap();
+        poll_until(SOON * 2, "it serves clients", visit).unwrap();
         // A write that timed out may still commit. Repeating it creates no second revision.
         let is_written = || write(&bed, other, &log, round * 1000 + done as usize);
         poll_until(SOON, "a write is acknowledged", is_written).unwrap();
         done += 1;
-        assert_eq!(revision(other), before + done, "the others go on");
+        assert_eq!(
+            revision(other),
+            before + done,
+            "the other members accept writes"
+        );
         std::fs::remove_file(filler).unwrap();
-        poll_until(SOON * 3, "it is back by itself", || {
+        poll_until(SOON * 3, "it rejoins by itself", || {
             is_ready(other, &full.name())
         })
         .unwrap();

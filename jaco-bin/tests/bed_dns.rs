@@ -1,4 +1,4 @@
-//! Names as containers see them, through the engine's resolver and past it (spec 07, DNS).
+//! Name resolution from inside containers, with and without the engine's embedded resolver.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -12,7 +12,8 @@ use serde_json::json;
 
 use crate::support::{bed, containers, replicas};
 
-/// `web` is on one network, `api` on two, `db` on the other; `side` shares `api`'s.
+/// Deploys `web` on one network, `db` on another, `api` on both, and `side` in the namespace of
+/// `api`.
 fn deploy(bed: &Bed, project: &Project) {
     let image = bed.image("sleep:1");
     let compose = format!(
@@ -48,7 +49,7 @@ fn start(host: &Host, project: &Project) {
     }
 }
 
-/// What `nslookup` prints in a container; it asks the container's own resolver unless told.
+/// Runs `nslookup` in a container, by default against the container's own resolver.
 fn look_up(host: &Host, container: &str, words: &[&str]) -> String {
     let mut command = vec!["exec", container, "nslookup"];
     command.extend(words);
@@ -56,10 +57,10 @@ fn look_up(host: &Host, container: &str, words: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-/// The addresses of a name, as a container sees them.
+/// Resolves a name from inside a container.
 fn seen(host: &Host, container: &str, name: &str) -> BTreeSet<Ipv4Addr> {
     let text = look_up(host, container, &["-type=a", name]);
-    // The server's own address has a tab.
+    // The line with the server's own address has a tab instead of a space.
     let lines = text
         .lines()
         .filter_map(|line| line.strip_prefix("Address: "));
@@ -68,7 +69,7 @@ fn seen(host: &Host, container: &str, name: &str) -> BTreeSet<Ipv4Addr> {
         .collect()
 }
 
-/// True when the name exists and has nothing of the kind: `nslookup` complains of nothing then.
+/// Returns true if the name exists but has no record of that type; `nslookup` then prints no error.
 fn exists_empty(host: &Host, container: &str, kind: &str, name: &str) -> bool {
     let text = look_up(host, container, &[kind, name]);
     let complaint = text
@@ -77,7 +78,7 @@ fn exists_empty(host: &Host, container: &str, kind: &str, name: &str) -> bool {
     !complaint && !text.contains("Address: ")
 }
 
-/// The address of a container on a network.
+/// Returns the address of a container on a network.
 fn address(host: &Host, container: &str, network: &str) -> Ipv4Addr {
     let path =
         format!("{{{{(index .NetworkSettings.Networks \"jaco_names_{network}\").IPAddress}}}}");
@@ -85,22 +86,22 @@ fn address(host: &Host, container: &str, network: &str) -> Ipv4Addr {
     text.unwrap().trim().parse().unwrap()
 }
 
-/// The one container of a service.
+/// Returns the only container of a service.
 fn container(host: &Host, service: &str) -> String {
     let prefix = format!("names-{service}-");
     let mut names = containers(host).into_keys();
     names.find(|name| name.starts_with(&prefix)).unwrap()
 }
 
-fn check(host: &Host, asker: &str, names: &[&str], expected: &[Ipv4Addr]) {
+fn check(host: &Host, client: &str, names: &[&str], expected: &[Ipv4Addr]) {
     let expected: BTreeSet<_> = expected.iter().copied().collect();
     for name in names {
-        assert_eq!(seen(host, asker, name), expected, "{name} from {asker}");
+        assert_eq!(seen(host, client, name), expected, "{name} from {client}");
     }
 }
 
 #[test]
-fn names_resolve_in_containers_by_every_form_and_for_their_networks_only() {
+fn names_resolve_only_within_their_networks() {
     let bed = bed("dns", 1);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -143,13 +144,13 @@ fn names_resolve_in_containers_by_every_form_and_for_their_networks_only() {
         &second.each_ref().map(String::as_str),
         &on_front[1..2],
     );
-    // A service on two networks has one resolver and sees both; what shares its network, too.
-    for asker in [&api, &side] {
-        check(host, asker, &["web", "web.names"], &on_front);
-        check(host, asker, &["db", "db.jaco.internal"], &[db_back]);
+    // A service on two networks resolves names of both, and so does a container in its namespace.
+    for client in [&api, &side] {
+        check(host, client, &["web", "web.names"], &on_front);
+        check(host, client, &["db", "db.jaco.internal"], &[db_back]);
     }
     check(host, &db, &["api", "side"], &[api_back]);
-    for (asker, name) in [
+    for (client, name) in [
         (&web, "db"),
         (&web, "db.names.jaco.internal"),
         (&web, "nobody"),
@@ -157,12 +158,12 @@ fn names_resolve_in_containers_by_every_form_and_for_their_networks_only() {
         (&db, "web"),
         (&db, "orders"),
     ] {
-        let text = look_up(host, asker, &["-type=a", name]);
-        assert!(text.contains("NXDOMAIN"), "{name} from {asker}: {text}");
+        let text = look_up(host, client, &["-type=a", name]);
+        assert!(text.contains("NXDOMAIN"), "{name} from {client}: {text}");
     }
     assert!(exists_empty(host, &web, "-type=aaaa", "web"));
 
-    // Past the engine's resolver, which knows the names of its own containers.
+    // Bypass the engine's resolver, which knows the names of its own containers.
     let gateway = Ipv4Addr::from(u32::from(on_front[0]) & !0xff | 1).to_string();
     let text = look_up(host, &web, &[&on_front[1].to_string(), &gateway]);
     assert!(
@@ -175,18 +176,18 @@ fn names_resolve_in_containers_by_every_form_and_for_their_networks_only() {
     assert_eq!(over_tcp, 2, "answers over TCP");
 
     host.jaco_text(&["scale", "names/web=1"]).unwrap();
-    poll_until(SOON, "one web is named", || {
+    poll_until(SOON, "web resolves to one address", || {
         seen(host, &api, "web").len() == 1
     })
     .unwrap();
     host.jaco_text(&["scale", "names/web=0"]).unwrap();
-    poll_until(SOON, "no web is named", || {
+    poll_until(SOON, "web resolves to no address", || {
         exists_empty(host, &api, "-type=a", "web")
     })
     .unwrap();
 }
 
-/// How many answers `web` has over TCP.
+/// Returns the number of records for `web` in a response over TCP.
 fn tcp_answers(gateway: &str) -> u16 {
     let mut stream = TcpStream::connect((gateway, 53)).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
@@ -198,7 +199,7 @@ fn tcp_answers(gateway: &str) -> u16 {
     u16::from_be_bytes([header[8], header[9]])
 }
 
-/// Knows one address for every name, for as long as the test runs.
+/// Starts an upstream resolver that returns the same address for every name.
 fn upstream(bed: &Bed) -> String {
     let address = bed
         .registry()
@@ -218,7 +219,7 @@ fn upstream(bed: &Bed) -> String {
     address
 }
 
-/// A reply to a question of type A: 192.0.2.80, for a minute. Any other kind has none.
+/// Builds a response: 192.0.2.80 with a TTL of one minute for an A query, and no records otherwise.
 fn answer(question: &[u8]) -> Vec<u8> {
     let name = question[12..].iter().position(|byte| *byte == 0).unwrap();
     let end = 12 + name + 5;
@@ -231,7 +232,7 @@ fn answer(question: &[u8]) -> Vec<u8> {
     reply
 }
 
-/// Takes questions on loopback of the host and says nothing.
+/// Binds a resolver on the host's loopback that never responds.
 fn dead_upstream(host: &Host) -> (String, UdpSocket) {
     let address = "127.0.0.99";
     let socket = host.enter(|| UdpSocket::bind((address, 53)).unwrap());
@@ -239,7 +240,7 @@ fn dead_upstream(host: &Host) -> (String, UdpSocket) {
 }
 
 #[test]
-fn regression_external_names_time_out_in_containers_on_a_bed() {
+fn regression_dead_upstream_does_not_delay_external_names() {
     let bed = bed("dnsfwd", 1);
     let host = bed.host(1);
     let alive = upstream(&bed);
@@ -253,11 +254,11 @@ fn regression_external_names_time_out_in_containers_on_a_bed() {
     let project = Project::new("dnsfwd").unwrap();
     deploy(&bed, &project);
     start(host, &project);
-    // Also from a network without a way out: the responder asks for it.
+    // This includes internal networks, because the responder forwards the query.
     for service in ["web", "db"] {
-        let asker = container(host, service);
+        let client = container(host, service);
         for name in ["www.example.com", "www.example.org"] {
-            let found = seen(host, &asker, name);
+            let found = seen(host, &client, name);
             assert_eq!(
                 found,
                 BTreeSet::from([Ipv4Addr::new(192, 0, 2, 80)]),
@@ -270,7 +271,7 @@ fn regression_external_names_time_out_in_containers_on_a_bed() {
     host.stop_daemon().unwrap();
     host.start_daemon().unwrap();
     let web = container(host, "web");
-    poll_until(SOON, "names are back", || {
+    poll_until(SOON, "external names resolve again", || {
         seen(host, &web, "web").len() == 2
     })
     .unwrap();
@@ -278,7 +279,7 @@ fn regression_external_names_time_out_in_containers_on_a_bed() {
     assert!(text.contains("SERVFAIL"), "{text}");
 }
 
-/// Puts a program in front of the daemon that gives it a host without resolvers.
+/// Wraps the daemon in a script that hides the host's resolvers.
 fn without_resolvers(folder: &Path) {
     let built = Path::new(env!("CARGO_BIN_EXE_jacod")).parent().unwrap();
     let jacod = built.join("jacod").display().to_string();
@@ -295,7 +296,7 @@ fn without_resolvers(folder: &Path) {
 }
 
 #[test]
-fn regression_no_upstream_resolvers_on_a_bed() {
+fn regression_no_upstream_resolvers_warns_once() {
     let project = Project::new("dnsnone").unwrap();
     without_resolvers(project.dir());
     let bed = Bed::builder()
@@ -319,14 +320,15 @@ fn regression_no_upstream_resolvers_on_a_bed() {
 }
 
 #[test]
-fn regression_the_first_replica_on_a_new_bridge_has_names_on_a_bed() {
+fn regression_first_replica_on_a_bridge_resolves_names() {
     let bed = bed("dnsfirst", 1);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
     let image = bed.image("job:1");
     for number in 0..5 {
         let name = format!("names{number}");
-        // A name without an address is no error; a responder that is not there is one.
+        // The job succeeds for a name without addresses, and fails if the responder is not
+        // listening yet.
         let compose = format!(
             "services:\n  first:\n    image: '{image}'\n    restart: 'no'\n    \
              entrypoint: [/bin/sh, -c, 'nslookup -type=a first.{name}.jaco.internal']\n    \
@@ -338,7 +340,7 @@ fn regression_the_first_replica_on_a_new_bridge_has_names_on_a_bed() {
         project.write("jaco.yaml", &jaco).unwrap();
         host.jaco_json(&["apply", &project.path("jaco.yaml")])
             .unwrap();
-        let done = poll_until(SOON, "its first question is answered", || {
+        let done = poll_until(SOON, "its first query is answered", || {
             replicas(host, &name, "completed") == 1
         });
         done.unwrap_or_else(|why| {

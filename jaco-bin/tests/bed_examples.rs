@@ -1,4 +1,4 @@
-//! The examples run as they are, together, on one host.
+//! The examples run unchanged, together on one host.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,10 +12,10 @@ fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples")
 }
 
-/// Fetches a page through the ingress until it says what it should.
+/// Fetches a page through the ingress until it contains `text`.
 fn shows(host: &Host, domain: &str, path: &str, text: &str) {
     let address = format!("{}:80", host.address());
-    poll_ok(SOON, "the page is there", || {
+    poll_ok(SOON, "the page is served", || {
         let response = host.http_get(domain, &address, path)?;
         let body = response.text();
         ensure!(
@@ -28,7 +28,7 @@ fn shows(host: &Host, domain: &str, path: &str, text: &str) {
     .unwrap();
 }
 
-/// Runs a line in a container of one of the shop's services.
+/// Runs a shell command in a container of one of the shop's services.
 fn inside(host: &Host, service: &str, line: &str) -> anyhow::Result<String> {
     let filter = format!("label=jaco.service={service}");
     let shop = "label=jaco.deployment=shop";
@@ -37,23 +37,23 @@ fn inside(host: &Host, service: &str, line: &str) -> anyhow::Result<String> {
     host.docker_text(&["exec", id, "sh", "-c", line])
 }
 
-/// The first address of a name, as a service sees it.
+/// Returns the first address of a name, as resolved by a service.
 fn found(host: &Host, service: &str, name: &str) -> Option<String> {
-    // It fails for an unknown name, which is an answer too.
+    // `nslookup` fails for an unknown name, which is a valid result here.
     let text = inside(host, service, &format!("nslookup -type=a {name} || true")).unwrap();
-    // The server's own address has a tab.
+    // The line with the server's own address has a tab instead of a space.
     let first = text.lines().find_map(|line| line.strip_prefix("Address: "));
     first.map(|address| address.trim().to_owned())
 }
 
-/// What a part of the shop answers another one that looks it up by name.
+/// Sends a request from one service to another, by name, and returns the response.
 fn asked(host: &Host, service: &str, name: &str, port: u16, line: &str) -> String {
     let address = found(host, service, name).unwrap();
     let line = format!("printf '{line}\\r\\n\\r\\n' | nc {address} {port}");
     poll_ok(SOON, "it answers", || inside(host, service, &line)).unwrap()
 }
 
-/// Makes the image of the examples and gives it to every engine.
+/// Builds the image of the examples and loads it into every engine.
 fn make_image(bed: &Bed) {
     let first = bed.host(1);
     let mut image = Command::new("sh");
@@ -70,10 +70,10 @@ fn make_image(bed: &Bed) {
     }
 }
 
-/// As its author would do it: the compose file, what is beside it, and `jaco init`.
+/// Follows a user's steps: the compose file, the files next to it, and `jaco init`.
 #[test]
-fn a_compose_file_with_relative_binds_needs_only_jaco_init() {
-    let bed = bed("street", 2);
+fn relative_binds_need_only_jaco_init() {
+    let bed = bed("binds", 2);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
     make_image(&bed);
@@ -109,18 +109,18 @@ fn a_compose_file_with_relative_binds_needs_only_jaco_init() {
     jaco(&["init", "--domain", "blog.localhost"]);
     let written = |folder: &Path| std::fs::read_to_string(folder.join("jaco.yaml")).unwrap();
     assert_eq!(written(&project), written(&example));
-    let told = jaco(&["apply", "jaco.yaml", "--wait"]);
-    assert!(told.contains("gets its own copy of"), "{told}");
+    let message = jaco(&["apply", "jaco.yaml", "--wait"]);
+    assert!(message.contains("gets its own copy of"), "{message}");
     shows(host, "blog.localhost", "/", "a blog of our own");
     assert_eq!(starts(), 1);
 
-    // New settings replace the pages' container, and only that.
+    // Changed settings replace only the web container.
     change("settings", "a blog", "a better blog");
     jaco(&["apply", "jaco.yaml", "--wait"]);
     shows(host, "blog.localhost", "/", "a better blog of our own");
     assert_eq!(starts(), 1);
 
-    // Another database finds what the last one wrote, also after its node was drained.
+    // A replaced database keeps its data, also after its node was drained.
     change("compose.yaml", "- date >>", "- sleep 0; date >>");
     jaco(&["apply", "jaco.yaml", "--wait"]);
     assert_eq!(starts(), 2);
@@ -135,7 +135,7 @@ fn a_compose_file_with_relative_binds_needs_only_jaco_init() {
     })
     .unwrap();
 
-    // Its data survives the loss of the volume.
+    // A backup restores the data after the volume is removed.
     let scaled = |to: usize| {
         jaco(&["scale", &format!("wordpress-like/db={to}")]);
         poll_ok(SOON, "it is scaled", || {
@@ -167,7 +167,10 @@ fn a_compose_file_with_relative_binds_needs_only_jaco_init() {
         cut.to_str().unwrap(),
     ];
     let refused = host.jaco(&restore).unwrap();
-    assert!(!refused.status.success(), "a cut archive was taken");
+    assert!(
+        !refused.status.success(),
+        "a truncated archive was accepted"
+    );
     let volumes = host
         .jaco_json(&["volume", "list", "wordpress-like"])
         .unwrap();
@@ -180,7 +183,7 @@ fn a_compose_file_with_relative_binds_needs_only_jaco_init() {
     })
     .unwrap();
 
-    // Text files that turn up at the volume's path do not hide what is in it.
+    // Text files that appear at the bind's path must not hide the volume's data.
     std::fs::create_dir(project.join("db")).unwrap();
     std::fs::write(project.join("db/notes"), "text").unwrap();
     let refused = host
@@ -191,7 +194,7 @@ fn a_compose_file_with_relative_binds_needs_only_jaco_init() {
 }
 
 #[test]
-fn the_examples_run_on_one_host_and_the_shops_parts_reach_each_other_by_name() {
+fn examples_run_on_one_host() {
     let bed = bed("examples", 1);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -208,6 +211,6 @@ fn the_examples_run_on_one_host_and_the_shops_parts_reach_each_other_by_name() {
     let orders = asked(host, "web", "api", 9090, "GET /api/orders HTTP/1.0");
     assert!(orders.contains("UTC"), "{orders}");
     assert_eq!(asked(host, "api", "cache", 6379, ""), "fresh");
-    // The pages are not on the network of the cache.
+    // `web` is not on the network of the cache.
     assert_eq!(found(host, "web", "cache"), None);
 }

@@ -1,4 +1,4 @@
-//! Hosts that cannot reach each other, leaders that die, engines that stop (spec 12).
+//! Network partitions, leader crashes and engine failures.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::support::{apply, bed, deploy_web, leader, refusal, replicas, voters};
 
-/// A cluster of three voters that runs a replica of `web` on each.
+/// Starts a cluster of three voters with one replica of `web` on each.
 fn three_webs(name: &str) -> (Bed, Project) {
     let bed = bed(name, 3);
     bed.form_cluster().unwrap();
@@ -29,7 +29,7 @@ fn follower(bed: &Bed) -> &Host {
     others.find(|host| host.index() != leading).unwrap()
 }
 
-/// Whether `web` has one replica on each host, and every host's copy of the state says so.
+/// Returns true if every host reports one replica of `web` on each host.
 fn one_on_each(bed: &Bed) -> bool {
     bed.hosts().iter().all(|host| {
         let status = host.jaco_json(&["status", "web"]).unwrap_or_default();
@@ -40,7 +40,7 @@ fn one_on_each(bed: &Bed) -> bool {
     })
 }
 
-/// What `net check` says on a host, and how it ends.
+/// Runs `net check` on a host and returns its exit code and rows.
 fn net_check(host: &Host) -> (Option<i32>, Vec<Value>) {
     let output = host.jaco(&["net", "check", "-o", "json"]).unwrap();
     let checked: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -50,7 +50,7 @@ fn net_check(host: &Host) -> (Option<i32>, Vec<Value>) {
 }
 
 #[test]
-fn net_check_finds_the_host_that_is_cut_off() {
+fn net_check_finds_the_partitioned_host() {
     let (bed, _project) = three_webs("netcheck");
     let passes = || net_check(bed.host(2)).0 == Some(0);
     poll_until(SOON, "all checks pass", passes).unwrap();
@@ -85,16 +85,16 @@ fn regression_write_during_an_election() {
         bed.host(leading).kill_daemon().unwrap();
         let name = format!("round-{round}");
         let output = follower.jaco(&["token", "issue", "--name", &name]).unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{said}");
-        waited |= said.contains("no leader, retrying");
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{printed}");
+        waited |= printed.contains("no leader, retrying");
         bed.host(leading).start_daemon().unwrap();
         poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
         if waited {
             return;
         }
     }
-    panic!("no write met an election");
+    panic!("no write coincided with an election");
 }
 
 #[test]
@@ -106,14 +106,14 @@ fn regression_minority_side_of_a_partition() {
     ];
     let mut is_unknown = false;
     for choose in apart {
-        // What an earlier partition moved must be back, or the rows counted below are in motion.
+        // Wait for rebalancing after the previous partition, or the counts below are unstable.
         poll_until(SOON, "a replica on each host", || one_on_each(&bed)).unwrap();
         let alone = choose(&bed);
         let others: Vec<usize> = (1..=3).filter(|index| *index != alone).collect();
         let (alone, other) = (bed.host(alone), bed.host(others[0]));
         bed.partition(&[alone.index()], &others).unwrap();
         let name = format!("by-{}", alone.name());
-        // The outcome of a write that was under way when the majority left is unknown.
+        // The outcome of a write that was in flight during the partition is unknown.
         poll_until(SOON, "writes are refused", || {
             let code = refusal(alone, &["token", "issue", "--name", &name])["code"].clone();
             is_unknown |= code == "outcome_unknown";
@@ -136,7 +136,7 @@ fn regression_minority_side_of_a_partition() {
         })
         .unwrap();
     }
-    assert!(is_unknown, "no write was under way when the majority left");
+    assert!(is_unknown, "no write was in flight during the partition");
 }
 
 #[test]
@@ -155,8 +155,8 @@ fn regression_engine_stopped() {
         replicas(other, "web", "running") == 3 && rows.iter().all(|row| row["host"] != host.name())
     })
     .unwrap();
-    // Without an engine of its own the node still serves what runs elsewhere.
-    poll_until(SOON, "the ingress goes on", || {
+    // The node's ingress still serves replicas on other nodes.
+    poll_until(SOON, "the ingress keeps serving", || {
         let answer = host.http_get("web.example.com", "127.0.0.1:80", "/");
         answer.is_ok_and(|answer| answer.status == 200)
     })
@@ -169,7 +169,7 @@ fn regression_engine_stopped() {
     .unwrap();
 }
 
-/// Gives a host's engine a disk of its own that is soon full.
+/// Mounts a small file system as the data directory of a host's engine.
 fn small_disk(host: &Host) -> PathBuf {
     let data = host.directory().join("docker");
     host.stop_engine().unwrap();
@@ -181,7 +181,7 @@ fn small_disk(host: &Host) -> PathBuf {
 }
 
 #[test]
-fn regression_engine_disk_full_is_told_by_the_replica_which_then_runs_elsewhere() {
+fn regression_full_engine_disk_is_reported_and_replica_moves() {
     let bed = bed("diskfull", 2);
     let host = bed.host(2);
     let data = small_disk(host);
@@ -198,7 +198,7 @@ fn regression_engine_disk_full_is_told_by_the_replica_which_then_runs_elsewhere(
     let words = ["apply", &manifest, "--no-wait"];
     bed.host(1).jaco_text(&words).unwrap();
     let mut refused = None;
-    poll_until(SOON, "the engine's refusal is told", || {
+    poll_until(SOON, "the engine's error is reported", || {
         let status = bed.host(1).jaco_json(&["status", "web"]);
         let status = status.unwrap_or_default();
         let mut rows = status["replicas"].as_array().into_iter().flatten();
@@ -208,9 +208,9 @@ fn regression_engine_disk_full_is_told_by_the_replica_which_then_runs_elsewhere(
     .unwrap();
     let refused = refused.unwrap();
     assert_eq!(refused["host"], host.name(), "{refused}");
-    let told = refused["message"].as_str().unwrap();
-    assert!(told.contains("no space left on device"), "{told}");
-    // What the other node can run in its stead goes there.
+    let message = refused["message"].as_str().unwrap();
+    assert!(message.contains("no space left on device"), "{message}");
+    // The replica moves to the other node.
     poll_until(SOON, "the replica runs elsewhere", || {
         replicas(bed.host(1), "web", "running") == 2
     })
@@ -225,7 +225,7 @@ fn regression_engine_disk_full_is_told_by_the_replica_which_then_runs_elsewhere(
     let moved = moved.unwrap()["events"].as_array().unwrap().clone();
     assert_eq!(moved.len(), 1, "{moved:?}");
     assert_eq!(moved[0]["payload"]["from"], host.name(), "{moved:?}");
-    // Nothing else is harmed: the other node's replicas serve both.
+    // The other node's replicas serve both ingresses.
     for host in bed.hosts() {
         poll_until(SOON, "the service answers", || {
             let answer = host.http_get("web.example.com", "127.0.0.1:80", "/");
@@ -250,7 +250,7 @@ fn regression_follower_logs_not_the_leader() {
     for count in [5, 2, 4, 3] {
         let target = format!("web/web={count}");
         follower.jaco_text(&["scale", &target]).unwrap();
-        poll_until(SOON, "the service is as large as asked", || {
+        poll_until(SOON, "the service has the requested replicas", || {
             replicas(follower, "web", "running") == count
         })
         .unwrap();
@@ -262,6 +262,6 @@ fn regression_follower_logs_not_the_leader() {
             .iter()
             .any(|word| line.contains(word))
     };
-    let told: Vec<&str> = log[before..].lines().filter(complaints).collect();
-    assert!(told.is_empty(), "{told:#?}");
+    let message: Vec<&str> = log[before..].lines().filter(complaints).collect();
+    assert!(message.is_empty(), "{message:#?}");
 }

@@ -1,6 +1,7 @@
-//! Packets under false addresses, between containers, nodes and a host on the nodes' network: none
-//! arrives, also while the packet filter's table is missing; and what containers must not reach of
-//! their hosts (spec 07, Isolation). Strangers find the control plane closed (spec 11).
+//! Packets with spoofed source addresses never arrive, whether they come from containers, nodes or
+//! another host on the nodes' network, and even while the firewall table is missing. Also tests the
+//! host services that containers must not reach, and that the control plane is closed to public
+//! addresses.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV6, TcpListener, UdpSocket};
 use std::process::{Child, Command};
@@ -13,12 +14,12 @@ use serde_json::json;
 use crate::support::bed;
 use crate::support::network::{RunningContainer, running_containers};
 
-/// How long a datagram that must not arrive is waited for.
+/// Time to wait for a datagram that must not arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const METRICS: u16 = 9_100;
 const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 
-/// Sends datagrams whose source is what it claims to be.
+/// Sends datagrams with the source address `claims`.
 fn forge(from: &Namespace, claims: Ipv4Addr, to: Ipv4Addr, port: u16) {
     let script = format!(
         "import socket,struct\n\
@@ -30,15 +31,15 @@ fn forge(from: &Namespace, claims: Ipv4Addr, to: Ipv4Addr, port: u16) {
     );
     let sent = from.output(Command::new("python3").args(["-c", &script]));
     let sent = sent.unwrap();
-    let said = String::from_utf8_lossy(&sent.stderr);
-    // The sender's own filter may refuse it at once.
+    let printed = String::from_utf8_lossy(&sent.stderr);
+    // The sender's own firewall can reject the packet.
     assert!(
-        sent.status.success() || said.contains("not permitted"),
-        "{said}"
+        sent.status.success() || printed.contains("not permitted"),
+        "{printed}"
     );
 }
 
-/// True when a datagram arrives that claims to be from somebody.
+/// Returns true if a datagram with a spoofed source arrives.
 fn arrives(from: &Namespace, claims: Ipv4Addr, there: &Namespace, to: Ipv4Addr) -> bool {
     let socket = there.enter(|| UdpSocket::bind("0.0.0.0:0").unwrap());
     let socket = socket.unwrap();
@@ -47,15 +48,14 @@ fn arrives(from: &Namespace, claims: Ipv4Addr, there: &Namespace, to: Ipv4Addr) 
     socket.recv(&mut [0; 64]).is_ok()
 }
 
-/// What `ip` says of an interface.
+/// Returns the output of `ip` for an interface.
 fn shown(namespace: &Namespace, words: &[&str], interface: &str) -> String {
     let mut command = Command::new("ip");
     let output = namespace.output(command.args(words).args(["show", "dev", interface]));
     String::from_utf8(output.unwrap().stdout).unwrap()
 }
 
-/// True when a datagram over IPv6 gets from one end of a link to the other, whether it is for that
-/// alone or for all nodes of the link.
+/// Returns true if a unicast or all-nodes IPv6 datagram crosses a link.
 fn arrives_by_v6(from: (&Namespace, &str), to: (&Namespace, &str)) -> bool {
     let link = shown(from.0, &["-o", "link"], from.1);
     let scope = link.split(':').next().unwrap().parse().unwrap();
@@ -68,7 +68,7 @@ fn arrives_by_v6(from: (&Namespace, &str), to: (&Namespace, &str)) -> bool {
     let port = socket.local_addr().unwrap().port();
     let all = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
     for to in [Some(all), own].into_iter().flatten() {
-        // A filter of the own host shows as an error.
+        // The sender's own firewall can make this fail.
         let _ = sender.send_to(b"hello", SocketAddrV6::new(to, port, 0, scope));
     }
     socket.recv(&mut [0; 64]).is_ok()
@@ -90,7 +90,8 @@ fn deploy(bed: &Bed, host: &Host, name: &str) {
     .unwrap();
 }
 
-/// Two nodes with a replica of two deployments each, and a host beside them that is no member.
+/// Starts two nodes, each with one replica of two deployments, and a third host that is not a
+/// member.
 fn cluster() -> Bed {
     let bed = bed("forged", 3);
     for host in bed.hosts() {
@@ -103,8 +104,8 @@ fn cluster() -> Bed {
     let line = host.jaco_text(&["node", "issue-join-token"]).unwrap();
     let words: Vec<&str> = line.split_whitespace().skip(1).collect();
     bed.host(2).jaco_text(&words).unwrap();
-    // Else both replicas begin on the first node, and one of them moves during the test.
-    poll_until(SOON * 2, "both nodes take replicas", || {
+    // Otherwise both replicas start on the first node, and one moves during the test.
+    poll_until(SOON * 2, "both nodes are schedulable", || {
         let nodes = host.jaco_json(&["node", "list"]).unwrap_or_default();
         let nodes = nodes["nodes"].as_array().cloned().unwrap_or_default();
         nodes
@@ -128,20 +129,20 @@ fn container(bed: &Bed, deployment: &str, host: usize) -> RunningContainer {
 }
 
 #[test]
-fn nothing_arrives_under_a_false_address() {
+fn spoofed_packets_never_arrive() {
     let bed = cluster();
     let (victim, far) = (container(&bed, "theirs", 1), container(&bed, "theirs", 2));
     let (target, friend) = (victim.on("_default"), far.on("_default"));
     let ours = [container(&bed, "ours", 1), container(&bed, "ours", 2)];
-    let stranger = bed.host(3);
+    let outsider = bed.host(3);
     let via = bed.host(1).address().to_string();
     for container in [target, friend] {
         let route = ["route", "replace", &format!("{container}/32"), "via", &via];
-        let added = stranger.run(Command::new("ip").args(route));
+        let added = outsider.run(Command::new("ip").args(route));
         assert!(added.unwrap().status.success());
     }
     let there = victim.namespace();
-    // The own network reaches it, here and from the other node: what listens works.
+    // As a control, a container of the same network reaches the listener from the other node.
     assert!(arrives(&far.namespace(), friend, &there, target));
     let outside: Ipv4Addr = [192, 0, 2, 9].into();
     let node: Ipv4Addr = [10, 245, 0, 2].into();
@@ -152,35 +153,38 @@ fn nothing_arrives_under_a_false_address() {
                 let got = arrives(&from.namespace(), claims, &there, target);
                 assert!(!got, "{} as {claims}, {when}", from.name);
             }
-            // Nor does it speak for somebody else to the hosts.
-            for host in [bed.host(1), stranger] {
+            // A container cannot impersonate another one to the hosts either.
+            for host in [bed.host(1), outsider] {
                 let got = arrives(&from.namespace(), friend, host.namespace(), host.address());
                 assert!(!got, "{} to {}, {when}", from.name, host.name());
             }
         }
-        for claims in [friend, node, stranger.address()] {
-            let got = arrives(stranger.namespace(), claims, &there, target);
-            assert!(!got, "the stranger as {claims}, {when}");
+        for claims in [friend, node, outsider.address()] {
+            let got = arrives(outsider.namespace(), claims, &there, target);
+            assert!(!got, "the outside host as {claims}, {when}");
         }
-        // Nor does the first node carry it over the mesh.
-        let got = arrives(stranger.namespace(), target, &far.namespace(), friend);
-        assert!(!got, "the stranger over the mesh, {when}");
+        // The first node must not forward the packet over the mesh.
+        let got = arrives(outsider.namespace(), target, &far.namespace(), friend);
+        assert!(!got, "the outside host over the mesh, {when}");
     };
     nothing_arrives("with the table");
     ipv6_is_closed(&bed, &ours[0]);
-    what_hosts_keep_to_themselves(&bed, &ours);
-    a_public_address_is_let_in_by_a_join_token(&bed);
-    // What stands in the engine's chains is enough for this.
-    let _removed = [Removed::from(bed.host(1)), Removed::from(bed.host(2))];
+    check_host_services_are_closed(&bed, &ours);
+    check_join_token_opens_control_plane(&bed);
+    // The rules in the engine's chains are sufficient on their own.
+    let _removed = [
+        TableDeleter::from(bed.host(1)),
+        TableDeleter::from(bed.host(2)),
+    ];
     nothing_arrives("without the table");
     assert!(arrives(&far.namespace(), friend, &there, target));
 }
 
-/// Somebody who removes the table of a host as soon as the daemon has repaired it. Without a daemon
-/// there may be no mesh either.
-struct Removed(Child);
+/// A process that deletes a host's table as soon as the daemon restores it. Stopping the daemon
+/// instead could take the mesh down.
+struct TableDeleter(Child);
 
-impl Removed {
+impl TableDeleter {
     fn from(host: &Host) -> Self {
         let forever = "while :; do nft delete table inet jaco 2>/dev/null; sleep 0.01; done";
         let mut command = Command::new("sh");
@@ -189,14 +193,14 @@ impl Removed {
     }
 }
 
-impl Drop for Removed {
+impl Drop for TableDeleter {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// A container that has switched IPv6 on for itself reaches neither its host nor its neighbours.
+/// Checks that a container that enables IPv6 reaches neither its host nor its neighbours.
 fn ipv6_is_closed(bed: &Bed, from: &RunningContainer) {
     let host = bed.host(from.host);
     let from = from.namespace();
@@ -207,7 +211,7 @@ fn ipv6_is_closed(bed: &Bed, from: &RunningContainer) {
     let (bridge, node) = (bridge_of(host, "ours"), host.namespace());
     let (inside, outside) = ((&from, "eth0"), (node, bridge.as_str()));
     assert!(!arrives_by_v6(inside, outside), "it is off on the bridge");
-    // The filter closes it as well, where somebody has switched it on.
+    // The firewall blocks IPv6 even if it is enabled on the bridge.
     let key = format!("net/ipv6/conf/{bridge}/disable_ipv6");
     node.sysctl(&key, "0").unwrap();
     for (namespace, interface) in [inside, outside] {
@@ -228,8 +232,9 @@ fn bridge_of(host: &Host, deployment: &str) -> String {
     name.unwrap().trim().to_owned()
 }
 
-/// The address of a cloud's metadata, and the page of what is measured, on both nodes.
-fn what_hosts_keep_to_themselves(bed: &Bed, containers: &[RunningContainer]) {
+/// Checks that containers reach neither the cloud metadata address nor the metrics port of either
+/// node.
+fn check_host_services_are_closed(bed: &Bed, containers: &[RunningContainer]) {
     let host = bed.host(1);
     let beside = Ipv4Addr::from(u32::from(METADATA) - 1);
     for address in [METADATA, beside] {
@@ -246,7 +251,10 @@ fn what_hosts_keep_to_themselves(bed: &Bed, containers: &[RunningContainer]) {
         .unwrap();
     let port = listener.local_addr().unwrap().port();
     let near = &containers[0];
-    assert!(near.connects((beside, port).into()), "what listens works");
+    assert!(
+        near.connects((beside, port).into()),
+        "the control listener is reachable"
+    );
     assert!(!near.connects((METADATA, port).into()));
     for host in &bed.hosts()[..2] {
         let page = (host.address(), METRICS).into();
@@ -261,8 +269,8 @@ fn what_hosts_keep_to_themselves(bed: &Bed, containers: &[RunningContainer]) {
     }
 }
 
-/// The API and raft are closed to whoever comes from a public address, until a token names it.
-fn a_public_address_is_let_in_by_a_join_token(bed: &Bed) {
+/// Checks that the API and raft ports are closed to a public address until a join token names it.
+fn check_join_token_opens_control_plane(bed: &Bed) {
     let (node, newcomer) = (bed.host(1), bed.host(3));
     let public = "198.51.100.9";
     let beside = newcomer.address().to_string();
@@ -280,11 +288,14 @@ fn a_public_address_is_let_in_by_a_join_token(bed: &Bed) {
         let dialled = newcomer.run(Command::new("python3").args(["-c", &script]));
         dialled.unwrap().status.success()
     };
-    assert!(reaches(METRICS), "the way there and back works");
+    assert!(reaches(METRICS), "the public address is routed");
     for port in [7_000, 7_001] {
         assert!(!reaches(port), "{port}");
     }
     node.jaco_text(&["node", "issue-join-token", "--san", public])
         .unwrap();
-    poll_until(SOON, "the API is open to the newcomer", || reaches(7_000)).unwrap();
+    poll_until(SOON, "the API is open to the joining host", || {
+        reaches(7_000)
+    })
+    .unwrap();
 }

@@ -43,7 +43,7 @@ fn go_troubleshooting_page_applies() {
     let project = fixtures("gopage");
     transcript::run(&bed, &project, include_str!("go/troubleshooting.txt"));
 
-    // The page's way to start over leaves the state key in place.
+    // The page's instructions for starting over leave the state key in place.
     let host = bed.host(1);
     host.stop_daemon().unwrap();
     let without_voters = "node-2~ ! jaco token issue --name late\n  quorum_lost\n\

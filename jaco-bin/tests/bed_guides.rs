@@ -1,4 +1,4 @@
-//! The commands of the guides, as a reader would type them, on one deployment.
+//! Runs the commands of the guides as a reader would type them.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,26 +11,26 @@ use crate::support::guides::{blocks, text};
 use crate::support::laptop::Laptop;
 use crate::support::{bed, replicas};
 
-/// Whoever follows the guides, in the folder of the compose file.
+/// A shell in the project folder that runs the guides' commands.
 struct Reader {
     folder: PathBuf,
 }
 
 impl Reader {
-    /// Runs a block on a host; each of its commands has to succeed.
+    /// Runs a code block on a host; every command must succeed.
     fn types(&self, host: &Host, block: &str) -> anyhow::Result<String> {
         let mut command = Command::new("bash");
         command.args(["-ec", block]).current_dir(&self.folder);
         command.envs(host.environment()).stdin(Stdio::piped());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = host.enter(|| command.spawn())??;
-        // For the only command that asks for something.
+        // Input for the only command that prompts.
         child.stdin.take().unwrap().write_all(b"hunter2").ok();
         let done = child.wait_with_output()?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (told, errors) = (text(&done.stdout), text(&done.stderr));
-        anyhow::ensure!(done.status.success(), "{block}{told}{errors}");
-        Ok(told)
+        let (message, errors) = (text(&done.stdout), text(&done.stderr));
+        anyhow::ensure!(done.status.success(), "{block}{message}{errors}");
+        Ok(message)
     }
 
     fn follows(&self, host: &Host, guide: &str) {
@@ -40,7 +40,7 @@ impl Reader {
     }
 }
 
-/// The project that the guides speak of.
+/// Writes the project that the guides refer to.
 fn project(bed: &Bed, folder: &Path) {
     let image = bed.image("sleep:1");
     let service = |name: &str, more: &str| {
@@ -64,7 +64,7 @@ fn project(bed: &Bed, folder: &Path) {
         ("psql", script),
         ("dump.sql", "select"),
         ("db/rows", "kept"),
-        // No text: a folder that a program writes to.
+        // Binary content marks the folder as data.
         ("db/index", "\0"),
     ] {
         let file = folder.join(name);
@@ -78,7 +78,7 @@ fn project(bed: &Bed, folder: &Path) {
 }
 
 #[test]
-fn whoever_follows_the_guides_arrives() {
+fn guide_commands_work() {
     let bed = bed("guides", 3);
     bed.start_daemons().unwrap();
     bed.form_cluster_of(1).unwrap();
@@ -88,7 +88,7 @@ fn whoever_follows_the_guides_arrives() {
     project(&bed, &folder);
     let reader = Reader { folder };
 
-    // What has to be there before the first `apply` is told of after it.
+    // The guide describes the preparations for the first `apply` after the `apply` itself.
     for block in blocks("compose-files.md", "sh").iter().rev() {
         reader.types(host, block).unwrap();
     }
@@ -106,7 +106,7 @@ fn whoever_follows_the_guides_arrives() {
     migrate(&bed);
     reader.follows(host, "data.md");
 
-    // `init` has begun the list that the guide goes on with.
+    // `init` has already started the list that the guide extends.
     let file = reader.folder.join("jaco.yaml");
     let begun = std::fs::read_to_string(&file).unwrap();
     let schedules = &blocks("jobs.md", "yaml")[0];
@@ -115,18 +115,19 @@ fn whoever_follows_the_guides_arrives() {
     reader.types(host, "jaco apply jaco.yaml").unwrap();
     reader.follows(host, "jobs.md");
     let rows = reader.types(host, "jaco run shop/db -- psql").unwrap();
-    assert_eq!(rows, "kept", "the data has moved along");
+    assert_eq!(rows, "kept", "the data moved with the service");
 
     leave_swarm(&bed, &reader);
 }
 
-/// Follows the first page from its first deployment on. `bed_up.rs` shows what comes before.
+/// Follows the getting-started page from its first deployment. `bed_up.rs` covers the steps before
+/// it.
 fn get_started(bed: &Bed) {
     let page = "../getting-started.md";
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("hello");
     std::fs::create_dir(&folder).unwrap();
-    // One replica is updated in a third of the time.
+    // One replica updates three times faster than three.
     let adapted = |text: &str| {
         text.replace("nginx:1.28", &bed.image("web:1"))
             .replace("nginx:1.29", &bed.image("web:2"))
@@ -156,7 +157,7 @@ fn migrate(bed: &Bed) {
     assert!(log.unwrap().ends_with("migrated\n"));
 }
 
-/// What replaces each command of Swarm, then the move of its data into a new deployment.
+/// Runs the replacement of each Swarm command, then moves data into a new deployment.
 fn leave_swarm(bed: &Bed, reader: &Reader) {
     let host = bed.host(1);
     std::fs::write(reader.folder.join("site.conf"), "site").unwrap();
@@ -164,7 +165,7 @@ fn leave_swarm(bed: &Bed, reader: &Reader) {
     let rows = guide.lines().filter(|line| line.starts_with("| `docker "));
     for row in rows {
         let command = row.split('`').nth(3).unwrap();
-        // That one ends when its reader leaves.
+        // This command runs until it is interrupted.
         let typed = if command.contains(" -f ") {
             format!("timeout 2 {command} || [ $? = 124 ]")
         } else {
@@ -187,11 +188,11 @@ fn leave_swarm(bed: &Bed, reader: &Reader) {
 }
 
 #[test]
-fn a_pipeline_that_follows_the_guide_deploys_with_one_secret() {
+fn ci_guide_deploys_with_one_secret() {
     let bed = bed("pipeline", 1);
     bed.form_cluster().unwrap();
     let [export] = &blocks("ci.md", "sh")[..] else {
-        panic!("the guide has another way to create the secret");
+        panic!("the guide creates the secret differently");
     };
     let export = export.trim().strip_prefix("jaco ").unwrap();
     let words: Vec<&str> = export.split(' ').collect();
@@ -223,8 +224,8 @@ fn a_pipeline_that_follows_the_guide_deploys_with_one_secret() {
     for step in steps {
         let mut shell = Command::new("bash");
         shell.args(["-ec", step]).current_dir(project.dir());
-        let (code, told, errors) = runner.run(shell.env("JACO_CONTEXT_LINE", &line), "");
-        assert_eq!(code, 0, "{step}: {told}{errors}");
+        let (code, message, errors) = runner.run(shell.env("JACO_CONTEXT_LINE", &line), "");
+        assert_eq!(code, 0, "{step}: {message}{errors}");
     }
     assert_eq!(replicas(bed.host(1), "shop", "running"), 1);
 }

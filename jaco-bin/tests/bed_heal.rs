@@ -1,4 +1,4 @@
-//! The loss of a host and its return, foretold and as it happens (spec 05).
+//! The loss and return of a host, as forecast by `jaco plan` and as it happens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,18 @@ use crate::support;
 use crate::support::{bed, leader, replicas, voters};
 
 #[test]
-fn a_host_that_was_cut_off_comes_back_clean_and_with_its_data() {
+fn partitioned_host_returns_clean_and_with_its_data() {
     let bed = bed("cut", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
     let project = Project::new("cut").unwrap();
     partition::prepare(&bed, &project).unwrap();
-    let recovery = partition::cut_and_mend(&bed, "kept").unwrap();
+    let recovery = partition::partition_and_heal(&bed, "kept").unwrap();
     eprintln!("{recovery:?}");
 }
 
-/// Spread replicas, one on each node, one with data, one bound to `bound`, and reservations that
-/// fill three nodes.
+/// Deploys a spread, a global, a stateful and a pinned service, and one whose reservations fill
+/// three nodes.
 fn deploy(bed: &Bed, project: &Project, bound: &Host) {
     let image = bed.image("sleep:1");
     let reserved = "deploy: {replicas: 6, resources: {reservations: {cpus: '0.9'}}}";
@@ -48,7 +48,7 @@ fn deploy(bed: &Bed, project: &Project, bound: &Host) {
         .unwrap();
 }
 
-/// Where each replica is.
+/// Returns the node of each replica.
 fn places(host: &Host) -> BTreeMap<String, String> {
     let status = host.jaco_json(&["status", "all"]).unwrap_or_default();
     let rows = status["replicas"].as_array().cloned().unwrap_or_default();
@@ -58,7 +58,7 @@ fn places(host: &Host) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn what_plan_says_of_a_loss_is_what_happens() {
+fn plan_lose_predicts_the_outcome() {
     let bed = bed("lose", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -72,8 +72,8 @@ fn what_plan_says_of_a_loss_is_what_happens() {
     let before = places(witness);
     let words = ["plan", "--lose", &lost.name()];
     eprintln!("{}", witness.jaco_text(&words).unwrap());
-    let told = witness.jaco_json(&words).unwrap();
-    let list = |key: &str| told[key].as_array().cloned().unwrap_or_default();
+    let message = witness.jaco_json(&words).unwrap();
+    let list = |key: &str| message[key].as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let placed = list("placed").into_iter();
     let placed = placed.map(|it| (text(&it["replica"]), text(&it["node"])));
@@ -83,26 +83,25 @@ fn what_plan_says_of_a_loss_is_what_happens() {
     let short = list("short").into_iter();
     let short = short.map(|it| (text(&it["service"]), text(&it["reason"])));
     let short: BTreeMap<String, String> = short.collect();
-    assert!(!placed.is_empty() && !waiting.is_empty(), "{told}");
+    assert!(!placed.is_empty() && !waiting.is_empty(), "{message}");
     assert!(
         short.contains_key("large") && short.contains_key("bound"),
-        "{told}"
+        "{message}"
     );
 
     lost.link_down().unwrap();
-    // What the plan leaves: what was there and is neither removed nor lost, what is new, and what
-    // waits.
+    // The plan predicts the replicas that are neither removed nor lost, plus new and pending ones.
     let mut expected = before.clone();
     expected
         .retain(|id, host| waiting.contains(id) || *host != lost.name() && !removed.contains(id));
     expected.extend(placed);
-    let came = poll_until(SOON, "the plan has come true", || {
+    let came = poll_until(SOON, "the placement matches the plan", || {
         places(witness) == expected
     });
     assert!(came.is_ok(), "{:#?} and not {expected:#?}", places(witness));
     let alive = expected.values().filter(|host| **host != lost.name());
     let alive = alive.count();
-    poll_until(SOON, "what is left runs", || {
+    poll_until(SOON, "the remaining replicas run", || {
         replicas(witness, "all", "running") >= alive && places(witness) == expected
     })
     .unwrap();

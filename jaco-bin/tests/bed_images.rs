@@ -1,4 +1,4 @@
-//! Which image a tag stands for, and which images stay, on real engines (spec 06, Digests; 11).
+//! Digest pinning and image clean-up on real engines.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::{apply, bed, containers, deploy_web, replicas, voters};
 
-/// The digests of the images that the replicas run, by the word of a host.
+/// Returns the image digests of all replicas, as reported by a host.
 fn digests(host: &Host) -> BTreeSet<String> {
     let status = host.jaco_json(&["status", "web"]).unwrap();
     let rows = status["replicas"].as_array().unwrap();
@@ -16,7 +16,7 @@ fn digests(host: &Host) -> BTreeSet<String> {
     rows.iter().map(digest).collect()
 }
 
-/// What the containers of all hosts say of themselves: `web 1` or `web 2`.
+/// Returns the versions that the containers on all hosts serve: `web 1` or `web 2`.
 fn versions(bed: &Bed) -> BTreeSet<String> {
     let hosts = bed.hosts().iter();
     let all = hosts.flat_map(|host| {
@@ -40,7 +40,7 @@ fn run_everywhere(bed: &Bed, version: &str) {
 }
 
 #[test]
-fn regression_replicas_run_one_image_of_a_tag_and_a_rollback_the_one_of_then() {
+fn regression_rollback_restores_the_old_digest() {
     let bed = bed("digests", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -52,7 +52,7 @@ fn regression_replicas_run_one_image_of_a_tag_and_a_rollback_the_one_of_then() {
     let first = digests(host);
     assert!(first.len() == 1 && !first.contains("none"), "{first:?}");
 
-    // The tag moves: what is applied again stays, on every node and in every plan.
+    // After the tag moves, a repeated apply keeps the digest, on every node and in every plan.
     bed.registry().move_tag("web:1", "2").unwrap();
     let manifest = project.path("jaco.yaml");
     let before: Vec<_> = bed.hosts().iter().map(containers).collect();
@@ -63,7 +63,7 @@ fn regression_replicas_run_one_image_of_a_tag_and_a_rollback_the_one_of_then() {
     let after: Vec<_> = bed.hosts().iter().map(containers).collect();
     assert_eq!(before, after);
 
-    // A node that was away while it rolled runs what the others do.
+    // A node that was down during the rollout runs the same image as the others.
     let away = bed.host(3);
     away.stop_daemon().unwrap();
     let plan = host.jaco_json(&["plan", &manifest, "--pull"]).unwrap();
@@ -76,7 +76,7 @@ fn regression_replicas_run_one_image_of_a_tag_and_a_rollback_the_one_of_then() {
     let second = digests(host);
     assert!(second.len() == 1 && second != first, "{second:?}");
 
-    // The old image runs again although nothing but its digest names it.
+    // The old image runs again, although no tag refers to it.
     host.jaco_text(&["rollback", "web"]).unwrap();
     run_everywhere(&bed, "1");
     assert_eq!(digests(host), first);
@@ -89,7 +89,7 @@ fn regression_replicas_run_one_image_of_a_tag_and_a_rollback_the_one_of_then() {
         "{images:?}"
     );
 
-    // With its registry down an apply goes on, and says what it could not learn.
+    // If the registry is down, the apply succeeds with a notice.
     bed.registry().stop().unwrap();
     let planned = host.jaco_json(&["apply", &manifest, "--pull", "--dry-run"]);
     let planned = planned.unwrap();
@@ -98,7 +98,7 @@ fn regression_replicas_run_one_image_of_a_tag_and_a_rollback_the_one_of_then() {
     assert!(notice.contains("stays at"), "{notice}");
 }
 
-/// The names of the images that `jaco image` tells of.
+/// Returns the image names in the output of `jaco image`.
 fn named(list: &Value) -> BTreeSet<&str> {
     let rows = list["images"].as_array().unwrap().iter();
     let names = rows.map(|row| row["name"].as_str().unwrap());
@@ -106,14 +106,14 @@ fn named(list: &Value) -> BTreeSet<&str> {
 }
 
 #[test]
-fn regression_images_that_nothing_needs_go_and_foreign_ones_never() {
+fn regression_prune_removes_only_unused_cluster_images() {
     let bed = bed("prune", 1);
     let host = bed.host(1);
-    // Whatever else fills the disk of this machine.
+    // Keep the test independent of this machine's disk usage.
     let images = json!({"disk": "100%"});
     host.write_config(&[("images", images)]).unwrap();
     bed.form_cluster().unwrap();
-    // Loaded by hand, and pulled by hand for a container of somebody else.
+    // One image is loaded manually, and one is pulled for a container outside the cluster.
     host.load_image("job:1").unwrap();
     let foreign = bed.image("sleep:1");
     let run = ["run", "--detach", "--name", "foreign", "--network", "none"];
@@ -128,22 +128,22 @@ fn regression_images_that_nothing_needs_go_and_foreign_ones_never() {
     let ours = bed.image("web:1");
     assert!(named(&list).contains(ours.as_str()), "{list}");
     let pruned = host.jaco_json(&["image", "prune"]).unwrap();
-    assert_eq!(named(&pruned), BTreeSet::new(), "all is needed");
+    assert_eq!(named(&pruned), BTreeSet::new(), "all images are in use");
     poll_until(SOON, "the audit event in the daemon's log", || {
         host.daemon().log_tail(1_000).contains("image_prune")
     })
     .unwrap();
 
     host.jaco_text(&["delete", "web"]).unwrap();
-    poll_until(SOON, "the deployment is gone", || {
+    poll_until(SOON, "the deployment is deleted", || {
         containers(host).is_empty() && replicas(host, "web", "running") == 0
     })
     .unwrap();
-    // What was pulled is known after a restart too.
+    // The record of pulled images survives a restart.
     host.stop_daemon().unwrap();
     host.start_daemon().unwrap();
     let mut gone = Value::Null;
-    poll_until(SOON, "the image can go", || {
+    poll_until(SOON, "the image is pruned", || {
         gone = host.jaco_json(&["image", "prune"]).unwrap_or_default();
         gone["images"]
             .as_array()
@@ -157,6 +157,6 @@ fn regression_images_that_nothing_needs_go_and_foreign_ones_never() {
     let others = ["job:1", "sleep:1", "tcp-echo:1"].map(|name| bed.image(name));
     for image in &others {
         let is_here = host.docker_text(&["image", "inspect", "--format", "{{.Id}}", image]);
-        assert!(is_here.is_ok(), "{image} is gone");
+        assert!(is_here.is_ok(), "{image} was removed");
     }
 }

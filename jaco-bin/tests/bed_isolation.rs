@@ -1,4 +1,4 @@
-//! The packet filter's table under other hands, and a host without the filter (spec 07).
+//! External changes to the firewall table, and a host without nftables.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -19,7 +19,7 @@ fn listing(host: &Host) -> String {
     String::from_utf8(output.unwrap().stdout).unwrap()
 }
 
-/// Every container of a deployment with one service reaches the others, on all hosts.
+/// Checks that all containers of a one-service deployment reach each other across hosts.
 fn web_is_connected(bed: &Bed, deployment: &str) {
     let webs: Vec<RunningContainer> = running_containers(bed, deployment)
         .into_iter()
@@ -34,7 +34,7 @@ fn web_is_connected(bed: &Bed, deployment: &str) {
 }
 
 #[test]
-fn regression_ruleset_applied_twice_and_changed_by_others() {
+fn regression_ruleset_is_idempotent_and_repaired() {
     let bed = bed("ruleset", 3);
     bed.form_cluster().unwrap();
     let (shop, other) = (
@@ -43,7 +43,7 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
     );
     deploy_two(&bed, &shop, &other);
     let host = bed.host(1);
-    // One after the other: the later does not hide the earlier, nor the other way round.
+    // The rules of one deployment must not shadow those of the other.
     apply(host, &shop);
     web_is_connected(&bed, "shop");
     apply(host, &other);
@@ -53,9 +53,9 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
     assert_eq!(
         events(host, REPAIRS),
         Vec::<Value>::new(),
-        "nobody touched it"
+        "no repair was needed"
     );
-    // The rules for the control plane are missing while the node knows no leader.
+    // The control-plane rules are absent until the node knows a leader.
     let mut before = String::new();
     poll_until(SOON, "the control plane is closed", || {
         before = listing(host);
@@ -71,16 +71,16 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
     ];
     for (count, change) in by_others.into_iter().enumerate() {
         host.namespace().nft(change).unwrap();
-        let done = poll_until(SOON, "the table is repaired and told of", || {
+        let done = poll_until(SOON, "the table is repaired and audited", || {
             listing(host) == before && events(host, REPAIRS).len() > count
         });
         if done.is_err() {
             panic!("{change}: {:?}\n{}", events(host, REPAIRS), listing(host));
         }
     }
-    let told = events(host, REPAIRS);
-    assert_eq!(told.len(), by_others.len(), "{told:?}");
-    for (change, event) in by_others.iter().zip(&told) {
+    let message = events(host, REPAIRS);
+    assert_eq!(message.len(), by_others.len(), "{message:?}");
+    for (change, event) in by_others.iter().zip(&message) {
         let text = event.to_string();
         assert!(text.contains("node-1"), "{change}: {text}");
         let sign = if change.starts_with("insert") {
@@ -91,10 +91,10 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
         assert!(text.contains(sign), "{change}: {text}");
     }
 
-    // A daemon that starts loads the same table, and has nothing to tell.
+    // A restarted daemon loads the same table and writes no audit event.
     host.stop_daemon().unwrap();
     host.start_daemon().unwrap();
-    // The node's row may be from before the restart; `net check` asks the running daemon.
+    // The node's row can predate the restart; `net check` queries the running daemon.
     poll_until(SOON, "the same table is verified", || {
         host.jaco_text(&["net", "check"]).is_ok() && listing(host) == before
     })
@@ -102,11 +102,12 @@ fn regression_ruleset_applied_twice_and_changed_by_others() {
     assert_eq!(events(host, REPAIRS).len(), by_others.len());
     web_is_connected(&bed, "shop");
     web_is_connected(&bed, "other");
-    networks_come_and_go_after_a_flush(&bed);
+    check_networks_after_flush(&bed);
 }
 
-/// `nft flush ruleset`, with which many a firewall is loaded, takes chains that the engine needs.
-fn networks_come_and_go_after_a_flush(bed: &Bed) {
+/// Checks networks after `nft flush ruleset`, which many firewall scripts run and which deletes the
+/// engine's chains.
+fn check_networks_after_flush(bed: &Bed) {
     let host = bed.host(1);
     let links = || {
         let mut list = Command::new("ip");
@@ -124,10 +125,10 @@ fn networks_come_and_go_after_a_flush(bed: &Bed) {
     let nodes: BTreeSet<&str> = nodes.filter_map(|it| it["host"].as_str()).collect();
     assert_eq!(nodes.len(), 3, "{status}");
     host.jaco_text(&["delete", "web"]).unwrap();
-    poll_until(SOON, "its bridge is gone", || links() == before).unwrap();
+    poll_until(SOON, "its bridge is removed", || links() == before).unwrap();
 }
 
-/// A node's row, by the word of a host.
+/// Returns a node's isolation status, as reported by a host.
 fn isolation(host: &Host, node: &str) -> Value {
     let list = host.jaco_json(&["node", "list"]).unwrap_or_default();
     let nodes = list["nodes"].as_array().cloned().unwrap_or_default();
@@ -135,7 +136,7 @@ fn isolation(host: &Host, node: &str) -> Value {
     rows.find(|row| row["hostname"] == node).unwrap_or_default()
 }
 
-/// Puts a program in front of the daemon that takes `nft` away from it where a file says so.
+/// Wraps the daemon in a script that hides `nft` if a marker file exists.
 fn without_nft(folder: &Path) {
     let built = Path::new(env!("CARGO_BIN_EXE_jacod")).parent().unwrap();
     let jacod = built.join("jacod").display().to_string();
@@ -168,10 +169,14 @@ fn regression_isolation_unavailable_without_nft() {
     std::fs::write(folder.parent().unwrap().join("without-nft"), "").unwrap();
     bare.stop_daemon().unwrap();
     bare.start_daemon().unwrap();
-    poll_until(SOON, "the node says that it cannot", || {
-        let row = isolation(first, "node-3");
-        row["isolation"] == "unavailable" && row["isolation_reason"].is_string()
-    })
+    poll_until(
+        SOON,
+        "the node reports that isolation is unavailable",
+        || {
+            let row = isolation(first, "node-3");
+            row["isolation"] == "unavailable" && row["isolation_reason"].is_string()
+        },
+    )
     .unwrap();
     assert!(!events(first, "isolation_unavailable").is_empty());
 
@@ -179,7 +184,7 @@ fn regression_isolation_unavailable_without_nft() {
     apply(first, &project);
     assert_eq!(replicas(first, "web", "running"), 3);
     assert!(containers(bare).is_empty(), "nothing is placed there");
-    // It serves what runs elsewhere all the same.
+    // Its ingress still serves replicas on other nodes.
     poll_until(SOON, "its ingress answers", || {
         let answer = bare.http_get("web.example.com", "127.0.0.1:80", "/");
         answer.is_ok_and(|answer| answer.status == 200)

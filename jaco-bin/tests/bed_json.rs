@@ -1,4 +1,4 @@
-//! Every command prints JSON with `-o json`, whether it succeeds or fails (spec 09).
+//! Every command prints JSON with `-o json`, whether it succeeds or fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -13,7 +13,7 @@ use serde_json::{Deserializer, Map, Value};
 
 use crate::support::bed;
 
-/// These succeed in this order. `{key}` is the value of that key in an earlier answer.
+/// Commands that succeed in this order. `{key}` is replaced with that field of an earlier output.
 const SUCCEED: &[&str] = &[
     "cluster init",
     "cluster status",
@@ -102,11 +102,11 @@ const SUCCEED: &[&str] = &[
     "node remove node-2",
 ];
 
-/// These print a document, then run until they are interrupted.
+/// Commands that print a document and then run until they are interrupted.
 const SERVE: &[&str] = &["console", "forward shop/web 18080:80"];
 
-/// These fail on this bed. `bed_up`, `bed_upgrade`, `bed_recover` and `bed_backup` read what they
-/// print when they succeed.
+/// Commands that fail on this cluster. `bed_up`, `bed_upgrade`, `bed_recover` and `bed_backup`
+/// check their output on success.
 const FAIL: &[&str] = &[
     "up ssh://root@127.0.0.1:9 --yes",
     "down ssh://root@127.0.0.1:9 --yes",
@@ -116,10 +116,10 @@ const FAIL: &[&str] = &[
     "restore --input state.backup --config {config}",
 ];
 
-/// These print no JSON: their output is that of a program in a container.
+/// Commands that pass a container's output through instead of printing JSON.
 const RAW: &[&str] = &["exec shop/web -- true"];
 
-/// These exit with 1 if they find a problem, which this machine may have.
+/// Commands that exit with 1 if they find a problem, which this machine might have.
 const CHECKS: [&str; 2] = ["doctor", "net check"];
 
 /// Adds the names of all commands that can be run, such as `backup schedule` and
@@ -134,7 +134,7 @@ fn leaves(command: &clap::Command, name: &str, found: &mut BTreeSet<String>) {
     }
 }
 
-/// The name of the command that a line runs.
+/// Returns the name of the command that a line runs.
 fn name(line: &str) -> String {
     let words = ["jaco"].into_iter().chain(line.split(' '));
     let matches = Cli::command().try_get_matches_from(words);
@@ -156,11 +156,11 @@ fn every_command_is_listed_here() {
     assert_eq!(listed, commands);
 }
 
-/// Somebody with a home directory on a host, who works in it.
+/// A user who runs commands in a home directory on a host.
 struct User<'a> {
     host: &'a Host,
     home: Project,
-    /// What to put in the place of `{key}`.
+    /// The replacements for `{key}` placeholders.
     values: BTreeMap<String, String>,
 }
 
@@ -180,11 +180,11 @@ impl User<'_> {
         self.host.enter(|| command.spawn()).unwrap().unwrap()
     }
 
-    /// Runs a command to its end, and remembers what it answers. Returns whether it succeeded.
+    /// Runs a command, stores the fields of its output, and returns true if it succeeded.
     fn run(&mut self, line: &str) -> bool {
         println!("jaco {line}");
         let mut child = self.start(line);
-        // A password for some, the URL of a receiver for others; most do not read it.
+        // The input serves as a password or as a receiver's URL; most commands ignore it.
         let input = format!("{}\n", self.values["url"]);
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let done = child.wait_with_output().unwrap();
@@ -202,7 +202,7 @@ impl User<'_> {
         done.status.success()
     }
 
-    /// Waits for the first document of a command, then ends it.
+    /// Waits for the first document of a command, then kills it.
     fn serve(&self, line: &str) {
         let mut child = self.start(line);
         let documents = Deserializer::from_reader(child.stdout.take().unwrap());
@@ -213,7 +213,7 @@ impl User<'_> {
     }
 }
 
-/// Writes a project with a page, a certificate to order, and a job once a year.
+/// Writes a project with a route, a certificate to order, and a yearly job.
 fn write_shop(bed: &Bed, home: &Project) {
     let jaco = "deployment: shop\n\
         routes: [{domain: shop.example.com, service: web, port: 80}]\n\
@@ -230,7 +230,7 @@ fn write_shop(bed: &Bed, home: &Project) {
 }
 
 #[test]
-fn regression_every_command_that_prints_data_gives_json_that_parses() {
+fn regression_every_command_prints_valid_json() {
     let bed = bed("json", 2);
     let (host, second) = (bed.host(1), bed.host(2));
     host.load_image("sleep:1").unwrap();
@@ -241,7 +241,7 @@ fn regression_every_command_that_prints_data_gives_json_that_parses() {
         ("second", path(&second.daemon().socket())),
         ("config", path(&host.daemon().config_file())),
         ("backups", path(&host.directory().join("backups"))),
-        // It accepts whatever is sent to its root.
+        // The registry accepts any request for its root path.
         ("url", format!("http://{registry}/")),
         ("registry", registry),
         ("release", release.to_owned()),
@@ -251,7 +251,7 @@ fn regression_every_command_that_prints_data_gives_json_that_parses() {
         home: Project::new("json").unwrap(),
         values: values.map(|(key, value)| (key.to_owned(), value)).into(),
     };
-    // There are neither files nor a daemon yet, so that most of them fail.
+    // Most commands fail here, because neither the files nor the daemon exist yet.
     for line in SUCCEED {
         user.run(line);
     }

@@ -1,4 +1,4 @@
-//! The cluster's own keys, replaced while it is written to; and what is left of them (spec 10).
+//! Rotates the cluster's keys during writes, and checks that the old keys are useless afterwards.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tonic::Code;
 
 use crate::support::{apply, bed, refusal};
 
-/// What must never be found on a disk in the clear.
+/// Strings that must never appear unencrypted on disk.
 const SECRETS: [&str; 3] = ["correct-horse", "battery-staple", "PRIVATE KEY"];
 
 fn state_key(host: &Host) -> [u8; 32] {
@@ -39,7 +39,7 @@ fn copy_of(host: &Host) -> TempDir {
     copy
 }
 
-/// Whether a copy of the host's data can be read with a key, as by a thief.
+/// Returns true if a stolen copy of the host's data can be decrypted with a key.
 fn opens(host: &Host, key: &[u8; 32]) -> bool {
     let copy = copy_of(host);
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -48,8 +48,8 @@ fn opens(host: &Host, key: &[u8; 32]) -> bool {
     survivor.is_ok_and(|survivor| survivor.state().cluster.is_some())
 }
 
-/// A thief with the state key and a copy of a disk signs a certificate for a host of its own, and
-/// has it say something to a member. Gives what that answers.
+/// Signs a certificate with a stolen state key and disk, calls a member with it, and returns the
+/// status code.
 fn impersonate(bed: &Bed, key: &[u8; 32]) -> Code {
     let sealer = Arc::new(AesSealer::new(key));
     let copy = copy_of(bed.host(1));
@@ -134,7 +134,7 @@ fn remote(host: &Host, project: &Project) -> Vec<String> {
     flags.chain(token).collect()
 }
 
-/// Writes on two hosts until told to stop; gives how many writes were done.
+/// Writes through two hosts until `is_over` is set, and returns the number of writes.
 fn write_on(bed: &Bed, is_over: &AtomicBool, failures: &AtomicUsize) -> usize {
     let mut writes = 0;
     while !is_over.load(Ordering::SeqCst) {
@@ -156,7 +156,7 @@ fn with<'a>(words: &[&'a str], flags: &'a [String]) -> Vec<&'a str> {
 }
 
 #[test]
-fn keys_are_replaced_while_the_cluster_is_written_to() {
+fn keys_rotate_during_writes() {
     let bed = bed("keys", 3);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -168,7 +168,7 @@ fn keys_are_replaced_while_the_cluster_is_written_to() {
     assert_eq!(
         answer,
         Code::Unauthenticated,
-        "a key that no member has is nobody's"
+        "a key that belongs to no member is rejected"
     );
     let (is_over, failures) = (AtomicBool::new(false), AtomicUsize::new(0));
     std::thread::scope(|scope| {
@@ -183,16 +183,16 @@ fn keys_are_replaced_while_the_cluster_is_written_to() {
     assert_eq!(
         failures.load(Ordering::SeqCst),
         0,
-        "no write fails meanwhile"
+        "no write fails during the rotation"
     );
     for host in bed.hosts() {
         let key = state_key(host);
         assert_ne!(key, old_key);
-        assert!(!opens(host, &old_key), "the old key opens nothing");
+        assert!(!opens(host, &old_key), "the old key decrypts nothing");
         assert!(opens(host, &key));
         search(&host.daemon().data());
     }
-    // Who has the old CA's certificate is led to the new one.
+    // A client that trusts the old CA accepts the new one.
     let words = with(&["node", "list"], &flags);
     bed.host(2).jaco_json(&words).unwrap();
     for host in bed.hosts() {
@@ -207,7 +207,7 @@ fn keys_are_replaced_while_the_cluster_is_written_to() {
     lose(&bed, &flags);
 }
 
-/// Strangers may have node-3: what it knew is worth nothing afterwards.
+/// Removes node-3 as compromised, and checks that its keys are useless afterwards.
 fn lose(bed: &Bed, flags: &[String]) {
     let (host, lost) = (bed.host(1), bed.host(3));
     let stolen_key = state_key(lost);

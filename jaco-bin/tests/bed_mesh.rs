@@ -1,4 +1,4 @@
-//! The mesh under faults and changes: engines, partitions, moving replicas (spec 07).
+//! The mesh during engine restarts, partitions and replica moves.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::support::network::{RunningContainer, running_containers};
 use crate::support::{apply, bed};
 
-/// How long the churn goes on; `make soak-churn` makes 200 moves.
+/// The duration of the churn test; `make soak-churn` does 200 moves instead.
 const CHURN: Duration = Duration::from_secs(30);
 
 fn deploy(bed: &Bed, project: &Project, replicas: usize) {
@@ -30,7 +30,7 @@ fn deploy(bed: &Bed, project: &Project, replicas: usize) {
         .unwrap();
 }
 
-/// True when each container reaches each other one, by its address and by the service's name.
+/// Returns true if all containers reach each other by address and by service name.
 fn connected(bed: &Bed, count: usize) -> bool {
     let webs = running_containers(bed, "shop");
     let reaches = |from: &RunningContainer| {
@@ -46,7 +46,7 @@ fn connected(bed: &Bed, count: usize) -> bool {
         })
 }
 
-/// The addresses that the service's name has on a host, asked from a container there if any.
+/// Resolves the service's name from a container on a host, if the host has one.
 fn named(host: &Host, webs: &[RunningContainer]) -> Option<BTreeSet<Ipv4Addr>> {
     let asker = webs
         .iter()
@@ -62,7 +62,7 @@ fn wait_connected(bed: &Bed, deadline: Duration, count: usize, when: &str) {
 }
 
 #[test]
-fn the_mesh_fits_a_network_that_drops_large_packets() {
+fn mesh_adapts_to_a_smaller_mtu() {
     let bed = bed("mtu", 2);
     let drop_fragments = "add table netdev narrow\n\
         add chain netdev narrow in { type filter hook ingress device eth0 priority 0; }\n\
@@ -94,7 +94,7 @@ fn the_mesh_fits_a_network_that_drops_large_packets() {
 }
 
 #[test]
-fn the_mesh_comes_back_after_an_engine_and_after_a_partition() {
+fn mesh_recovers_from_engine_restart_and_partition() {
     let bed = bed("mesh", 3);
     bed.form_cluster().unwrap();
     let project = Project::new("shop").unwrap();
@@ -122,7 +122,7 @@ fn the_mesh_comes_back_after_an_engine_and_after_a_partition() {
         3,
         "all are connected after the engine's restart",
     );
-    // What had to move has left the host, which is part of the mesh again with new replicas.
+    // The host's replicas have moved away; new replicas there must join the mesh.
     bed.host(1).jaco_text(&["scale", "shop/web=6"]).unwrap();
     wait_connected(&bed, SOON, 6, "the host takes part again");
     assert!(
@@ -132,7 +132,7 @@ fn the_mesh_comes_back_after_an_engine_and_after_a_partition() {
     );
 }
 
-/// What a host has of others: routes into the mesh, and its engine's networks.
+/// Returns a host's mesh routes and its engine's networks.
 fn kernel(host: &Host) -> (BTreeSet<String>, BTreeSet<String>) {
     let show = ["route", "show", "dev", "jaco-wg"];
     let routes = host.run(Command::new("ip").args(show)).unwrap();
@@ -149,7 +149,7 @@ fn kernel(host: &Host) -> (BTreeSet<String>, BTreeSet<String>) {
     )
 }
 
-/// True when the host's kernel has just what the status says.
+/// Returns true if the host's kernel state matches the cluster status exactly.
 fn is_clean(host: &Host) -> bool {
     let status = host.jaco_json(&["status"]).unwrap_or_default();
     let rows = status["replicas"].as_array().cloned().unwrap_or_default();
@@ -171,7 +171,7 @@ fn table(host: &Host) -> String {
 }
 
 #[test]
-fn a_churn_of_replicas_leaves_no_name_route_set_or_bridge() {
+fn replica_churn_leaks_nothing() {
     let bed = bed("churn", 3);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -186,9 +186,14 @@ fn a_churn_of_replicas_leaves_no_name_route_set_or_bridge() {
     host.jaco_text(&["scale", "shop/web=3"]).unwrap();
     wait_connected(&bed, SOON, 3, "all are connected after the churn");
     for host in bed.hosts() {
-        poll_until(SOON, "only what runs is left", || is_clean(host)).unwrap();
-        // What is left may still be evened out over the nodes, one replica at a time.
-        poll_until(SOON, "the names are those of what runs", || {
+        poll_until(
+            SOON,
+            "only running replicas have routes and networks",
+            || is_clean(host),
+        )
+        .unwrap();
+        // The remaining replicas can still be rebalanced, one at a time.
+        poll_until(SOON, "the name resolves to the running replicas", || {
             let webs = running_containers(&bed, "shop");
             // A container that is being stopped has no address.
             let addresses = webs
@@ -199,7 +204,7 @@ fn a_churn_of_replicas_leaves_no_name_route_set_or_bridge() {
         })
         .unwrap();
     }
-    churn::as_rendered_anew(&bed).unwrap();
+    churn::check_hosts_match_state(&bed).unwrap();
     assert!(!churned.named_for.is_empty());
     eprintln!("{churned:?}");
 

@@ -1,4 +1,4 @@
-//! Who reaches whom in a cluster of three hosts, by name and by address (spec 07).
+//! Connectivity and isolation in a cluster of three hosts, by name and by address.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use crate::support::{apply, bed};
 const API: u16 = 7000;
 const RAFT: u16 = 7001;
 const MESH: u16 = 51820;
-/// A port of a host that is none of ours.
+/// A host port that does not belong to JACO.
 const FOREIGN: u16 = 2222;
 const MARKER: &str = "a-marker-that-nobody-else-sends";
 
@@ -28,11 +28,11 @@ fn one<'a>(
     fitting.find(|container| container.host == host).unwrap()
 }
 
-/// What is tried, whether it should succeed, and the attempt.
+/// A description, whether the attempt should succeed, and the attempt itself.
 type Probe<'a> = (String, bool, Box<dyn FnOnce() -> bool + Send + 'a>);
 
-/// Tries everything at once, since what is dropped takes its time; then tells what was not as
-/// expected.
+/// Runs all probes concurrently, because dropped packets take time, and reports the unexpected
+/// results.
 fn check(probes: Vec<Probe<'_>>) {
     let wrong: Vec<String> = thread::scope(|scope| {
         let tried: Vec<_> = probes
@@ -49,7 +49,7 @@ fn check(probes: Vec<Probe<'_>>) {
 }
 
 #[test]
-fn containers_reach_what_they_share_a_network_with_and_nothing_else() {
+fn containers_reach_only_their_own_networks() {
     let bed = bed("net", 3);
     bed.form_cluster().unwrap();
     let (shop, other) = (
@@ -74,53 +74,53 @@ fn containers_reach_what_they_share_a_network_with_and_nothing_else() {
     for host in 1..=3 {
         the_control_plane_is_closed_to_containers(&bed, one(&shop, "web", host));
     }
-    poll_until(SOON, "what is no port of ours is counted", || {
+    poll_until(SOON, "packets to other ports are counted", || {
         counted(&bed).get(&FOREIGN) >= Some(&9)
     })
     .unwrap();
     assert_eq!(counted(&bed)[&MESH], 0, "datagrams to the mesh's port");
     drop(listeners);
-    the_wire_shows_nothing_in_clear(&bed, &shop);
-    what_is_not_ours_is_left_alone(&bed, &shop);
+    check_mesh_is_encrypted(&bed, &shop);
+    check_foreign_traffic_is_unaffected(&bed, &shop);
 }
 
 fn every_pair_on_a_network_connects_by_name(bed: &Bed, shop: &[RunningContainer]) {
     let shares = |a: &RunningContainer, b: &RunningContainer| {
         a.addresses.keys().any(|net| b.addresses.contains_key(net))
     };
-    let tried = |asker: &RunningContainer| {
-        let others = shop.iter().filter(|other| other.name != asker.name);
+    let tried = |client: &RunningContainer| {
+        let others = shop.iter().filter(|other| other.name != client.name);
         let names: Vec<&str> = others
-            .filter(|other| shares(asker, other))
+            .filter(|other| shares(client, other))
             .map(|other| other.name.as_str())
             .collect();
-        let seen = asker.seen_as(bed, &names);
-        let ours: Vec<String> = asker.addresses.values().map(Ipv4Addr::to_string).collect();
+        let seen = client.seen_as(bed, &names);
+        let ours: Vec<String> = client.addresses.values().map(Ipv4Addr::to_string).collect();
         for name in names {
             let from = seen.get(name);
-            let from = from.unwrap_or_else(|| panic!("{} does not reach {name}", asker.name));
+            let from = from.unwrap_or_else(|| panic!("{} does not reach {name}", client.name));
             assert!(
                 ours.contains(from),
                 "{} reaches {name} as {from}",
-                asker.name
+                client.name
             );
         }
     };
     thread::scope(|scope| {
-        for asker in shop {
-            scope.spawn(move || tried(asker));
+        for client in shop {
+            scope.spawn(move || tried(client));
         }
     });
 }
 
 fn nothing_crosses_deployments_or_networks(
     bed: &Bed,
-    asker: &RunningContainer,
+    client: &RunningContainer,
     shop: &[RunningContainer],
     other: &[RunningContainer],
 ) {
     for name in ["web.other.jaco.internal", "db", "db.shop.jaco.internal"] {
-        let text = asker.run(bed, &format!("nslookup -type=a {name}"));
+        let text = client.run(bed, &format!("nslookup -type=a {name}"));
         assert!(text.contains("NXDOMAIN"), "{name}: {text}");
     }
     let db: Vec<RunningContainer> = shop
@@ -133,7 +133,7 @@ fn nothing_crosses_deployments_or_networks(
         .filter(|container| container.service == "api")
         .cloned()
         .collect();
-    // The last is reachable, so that each way of asking is shown to work.
+    // The last target is reachable, as a control for each kind of probe.
     let cells = [
         (other, "front", false),
         (&db[..], "back", false),
@@ -143,25 +143,26 @@ fn nothing_crosses_deployments_or_networks(
     for (targets, network, expected) in cells {
         for target in targets {
             let address = target.on(network);
-            let (from, to) = (asker.host, target.host);
+            let (from, to) = (client.host, target.host);
             let cell = |how: &str| format!("{how} from host {from} to {} on {to}", target.name);
             let to = SocketAddr::from((address, 80));
-            probes.push((cell("TCP"), expected, Box::new(move || asker.connects(to))));
-            let udp = move || asker.datagram_arrives(target, address);
+            probes.push((cell("TCP"), expected, Box::new(move || client.connects(to))));
+            let udp = move || client.datagram_arrives(target, address);
             probes.push((cell("UDP"), expected, Box::new(udp)));
             probes.push((
                 cell("ICMP"),
                 expected,
-                Box::new(move || asker.pings(bed, address)),
+                Box::new(move || client.pings(bed, address)),
             ));
         }
-        // On the asker's own host; elsewhere the address is the asker's own host's too.
+        // Probe only the client's own host: on others, the gateway address still refers to the
+        // client's host.
         let resolver = gateway(targets[0].on(network));
         let what = format!("DNS of {resolver}");
         probes.push((
             what,
             expected,
-            Box::new(move || asker.resolver_answers(resolver)),
+            Box::new(move || client.resolver_answers(resolver)),
         ));
     }
     check(probes);
@@ -172,7 +173,7 @@ fn listen(host: &Host) -> TcpListener {
     host.enter(bind).unwrap()
 }
 
-/// Counts what containers send to a UDP port, past our own table, as they leave and arrive.
+/// Counts the outgoing and incoming UDP datagrams of containers that pass JACO's table.
 fn count_datagrams(bed: &Bed, ports: &[u16]) {
     for host in bed.hosts() {
         let rules = |chain: &str| -> String {
@@ -190,7 +191,7 @@ fn count_datagrams(bed: &Bed, ports: &[u16]) {
     }
 }
 
-/// By port, how many were counted on all hosts.
+/// Returns the datagram counts of all hosts, by port.
 fn counted(bed: &Bed) -> BTreeMap<u16, u64> {
     let mut counts = BTreeMap::new();
     for host in bed.hosts() {
@@ -209,14 +210,14 @@ fn counted(bed: &Bed) -> BTreeMap<u16, u64> {
     counts
 }
 
-fn the_control_plane_is_closed_to_containers(bed: &Bed, asker: &RunningContainer) {
+fn the_control_plane_is_closed_to_containers(bed: &Bed, client: &RunningContainer) {
     let mut probes: Vec<Probe<'_>> = Vec::new();
     let mut tcp = |expected: bool, address: Ipv4Addr, port: u16| {
         let to = SocketAddr::from((address, port));
         probes.push((
-            format!("TCP from host {} to {to}", asker.host),
+            format!("TCP from host {} to {to}", client.host),
             expected,
-            Box::new(move || asker.connects(to)),
+            Box::new(move || client.connects(to)),
         ));
     };
     let mut mesh = Vec::new();
@@ -226,23 +227,23 @@ fn the_control_plane_is_closed_to_containers(bed: &Bed, asker: &RunningContainer
         tcp(true, host.address(), FOREIGN);
         let wg = host.enter(|| interface_address("jaco-wg")).unwrap();
         for port in [API, RAFT, FOREIGN] {
-            tcp(host.index() == asker.host && port == FOREIGN, wg, port);
+            tcp(host.index() == client.host && port == FOREIGN, wg, port);
         }
         mesh.push((host.index(), wg));
         for port in [MESH, FOREIGN] {
-            asker.send((host.address(), port).into(), b"hello");
+            client.send((host.address(), port).into(), b"hello");
         }
     }
-    // By the own gateway, which is the own host, and in the outside world.
-    tcp(false, gateway(asker.on("front")), API);
+    // Try through the gateway, which is the container's own host, and in the outside world.
+    tcp(false, gateway(client.on("front")), API);
     let registry: SocketAddr = bed.registry().address().parse().unwrap();
     probes.push((
         "the outside world".to_owned(),
         true,
-        Box::new(move || asker.connects(registry)),
+        Box::new(move || client.connects(registry)),
     ));
-    for (index, wg) in mesh.into_iter().filter(|(index, _)| *index != asker.host) {
-        let ping = Box::new(move || asker.pings(bed, wg));
+    for (index, wg) in mesh.into_iter().filter(|(index, _)| *index != client.host) {
+        let ping = Box::new(move || client.pings(bed, wg));
         probes.push((
             format!("ICMP to the mesh address of host {index}"),
             false,
@@ -252,7 +253,7 @@ fn the_control_plane_is_closed_to_containers(bed: &Bed, asker: &RunningContainer
     check(probes);
 }
 
-/// The first IPv4 address of an interface.
+/// Returns the first IPv4 address of an interface.
 fn interface_address(name: &str) -> Ipv4Addr {
     let mut show = std::process::Command::new("ip");
     let output = show
@@ -264,18 +265,18 @@ fn interface_address(name: &str) -> Ipv4Addr {
     address.unwrap().parse().unwrap()
 }
 
-fn the_wire_shows_nothing_in_clear(bed: &Bed, shop: &[RunningContainer]) {
-    let (asker, target) = (one(shop, "web", 1), one(shop, "api", 2));
+fn check_mesh_is_encrypted(bed: &Bed, shop: &[RunningContainer]) {
+    let (client, target) = (one(shop, "web", 1), one(shop, "api", 2));
     let inside = Capture::start(bed.host(1).namespace()).unwrap();
     let between = Capture::start(&bed.switch()).unwrap();
-    let answer = asker.fetch(target.on("front"), &format!("/cgi-bin/env?{MARKER}"));
+    let answer = client.fetch(target.on("front"), &format!("/cgi-bin/env?{MARKER}"));
     assert!(answer.contains(MARKER), "{answer}");
     let shows = |frame: &Vec<u8>| {
         frame
             .windows(MARKER.len())
             .any(|bytes| bytes == MARKER.as_bytes())
     };
-    // The host sees it on its bridge: the capture works.
+    // As a control, the marker is visible on the host's bridge.
     assert!(inside.frames().unwrap().iter().any(shows));
     let frames = between.frames().unwrap();
     assert!(!frames.iter().any(shows), "the marker is on the wire");
@@ -294,7 +295,7 @@ fn the_wire_shows_nothing_in_clear(bed: &Bed, shop: &[RunningContainer]) {
         match packet.protocol {
             17 => {
                 assert_eq!(ports, [MESH, MESH], "{packet:?}");
-                // Of the four kinds of WireGuard's messages.
+                // WireGuard has four message types.
                 let head = packet.body[8..12].to_vec();
                 assert!(
                     (1..=4).contains(&head[0]) && head[1..] == [0, 0, 0],
@@ -306,10 +307,10 @@ fn the_wire_shows_nothing_in_clear(bed: &Bed, shop: &[RunningContainer]) {
             _ => panic!("{packet:?}"),
         }
     }
-    assert!(encrypted > 0, "nothing of the mesh was seen");
+    assert!(encrypted > 0, "no mesh traffic was captured");
 }
 
-fn what_is_not_ours_is_left_alone(bed: &Bed, shop: &[RunningContainer]) {
+fn check_foreign_traffic_is_unaffected(bed: &Bed, shop: &[RunningContainer]) {
     let (host, neighbour) = (bed.host(1), bed.host(2));
     let image = bed.image("web:1");
     host.docker_text(&["network", "create", "foreign"]).unwrap();

@@ -1,4 +1,4 @@
-//! A cluster that says when it loses a node, and when it has it back.
+//! Notifications about the loss and the return of a node.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use crate::support::{bed, leader, voters};
 
-/// What a receiver beside the cluster has taken.
+/// The messages that the test receiver has accepted.
 type Messages = Arc<Mutex<Vec<Value>>>;
 
-/// Takes messages on one path and refuses all others. Returns the URL as well.
+/// Starts a receiver that accepts messages on one path only, and returns its URL and its messages.
 fn receiver(bed: &Bed) -> (String, Messages) {
     let registry = bed.registry().address();
     let (address, _) = registry.rsplit_once(':').unwrap();
@@ -58,8 +58,8 @@ fn add(host: &Host, url: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-/// `begun node_lost node-3`, … of each message.
-fn told(messages: &Messages) -> Vec<Vec<String>> {
+/// Summarises each message as lines such as `begun node_lost node-3`.
+fn summaries(messages: &Messages) -> Vec<Vec<String>> {
     let messages = messages.lock().unwrap();
     let incidents = messages
         .iter()
@@ -75,7 +75,7 @@ fn told(messages: &Messages) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn a_lost_node_is_told_once_and_so_is_its_return_whoever_leads() {
+fn node_loss_and_recovery_are_notified_once() {
     let bed = bed("notify", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -93,28 +93,38 @@ fn a_lost_node_is_told_once_and_so_is_its_return_whoever_leads() {
     assert!(!reason.contains("secret-path"), "{reason}");
     let added = add(other, &url);
     assert!(added.status.success(), "{added:?}");
-    assert_eq!(told(&messages), [Vec::<String>::new()], "a test message");
+    assert_eq!(
+        summaries(&messages),
+        [Vec::<String>::new()],
+        "a test message"
+    );
 
     lost.kill_daemon().unwrap();
-    poll_until(SOON, "the loss is told", || told(&messages).len() == 2).unwrap();
+    poll_until(SOON, "the loss is notified", || {
+        summaries(&messages).len() == 2
+    })
+    .unwrap();
     let begun = [
         "begun no_spare_vote -",
         &format!("begun node_lost {}", lost.name()),
     ];
-    assert_eq!(told(&messages)[1], begun);
-    poll_until(SOON, "it is noted", || {
+    assert_eq!(summaries(&messages)[1], begun);
+    poll_until(SOON, "the delivery is recorded", || {
         let list = other.jaco_json(&["notify", "list"]).unwrap_or_default();
         list["receivers"][0]["told_at"].is_string()
     })
     .unwrap();
 
-    // Whoever leads next knows what was told.
+    // The next leader must not repeat the message.
     leads.kill_daemon().unwrap();
     leads.start_daemon().unwrap();
     lost.start_daemon().unwrap();
-    poll_until(SOON, "the return is told", || told(&messages).len() == 3).unwrap();
+    poll_until(SOON, "the return is notified", || {
+        summaries(&messages).len() == 3
+    })
+    .unwrap();
     let over = begun.map(|it| it.replace("begun", "over"));
-    assert_eq!(told(&messages)[2], over);
+    assert_eq!(summaries(&messages)[2], over);
 
     let list = other.jaco_text(&["notify", "list"]).unwrap();
     let events = other.jaco_text(&["audit"]).unwrap();

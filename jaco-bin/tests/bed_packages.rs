@@ -1,4 +1,4 @@
-//! Packages on plain Debian hosts with systemd: install, upgrade, remove, purge (spec 11).
+//! Installs, upgrades, removes and purges the packages on plain Debian hosts with systemd.
 
 use jaco_testkit::bed::{Machine, SOON, poll_until};
 
@@ -6,7 +6,7 @@ use crate::support::bed;
 use crate::support::packages::{package, traces};
 
 #[test]
-fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
+fn package_forms_a_cluster_and_purges_cleanly() {
     let bed = bed("packages", 2);
     let registry = bed.registry().address();
     let hosts = bed.hosts().iter();
@@ -21,16 +21,16 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
         machine.shell("dpkg --install /root/jaco.deb").unwrap();
     }
 
-    // The first command starts the daemon; as a user of its own.
+    // The first command starts the daemon, under its own user.
     first.shell("jaco cluster init").unwrap();
     let user = "stat -c %U /proc/$(systemctl show --property MainPID --value jaco)";
     let user = first.shell(user).unwrap();
     assert_eq!(user.trim(), "jaco");
-    // Each part of the daemon can be read alone.
+    // The journal can be filtered by subsystem.
     let raft = first
         .shell("journalctl --output cat SUBSYSTEM=raft")
         .unwrap();
-    assert!(raft.contains("this node leads"), "{raft}");
+    assert!(raft.contains("became leader"), "{raft}");
 
     let token =
         "jaco node issue-join-token -o json | grep -o '\"token\": *\"[^\"]*' | cut -d'\"' -f4";
@@ -64,7 +64,7 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
         .unwrap();
     assert!(steps.contains("place"), "{steps}");
 
-    // An upgrade and a removal leave containers alone; what was enabled is so again.
+    // Upgrade and removal do not affect containers, and a reinstalled unit is enabled again.
     let containers = "docker ps --no-trunc -q | sort";
     let running = first.shell(containers).unwrap();
     first.shell("dpkg --install /root/jaco.deb").unwrap();
@@ -73,7 +73,10 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
     })
     .unwrap();
     first.shell("dpkg --remove jaco").unwrap();
-    assert!(first.shell("pidof jacod").is_err(), "the daemon goes on");
+    assert!(
+        first.shell("pidof jacod").is_err(),
+        "the daemon is still running"
+    );
     first.shell("dpkg --install /root/jaco.deb").unwrap();
     first.shell("systemctl is-enabled jaco.service").unwrap();
     poll_until(SOON, "the member is back", || {
@@ -85,7 +88,7 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
     second.shell("dpkg --purge jaco").unwrap();
     assert_eq!(traces(second), before);
 
-    // The other one goes on alone, with files that are still its daemon's.
+    // The other node recovers alone, and its files keep the daemon's ownership.
     let recover = "systemctl stop jaco.socket jaco && \
                    index=$(jaco cluster recover --force-new-cluster -o json < /dev/null | \
                            grep '\"expected\"' | grep -o '[0-9]*') ; \
@@ -94,7 +97,7 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
     let alone = first.shell(recover).unwrap();
     assert!(!alone.contains("node-2"), "{alone}");
 
-    // All is deleted but a backup, a copy of the key, and containers that go on.
+    // Delete everything except a backup, a copy of the key, and the running containers.
     let restore = "jaco backup --output /root/jaco.backup && cp /etc/jaco/state.key /root && \
                    systemctl stop jaco.socket jaco && rm -r /var/lib/jaco /etc/jaco/state.key && \
                    jaco restore --input /root/jaco.backup --state-key /root/state.key && \
@@ -109,7 +112,7 @@ fn a_package_makes_plain_debian_hosts_a_cluster_and_leaves_no_trace() {
         .unwrap();
     for install in [
         "tar -xzf jaco.tar.gz && jaco-v*/install.sh",
-        // Its dependencies are there, but in the database of dpkg.
+        // The dependencies are installed, but recorded in the database of dpkg.
         "rpm --install --nodeps --force-debian jaco.rpm",
     ] {
         let deploy = "jaco cluster init && jaco apply web/jaco.yaml --wait";

@@ -1,4 +1,4 @@
-//! Pools of addresses that run dry on a real node (spec 07, Addresses).
+//! Exhaustion of the address pools on a real node.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -36,7 +36,7 @@ fn verified(bed: &Bed) -> bool {
 }
 
 #[test]
-fn regression_subnet_pool_exhausted_by_a_257th_network_on_a_bed() {
+fn regression_257th_network_exhausts_the_pool() {
     let (bed, project) = one_host("pool");
     let host = bed.host(1);
     let manifest = project.path("jaco.yaml");
@@ -51,17 +51,17 @@ fn regression_subnet_pool_exhausted_by_a_257th_network_on_a_bed() {
     assert_eq!(error["details"]["allocated"], "256", "{error}");
 
     host.jaco_text(&["delete", "d7"]).unwrap();
-    poll_until(SOON, "the network of what was deleted is free", || {
+    poll_until(SOON, "the deleted deployment's subnet is free", || {
         host.jaco_json(&words).is_ok()
     })
     .unwrap();
-    // A container runs behind a packet filter of 256 networks.
+    // A container still works with firewall rules for 256 networks.
     apply(host, &project);
     assert!(verified(&bed));
     assert_eq!(host.jaco(&["net", "check"]).unwrap().status.code(), Some(0));
 }
 
-/// The addresses of everything that runs.
+/// Returns the addresses of all running replicas.
 fn running(host: &Host) -> BTreeSet<Ipv4Addr> {
     let status = host.jaco_json(&["status", "crowd"]).unwrap_or_default();
     let rows = status["replicas"].as_array().cloned().unwrap_or_default();
@@ -79,7 +79,7 @@ fn all_addresses_of_a_network_are_in_use_at_once() {
     let host = bed.host(1);
     write(&bed, &project, "crowd", 0, "");
     apply(host, &project);
-    // In steps, so that each of them is soon done.
+    // Scale in steps, so that each finishes within the timeout.
     for count in [64, 128, 192, ADDRESSES_PER_NETWORK] {
         let target = format!("crowd/idle={count}");
         host.jaco_text(&["scale", &target]).unwrap();

@@ -1,4 +1,4 @@
-//! Published ports on three hosts: every host opens them and forwards to a replica (spec 08).
+//! Published ports on three hosts: every host opens them and forwards to a replica.
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
@@ -12,7 +12,7 @@ use crate::support::{apply, bed, refusal};
 
 const PORT: u16 = 6000;
 
-/// A client outside of the cluster's network, on one host.
+/// A UDP client on one host, outside the container networks.
 struct Client(UdpSocket);
 
 impl Client {
@@ -25,13 +25,13 @@ impl Client {
         Self(socket)
     }
 
-    /// Who answers, if anybody does at once.
+    /// Sends one datagram and returns the name of the replica that replies, if any.
     fn try_ask(&self) -> Option<String> {
         let mut bytes = [0; 512];
-        // A host that does not listen is an error, as is silence.
+        // Both a closed port and a timeout result in an error.
         let asked = self.0.send(b"hello").and_then(|_| self.0.recv(&mut bytes));
-        let said = String::from_utf8_lossy(&bytes[..asked.ok()?]).into_owned();
-        said.strip_suffix(" hello").map(str::to_owned)
+        let printed = String::from_utf8_lossy(&bytes[..asked.ok()?]).into_owned();
+        printed.strip_suffix(" hello").map(str::to_owned)
     }
 
     fn ask(&self) -> String {
@@ -59,7 +59,7 @@ fn deploy(bed: &Bed, project: &Project, replicas: usize) {
 }
 
 #[test]
-fn a_udp_port_leads_to_a_replica_through_any_host_and_to_another_when_that_is_gone() {
+fn udp_port_works_on_every_host_and_fails_over() {
     let bed = bed("ports", 3);
     bed.form_cluster().unwrap();
     let project = Project::new("ports").unwrap();
@@ -76,18 +76,18 @@ fn a_udp_port_leads_to_a_replica_through_any_host_and_to_another_when_that_is_go
     let mut clients = Vec::new();
     for host in bed.hosts() {
         let from = bed.host(host.index() % 3 + 1);
-        // The nearest for the first flow, the least busy for the next.
+        // The first flow goes to the local replica, later ones to the least busy.
         let flows: Vec<_> = (0..3).map(|_| Client::of(from, host)).collect();
-        let said: Vec<_> = flows.iter().map(Client::ask).collect();
-        assert_eq!(Some(&said[0]), local(host).as_ref());
-        let names: BTreeSet<_> = said.iter().collect();
-        assert_eq!(names.len(), 3, "{said:?}");
-        // A flow stays where it is.
+        let printed: Vec<_> = flows.iter().map(Client::ask).collect();
+        assert_eq!(Some(&printed[0]), local(host).as_ref());
+        let names: BTreeSet<_> = printed.iter().collect();
+        assert_eq!(names.len(), 3, "{printed:?}");
+        // A flow stays with its replica.
         let again: Vec<_> = flows.iter().map(Client::ask).collect();
-        assert_eq!(said, again);
+        assert_eq!(printed, again);
         clients.extend(flows);
     }
-    // The same number can be had for TCP, and by nobody else for UDP.
+    // Another deployment can publish the same port for TCP, but not for UDP.
     let other = Project::new("other").unwrap();
     let taken = format!(
         "services:\n  web:\n    image: {}\n    ports: ['{PORT}:80/udp']\n",
@@ -111,7 +111,7 @@ fn a_udp_port_leads_to_a_replica_through_any_host_and_to_another_when_that_is_go
         response.is_ok_and(|response| response.status == 200)
     })
     .unwrap();
-    // Flows whose replica goes move to one that stays.
+    // When a replica is removed, its flows move to a remaining one.
     deploy(&bed, &project, 1);
     poll_until(SOON, "one replica", || {
         running_containers(&bed, "ports").len() == 1
@@ -127,7 +127,7 @@ fn a_udp_port_leads_to_a_replica_through_any_host_and_to_another_when_that_is_go
 }
 
 #[test]
-fn a_service_on_the_hosts_network_is_reached_through_any_node() {
+fn host_network_service_is_reachable_through_any_node() {
     let bed = bed("hostnet", 2);
     bed.form_cluster().unwrap();
     let project = Project::new("hostnet").unwrap();
@@ -147,7 +147,7 @@ fn a_service_on_the_hosts_network_is_reached_through_any_node() {
     apply(bed.host(1), &project);
     for host in bed.hosts() {
         let address = format!("{}:80", host.address());
-        // Each node updates its routes a moment after `apply --wait` has seen the replica run.
+        // Nodes update their routes shortly after `apply --wait` has seen the replica run.
         poll_until(SOON, "the route answers", || {
             let response = host.http_get("lights.example.com", &address, "/");
             response.is_ok_and(|response| response.body.starts_with(b"web 1 "))

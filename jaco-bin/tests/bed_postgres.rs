@@ -29,7 +29,7 @@ fn write(project: &Project, image: &str, update: usize) {
     project.write("compose.yaml", &compose).unwrap();
 }
 
-/// The host that runs the database.
+/// Returns the host that runs the database.
 fn home(bed: &Bed) -> &Host {
     let node = poll_ok(SOON, "a replica", || {
         let status = bed.host(1).jaco_json(&["status", "pg"])?;
@@ -49,7 +49,7 @@ fn answers(host: &Host) {
 }
 
 #[test]
-fn no_acknowledged_row_is_lost_to_updates_crashes_and_engine_restarts() {
+fn postgres_loses_no_rows_to_updates_and_crashes() {
     let bed = bed("pg", 2);
     bed.form_cluster().unwrap();
     let project = Project::new("pg").unwrap();
@@ -108,7 +108,7 @@ fn no_acknowledged_row_is_lost_to_updates_crashes_and_engine_restarts() {
     let lost: Vec<_> = acked.difference(&rows).collect();
     assert!(lost.is_empty(), "of {}: {lost:?}", acked.len());
 
-    // It is shown until the deployment is deleted, and then it goes.
+    // The volume is listed until the deployment is deleted, which removes it.
     let volumes = || host.jaco_json(&["volume", "list", "pg"]);
     let listed = volumes().unwrap();
     assert_eq!(
@@ -117,7 +117,7 @@ fn no_acknowledged_row_is_lost_to_updates_crashes_and_engine_restarts() {
     );
     assert_eq!(listed["volumes"].as_array().unwrap().len(), 1, "{listed}");
     host.jaco_text(&["delete", "pg"]).unwrap();
-    poll_ok(SOON, "the volume is gone", || {
+    poll_ok(SOON, "the volume is removed", || {
         let listed = volumes()?;
         ensure!(
             listed["volumes"].as_array().is_some_and(Vec::is_empty),
@@ -128,7 +128,7 @@ fn no_acknowledged_row_is_lost_to_updates_crashes_and_engine_restarts() {
     .unwrap();
 }
 
-/// Ends the writer, also when the test fails.
+/// Stops the writer on drop, even if the test fails.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {

@@ -1,4 +1,4 @@
-//! A cluster that lost its majority for good goes on with the one member that is left (spec 04).
+//! Recovery of a cluster from its last member, after the permanent loss of its majority.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::support::replaced::{replace, serves};
 use crate::support::{apply, bed, containers, deploy_web, refusal, replicas, voters};
 
-/// `cluster recover` on a host, with this answer on standard input.
+/// Runs `cluster recover` on a host with `answer` on stdin.
 fn recover(host: &Host, answer: &str) -> (bool, Value, String) {
     let jaco = host.daemon().binary("jaco").unwrap();
     let config = host.daemon().config_file();
@@ -21,21 +21,21 @@ fn recover(host: &Host, answer: &str) -> (bool, Value, String) {
     let mut shell = Command::new("sh");
     let shell = shell.env("JACO_STATE_KEY", host.daemon().state_key());
     let output = host.run(shell.args(["-c", &line])).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     let document = serde_json::from_slice(&output.stdout);
-    let document = document.unwrap_or_else(|_| panic!("no JSON: {said}"));
-    (output.status.success(), document, said)
+    let document = document.unwrap_or_else(|_| panic!("no JSON: {printed}"));
+    (output.status.success(), document, printed)
 }
 
-/// What a refused attempt says.
+/// Returns the error of a rejected recovery.
 fn refused(host: &Host, answer: &str) -> Value {
-    let (done, document, said) = recover(host, answer);
-    assert!(!done, "{document}: {said}");
+    let (done, document, printed) = recover(host, answer);
+    assert!(!done, "{document}: {printed}");
     document
 }
 
 #[test]
-fn one_of_three_goes_on_alone_and_new_hosts_join_it() {
+fn recover_continues_with_one_member() {
     let bed = bed("recover", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -46,7 +46,7 @@ fn one_of_three_goes_on_alone_and_new_hosts_join_it() {
     let before = containers(first);
     let tokens = first.jaco_json(&["token", "list"]).unwrap();
 
-    // Not while its daemon runs, and not while another member answers.
+    // Recovery is rejected while the daemon runs or another member responds.
     let error = refused(first, "0");
     assert_eq!(error["code"], "validation_failed", "{error}");
     assert_eq!(error["details"]["field"], "daemon", "{error}");
@@ -75,23 +75,26 @@ fn one_of_three_goes_on_alone_and_new_hosts_join_it() {
     .unwrap();
     first.jaco_text(&["volume", "list"]).unwrap();
     let logs = first.jaco(&["logs", "web/web"]).unwrap();
-    let said = String::from_utf8_lossy(&logs.stderr);
-    assert!(logs.status.success(), "{said}");
-    assert_eq!(said.matches("is missing: ").count(), 2, "{said}");
+    let printed = String::from_utf8_lossy(&logs.stderr);
+    assert!(logs.status.success(), "{printed}");
+    assert_eq!(printed.matches("is unavailable: ").count(), 2, "{printed}");
     first.stop_daemon().unwrap();
     let error = refused(first, "yes");
     assert_eq!(error["code"], "validation_failed", "{error}");
     assert_eq!(error["details"]["field"], "confirmation", "{error}");
     let shown = error["details"]["expected"].as_str().unwrap().to_owned();
     let output = first.jaco(&["cluster", "recover"]).unwrap();
-    assert_eq!(output.status.code(), Some(2), "the flag says what is meant");
-    let (done, document, said) = recover(first, &shown);
-    assert!(done, "{said}");
-    assert!(said.contains(&format!("up to index {shown}")), "{said}");
+    assert_eq!(output.status.code(), Some(2), "the flag is required");
+    let (done, document, printed) = recover(first, &shown);
+    assert!(done, "{printed}");
+    assert!(
+        printed.contains(&format!("up to index {shown}")),
+        "{printed}"
+    );
     assert_eq!(document["lost"].as_array().unwrap().len(), 2, "{document}");
 
     first.start_daemon().unwrap();
-    poll_until(SOON, "the one member leads", || {
+    poll_until(SOON, "the only member is the leader", || {
         let status = cluster_status(first).unwrap_or_default();
         let nodes = status["nodes"].as_array().map_or(0, Vec::len);
         status["leader"] == first.name() && nodes == 1 && voters(&bed) == Some(1)
@@ -99,7 +102,7 @@ fn one_of_three_goes_on_alone_and_new_hosts_join_it() {
     .unwrap();
     let status = first.jaco_json(&["status", "web"]).unwrap();
     assert_eq!(status["deployments"][0]["applied_revision"], 1, "{status}");
-    // What was refused for want of a majority may be among what the survivor had in its log.
+    // The survivor's log can contain writes that failed for lack of a majority.
     let kept = first.jaco_json(&["token", "list"]).unwrap();
     let kept = kept["tokens"].as_array().unwrap();
     assert!(

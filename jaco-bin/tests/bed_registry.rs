@@ -1,5 +1,4 @@
-//! Private registries, against a real one with TLS and users (spec 06, Pull; 10, Registry
-//! credentials).
+//! Private registries, tested against a real registry with TLS and authentication.
 
 use std::process::{Command, Output};
 
@@ -9,7 +8,7 @@ use jaco_testkit::project::Project;
 use crate::support::guides::blocks;
 use crate::support::{apply, bed, deploy_web, replicas, voters};
 
-/// Types a block of the guide on a host; what it reads from standard input is the password.
+/// Runs a code block of the guide on a host, with the password on stdin.
 fn types(host: &Host, block: &str, registry: &str, password: &str) -> Output {
     let typed = block.replace("registry.example", registry);
     let line = format!("printf '%s\\n' \"$0\" | {{ {typed} }}");
@@ -21,7 +20,7 @@ fn types(host: &Host, block: &str, registry: &str, password: &str) -> Output {
 }
 
 #[test]
-fn a_login_lets_every_node_pull_from_a_private_registry() {
+fn login_lets_every_node_pull_private_images() {
     let bed = bed("private", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -39,7 +38,7 @@ fn a_login_lets_every_node_pull_from_a_private_registry() {
     let applied = first.jaco_json(&["apply", &manifest, "--no-wait"]).unwrap();
     let notice = applied["notices"][0].as_str().unwrap();
     assert!(notice.contains("jaco registry login"), "{notice}");
-    poll_until(SOON, "pulls fail for want of a login", || {
+    poll_until(SOON, "pulls fail without a login", || {
         let status = first.jaco_text(&["status", "web"]).unwrap_or_default();
         status.contains("jaco registry login")
     })
@@ -59,7 +58,7 @@ fn a_login_lets_every_node_pull_from_a_private_registry() {
     let none = first.jaco_json(&["registry", "list"]).unwrap();
     assert_eq!(none["registries"].as_array().unwrap().len(), 0);
 
-    // On one node, for all of them; nobody waits for the next try of an earlier failure.
+    // A login on one node applies to all, and failed pulls are retried immediately.
     let spelled = format!("https://{registry}/");
     let done = types(second, login, &spelled, password);
     assert!(
@@ -78,7 +77,7 @@ fn a_login_lets_every_node_pull_from_a_private_registry() {
     assert_eq!(list["registries"][0]["username"], user, "{list}");
     assert!(!list.to_string().contains("sealed"), "{list}");
 
-    // Now the tag can be looked up as well.
+    // The tag can now be resolved to a digest.
     first
         .jaco_text(&["apply", &manifest, "--pull", "--wait"])
         .unwrap();
@@ -99,7 +98,7 @@ fn a_login_lets_every_node_pull_from_a_private_registry() {
     let events = first.jaco_text(&["audit"]).unwrap();
     assert!(events.contains("registry_credential_upsert") && !events.contains(password));
 
-    // Who is logged out already stays so.
+    // Logging out is idempotent.
     for _ in 0..2 {
         let done = types(first, rest, registry, "");
         assert!(done.status.success(), "{done:?}");

@@ -1,4 +1,4 @@
-//! Rollouts, scaling and drains on real engines, with requests all the time (spec 05).
+//! Rollouts, scaling and drains on real engines, under continuous requests.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,10 +6,10 @@ use std::thread;
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 use jaco_testkit::project::Project;
 
-use crate::support::traffic::under_visitors;
+use crate::support::traffic::under_load;
 use crate::support::{apply, bed, containers, deploy_web, refusal, replicas, voters};
 
-/// Container ids by name.
+/// Container IDs by name.
 type Names = std::collections::BTreeMap<String, String>;
 
 fn change_image(bed: &Bed, project: &Project, image: &str) {
@@ -17,8 +17,8 @@ fn change_image(bed: &Bed, project: &Project, image: &str) {
     project.write("compose.yaml", &compose).unwrap();
 }
 
-/// The second version, as a program that ends at once when it is to stop, whatever is in progress.
-fn change_to_hasty(bed: &Bed, project: &Project) {
+/// Switches to version 2, which exits on SIGTERM without finishing its requests.
+fn change_to_abrupt_exit(bed: &Bed, project: &Project) {
     let start = "echo web 2 > /www/index.html; httpd -f -p 80 -h /www & trap 'exit 0' TERM; wait";
     let (image, command) = (bed.image("web:2"), format!("[sh, -c, \"{start}\"]"));
     let compose = format!("services:\n  web:\n    image: {image}\n    command: {command}\n");
@@ -35,7 +35,7 @@ fn settles(host: &Host, count: usize) {
 }
 
 #[test]
-fn no_request_is_lost_to_an_update_a_scale_or_a_drain() {
+fn no_request_fails_during_update_scale_or_drain() {
     let bed = bed("roll", 3);
     bed.form_cluster().unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
@@ -44,11 +44,11 @@ fn no_request_is_lost_to_an_update_a_scale_or_a_drain() {
     let host = &bed.hosts()[0];
     apply(host, &project);
 
-    under_visitors(&bed, |visitors| {
+    under_load(&bed, |clients| {
         thread::scope(|scope| {
-            // Requests that take longer than a step are in flight during each of them.
-            scope.spawn(|| visitors.post(host, 5));
-            change_to_hasty(&bed, &project);
+            // Keep requests in flight that outlast a rollout step.
+            scope.spawn(|| clients.post(host, 5));
+            change_to_abrupt_exit(&bed, &project);
             apply(host, &project);
         });
         let page = host
@@ -56,12 +56,12 @@ fn no_request_is_lost_to_an_update_a_scale_or_a_drain() {
             .unwrap();
         assert!(page.text().starts_with("web 2"), "{}", page.text());
         thread::scope(|scope| {
-            scope.spawn(|| visitors.post(host, 5));
+            scope.spawn(|| clients.post(host, 5));
             host.jaco_text(&["scale", "web/web=6"]).unwrap();
             settles(host, 6);
         });
         thread::scope(|scope| {
-            scope.spawn(|| visitors.post(host, 5));
+            scope.spawn(|| clients.post(host, 5));
             host.jaco_text(&["scale", "web/web=2"]).unwrap();
             settles(host, 2);
         });
@@ -79,7 +79,7 @@ fn no_request_is_lost_to_an_update_a_scale_or_a_drain() {
             for host in bed.hosts() {
                 scope.spawn(|| {
                     while !restarted.load(Ordering::Relaxed) {
-                        visitors.post(host, 2);
+                        clients.post(host, 2);
                     }
                 });
             }
@@ -105,7 +105,7 @@ fn no_request_is_lost_to_an_update_a_scale_or_a_drain() {
 }
 
 #[test]
-fn no_visitor_is_turned_away_while_daemons_restart() {
+fn no_request_fails_while_daemons_restart() {
     let bed = bed("again", 3);
     for host in bed.hosts() {
         host.daemon().manage().unwrap();
@@ -117,10 +117,10 @@ fn no_visitor_is_turned_away_while_daemons_restart() {
     let host = &bed.hosts()[0];
     apply(host, &project);
 
-    under_visitors(&bed, |visitors| {
+    under_load(&bed, |clients| {
         for restarted in bed.hosts() {
             thread::scope(|scope| {
-                scope.spawn(|| visitors.ask(restarted, "/cgi-bin/slow?5"));
+                scope.spawn(|| clients.ask(restarted, "/cgi-bin/slow?5"));
                 restarted.stop_daemon().unwrap();
                 restarted.start_daemon().unwrap();
             });
@@ -129,12 +129,12 @@ fn no_visitor_is_turned_away_while_daemons_restart() {
         }
     });
     let kept = || host.daemon().kept_sockets("http");
-    assert!(kept() > 0, "the port was closed meanwhile");
+    assert!(kept() > 0, "the port was closed during the restart");
     host.jaco_text(&["delete", "web"]).unwrap();
-    poll_until(SOON, "the port is given up", || kept() == 0).unwrap();
+    poll_until(SOON, "the port is released", || kept() == 0).unwrap();
 }
 
-/// What a service's containers read from a file, on all hosts.
+/// Returns the contents of a file in each container of a service, on all hosts.
 fn read_by(bed: &Bed, service: &str, file: &str) -> Vec<String> {
     let read = |host: &Host| {
         let names = containers(host).into_keys();
@@ -146,7 +146,7 @@ fn read_by(bed: &Bed, service: &str, file: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_new_secret_reaches_exactly_its_users_and_no_request_fails() {
+fn new_secret_restarts_only_its_users() {
     let bed = bed("secret", 2);
     bed.form_cluster().unwrap();
     let host = &bed.hosts()[0];
@@ -177,7 +177,7 @@ fn a_new_secret_reaches_exactly_its_users_and_no_request_fails() {
         aside.collect::<Vec<_>>()
     };
     let before = aside();
-    under_visitors(&bed, |_| {
+    under_load(&bed, |_| {
         set("the-second-value");
         poll_until(SOON, "the new value", || there("the-second-value")).unwrap();
         poll_until(SOON, "the end of the rollout", || {
@@ -188,14 +188,14 @@ fn a_new_secret_reaches_exactly_its_users_and_no_request_fails() {
     });
     assert_eq!(aside(), before);
 
-    // The former value is in no file and no log of a node.
+    // The old value is not in any file or log of a node.
     for host in bed.hosts() {
         let mut search = std::process::Command::new("grep");
         search.args(["--recursive", "--files-with-matches", "the-first-value"]);
         let found = search.arg(host.directory()).output().unwrap().stdout;
         assert_eq!(String::from_utf8_lossy(&found), "", "{}", host.name());
     }
-    // The same files change nothing, and what is in use stays.
+    // Applying the same files changes nothing, and a secret in use cannot be removed.
     let again = apply(host, &project);
     assert_eq!(again["changed"], false, "{again}");
     let refused = refusal(host, &["secret", "remove", "key"]);
@@ -205,7 +205,7 @@ fn a_new_secret_reaches_exactly_its_users_and_no_request_fails() {
 }
 
 #[test]
-fn what_does_not_run_is_taken_back_and_the_old_revision_serves_on() {
+fn failed_rollout_is_rolled_back() {
     let bed = bed("back", 1);
     bed.form_cluster().unwrap();
     let project = Project::new("back").unwrap();
@@ -214,7 +214,7 @@ fn what_does_not_run_is_taken_back_and_the_old_revision_serves_on() {
     apply(host, &project);
     let before = containers(host);
 
-    // A tag that its registry does not have starts nothing.
+    // A tag that the registry does not have is rejected before anything starts.
     change_image(&bed, &project, "web:missing");
     let refused = refusal(host, &["apply", &project.path("jaco.yaml")]);
     assert_eq!(refused["code"], "image_pull_failed", "{refused}");
@@ -225,13 +225,13 @@ fn what_does_not_run_is_taken_back_and_the_old_revision_serves_on() {
         "services:\n  web: {{image: '{}', environment: {{PORT: '8080'}}}}\n",
         bed.image("web:2")
     );
-    for (broken, told) in [(None, "exited with code 1"), (Some(elsewhere), "port 80")] {
-        under_visitors(&bed, |_| {
+    for (broken, reported) in [(None, "exited with code 1"), (Some(elsewhere), "port 80")] {
+        under_load(&bed, |_| {
             match &broken {
                 Some(compose) => drop(project.write("compose.yaml", compose).unwrap()),
                 None => change_image(&bed, &project, "web:broken"),
             }
-            is_taken_back(host, &project, told);
+            assert_rolled_back(host, &project, reported);
             poll_until(SOON, "the old revision alone", || {
                 containers(host) == before
             })
@@ -244,10 +244,10 @@ fn what_does_not_run_is_taken_back_and_the_old_revision_serves_on() {
         });
         let status = host.jaco_json(&["status", "web"]).unwrap();
         let why = &status["deployments"][0]["status_details"]["web"];
-        assert!(why.as_str().unwrap().contains(told), "{why}");
+        assert!(why.as_str().unwrap().contains(reported), "{why}");
         let history = host.jaco_text(&["history", "web"]).unwrap();
         assert!(history.contains("rollback to 1"), "{history}");
-        // The container is gone, and the end of its log is not.
+        // The container is removed, but the end of its log is kept.
         let log = host.jaco_text(&["logs", "web/web"]).unwrap();
         let mut lines = log.lines();
         let kept = lines.any(|line| line.ends_with("failed in revision 2] cannot start"));
@@ -255,14 +255,14 @@ fn what_does_not_run_is_taken_back_and_the_old_revision_serves_on() {
     }
 }
 
-fn is_taken_back(host: &Host, project: &Project, told: &str) {
+fn assert_rolled_back(host: &Host, project: &Project, reported: &str) {
     let words = ["apply", &project.path("jaco.yaml"), "--wait"];
     let output = host.jaco(&words).unwrap();
     assert_eq!(output.status.code(), Some(4));
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
-    let taken_back = error.contains("rolled back") && error.contains(told);
-    assert!(taken_back, "{error}");
-    if told.contains("exited") {
+    let rolled_back = error.contains("rolled back") && error.contains(reported);
+    assert!(rolled_back, "{error}");
+    if reported.contains("exited") {
         assert!(error.contains("\n  cannot start\n"), "{error}");
     }
 }

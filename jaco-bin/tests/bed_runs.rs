@@ -1,4 +1,4 @@
-//! One-off containers, for whoever is attached and by the clock (spec 09, `run`).
+//! One-off containers, started by `jaco run` and by schedules.
 
 use std::process::{Command, Stdio};
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::{apply, bed, containers, refusal, shell};
 
-/// A service with data that does not start, and one that runs every minute.
+/// Deploys a stateful service that fails to start, and a service that runs every minute.
 fn deploy(bed: &Bed, project: &Project) {
     let compose = format!(
         "services:\n  db:\n    image: '{image}'\n    volumes: ['db:/data']\n    \
@@ -25,7 +25,7 @@ fn deploy(bed: &Bed, project: &Project) {
     bed.host(1).jaco_text(&words).unwrap();
 }
 
-/// The rows of one-off containers.
+/// Returns the status rows of one-off containers.
 fn one_offs(host: &Host) -> Vec<Value> {
     let status = host.jaco_json(&["status", "jobs"]).unwrap();
     let rows = status["replicas"].as_array().unwrap().iter();
@@ -33,14 +33,14 @@ fn one_offs(host: &Host) -> Vec<Value> {
 }
 
 #[test]
-fn a_service_runs_once_for_its_caller_and_by_the_clock() {
+fn one_off_runs_attached_and_on_schedule() {
     let bed = bed("runs", 2);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
     let project = Project::new("runs").unwrap();
     deploy(&bed, &project);
 
-    // The service fails for want of what the run brings: they share the volume.
+    // The service fails until the run has written the schema to their shared volume.
     let run = ["run", "jobs/db"];
     let made = shell(
         host,
@@ -58,7 +58,7 @@ fn a_service_runs_once_for_its_caller_and_by_the_clock() {
     }
     host.jaco_text(&["restart", "jobs/db"]).unwrap();
 
-    // It goes with its caller, however that ends.
+    // The container is removed however its caller exits.
     let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
     command.args(["run", "jobs/db", "--", "sleep", "600"]);
     command.envs(host.environment()).stdout(Stdio::null());
@@ -67,22 +67,22 @@ fn a_service_runs_once_for_its_caller_and_by_the_clock() {
     poll_until(SOON, "it runs and is shown", running).unwrap();
     caller.kill().unwrap();
     caller.wait().unwrap();
-    poll_until(SOON, "it is gone", || !running()).unwrap();
+    poll_until(SOON, "it is removed", || !running()).unwrap();
 
     let refused = refusal(host, &["run", "jobs/nothing"]);
     assert_eq!(refused["code"], "service_not_found");
 
-    // The clock begins a run a minute; what it wrote and how it ended stay.
+    // The schedule starts a run every minute; its log and exit code are kept.
     let failed = || -> Vec<Value> {
         let all = one_offs(host).into_iter();
         all.filter(|row| row["details"]["exit_code"] == "3")
             .collect()
     };
-    poll_until(SOON, "a run by the clock", || !failed().is_empty()).unwrap();
-    let by_the_clock = failed().len();
+    poll_until(SOON, "a scheduled run", || !failed().is_empty()).unwrap();
+    let scheduled = failed().len();
     let now = || host.jaco_text(&["run", "--now", "jobs/nightly"]);
-    poll_ok(SOON, "a run begun by hand", now).unwrap();
-    poll_until(SOON, "it has ended", || failed().len() > by_the_clock).unwrap();
+    poll_ok(SOON, "a manually started run", now).unwrap();
+    poll_until(SOON, "it has ended", || failed().len() > scheduled).unwrap();
     poll_ok(SOON, "the logs", || {
         let logs = host.jaco_text(&["logs", "jobs/nightly"])?;
         ensure!(logs.lines().count() > 1 && logs.contains("done"), "{logs}");
@@ -101,6 +101,6 @@ fn a_service_runs_once_for_its_caller_and_by_the_clock() {
             .collect::<Vec<_>>()
     };
     let only_the_service = || matches!(&*left(), [name] if name.starts_with("jobs-db-"));
-    poll_until(SOON, "nothing of the runs is left", only_the_service)
+    poll_until(SOON, "all runs are removed", only_the_service)
         .unwrap_or_else(|error| panic!("{error}: {:?}", left()));
 }

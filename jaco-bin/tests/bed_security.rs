@@ -1,5 +1,5 @@
-//! Attacks on a running cluster: by a token, by a stranger with a socket, by a removed node. Each
-//! must fail, and the cluster go on (spec 10).
+//! Misuse of a running cluster by a token holder, an unauthenticated client and a removed node.
+//! Each attempt must fail while the cluster keeps working.
 
 use std::io::Read;
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::support::{apply, bed, deploy_web, refusal, replicas};
 
-/// What a token's holder can do from another machine.
+/// Runs commands remotely with a token.
 struct Holder<'a> {
     host: &'a Host,
     flags: [String; 6],
@@ -70,8 +70,8 @@ fn project(bed: &Bed, name: &str, service: &str, rest: &str) -> Project {
     project
 }
 
-/// The cluster takes a write, and its daemons are small.
-fn is_well(bed: &Bed, number: usize) {
+/// Asserts that the cluster accepts a write and that its daemons use little memory.
+fn assert_healthy(bed: &Bed, number: usize) {
     let scale = format!("web/web={}", 1 + number % 2);
     bed.host(1 + number % 2)
         .jaco_text(&["scale", &scale])
@@ -86,7 +86,7 @@ fn is_well(bed: &Bed, number: usize) {
 }
 
 #[test]
-fn a_token_is_worth_what_it_was_issued_with() {
+fn token_rights_are_enforced() {
     let bed = bed("rights", 3);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -94,7 +94,7 @@ fn a_token_is_worth_what_it_was_issued_with() {
     deploy_web(&bed, &web, 1);
     apply(host, &web);
     let dev = Holder::of(host, &web, &["--name", "dev"]);
-    // It makes no rights, no members, no nodes go.
+    // The token cannot issue tokens, add members or remove nodes.
     for words in [
         &["token", "issue", "--name", "root", "--allow-privileged"][..],
         &["token", "revoke", "bootstrap"],
@@ -105,8 +105,8 @@ fn a_token_is_worth_what_it_was_issued_with() {
     ] {
         assert_eq!(dev.refused(words), "permission_denied", "{words:?}");
     }
-    is_well(&bed, 0);
-    // It does not reach into a host, by whichever key.
+    assert_healthy(&bed, 0);
+    // The token cannot get host access through any compose key.
     for (number, (service, rest, code)) in [
         ("volumes: [\"/opt:/host\"]", "", "permission_denied"),
         ("cap_add: [SYS_ADMIN]", "", "permission_denied"),
@@ -147,25 +147,25 @@ fn a_token_is_worth_what_it_was_issued_with() {
         let output = host
             .jaco(&dev.words(&["apply", &attack.path("jaco.yaml")]))
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(
-            !output.status.success() && said.contains(code),
-            "{service}: {said}"
+            !output.status.success() && printed.contains(code),
+            "{service}: {printed}"
         );
-        is_well(&bed, number);
+        assert_healthy(&bed, number);
     }
     assert_eq!(
         dev.refused(&["scale", "web/web=4294967295"]),
         "validation_failed"
     );
-    is_well(&bed, 1);
-    // With the right it may, and the node is asked again.
+    assert_healthy(&bed, 1);
+    // A token with the right can, and the node checks it again.
     let ops = Holder::of(host, &web, &["--name", "ops", "--allow-host"]);
     let bind = project(&bed, "bind", "volumes: [\"/opt:/host:ro\"]", "");
     ops.can(&["apply", &bind.path("jaco.yaml"), "--wait"]);
     assert_eq!(dev.refused(&["scale", "bind/web=2"]), "permission_denied");
     dev.can(&["restart", "bind"]);
-    // What it is not for it neither sees nor changes.
+    // A scoped token neither sees nor changes other deployments.
     let scoped = Holder::of(host, &web, &["--name", "scoped", "--deployment", "bind"]);
     let seen = scoped.can(&["get", "deployments"]).to_string();
     assert!(
@@ -191,7 +191,7 @@ fn a_token_is_worth_what_it_was_issued_with() {
 }
 
 #[test]
-fn values_are_redacted_and_shown_to_whoever_may_with_a_trace() {
+fn values_are_redacted_and_showing_them_is_audited() {
     let bed = bed("redact", 1);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -215,7 +215,7 @@ fn values_are_redacted_and_shown_to_whoever_may_with_a_trace() {
         .jaco_json(&["audit", "--type", "secrets_shown"])
         .unwrap();
     assert_eq!(audit["events"].as_array().unwrap().len(), 1);
-    // At rest: no private key, no secret.
+    // Neither private keys nor secrets are stored unencrypted.
     let data = host.daemon().data();
     let needle = Command::new("grep")
         .args(["-rlaE", "hunter2hunter2|PRIVATE KEY"])
@@ -227,7 +227,7 @@ fn values_are_redacted_and_shown_to_whoever_may_with_a_trace() {
                   {{index .HostConfig.LogConfig.Config \"max-size\"}}";
     let limits = host.docker_text(&["inspect", "web-web-1", "--format", format]);
     assert_eq!(limits.unwrap().trim(), "4096 [NET_RAW] 10m");
-    // A state key that others may read is refused at the next start.
+    // The daemon does not start with a state key that other users can read.
     host.stop_daemon().unwrap();
     let key = host.daemon().state_key();
     let mode = |mode: &str| {
@@ -242,15 +242,15 @@ fn values_are_redacted_and_shown_to_whoever_may_with_a_trace() {
 }
 
 #[test]
-fn strangers_wear_nothing_out() {
-    let bed = bed("strangers", 2);
+fn unauthenticated_load_does_not_exhaust_the_daemon() {
+    let bed = bed("hostile", 2);
     bed.form_cluster().unwrap();
     let (host, web) = (bed.host(1), Project::new("web").unwrap());
     deploy_web(&bed, &web, 1);
     apply(host, &web);
     let dev = Holder::of(host, &web, &["--name", "dev"]);
     let before = host.jaco_json(&["cluster", "status"]).unwrap()["raft_term"].clone();
-    // From the switch, which is no member: connections that say nothing.
+    // Open idle connections from the switch, which is not a member.
     let address = host.address();
     let silent = bed.switch().enter(|| {
         let dial = |port: u16| TcpStream::connect_timeout(&(address, port).into(), SOON).ok();
@@ -268,14 +268,14 @@ fn strangers_wear_nothing_out() {
             .http_get("web.example.com", &format!("{address}:80"), "/");
         assert_eq!(page.unwrap().status, 200);
     }
-    is_well(&bed, 0);
-    // The oldest were given up.
+    assert_healthy(&bed, 0);
+    // The oldest connections were closed.
     silent[0]
         .set_read_timeout(Some(Duration::from_secs(10)))
         .unwrap();
     assert!(matches!(silent[0].read(&mut [0; 1]), Ok(0) | Err(_)));
     drop(silent);
-    // Tokens that are wrong are told of once.
+    // Repeated failed logins produce one audit event.
     for _ in 0..40 {
         let wrong = Holder {
             host,
@@ -287,23 +287,23 @@ fn strangers_wear_nothing_out() {
         assert_eq!(wrong.refused(&["status"]), "token_invalid");
     }
     dev.can(&["status"]);
-    let told = host
+    let message = host
         .jaco_json(&["audit", "--type", "login_failed"])
         .unwrap();
-    assert_eq!(told["events"].as_array().unwrap().len(), 1, "{told}");
+    assert_eq!(message["events"].as_array().unwrap().len(), 1, "{message}");
     let after = host.jaco_json(&["cluster", "status"]).unwrap()["raft_term"].clone();
     assert_eq!(before, after, "there was an election");
-    is_well(&bed, 1);
+    assert_healthy(&bed, 1);
 }
 
 #[test]
-fn a_removed_member_is_out_at_once_also_when_it_has_not_noticed() {
+fn removed_member_is_rejected_immediately() {
     let bed = bed("removed", 3);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
-    // It is frozen while it is removed, and wakes with its connections open.
+    // The node is frozen during its removal, and resumes with its connections still open.
     bed.host(3).daemon().pause().unwrap();
-    poll_until(SOON * 3, "it is missed", || {
+    poll_until(SOON * 3, "it is unreachable", || {
         let nodes = host.jaco_json(&["node", "list"]).unwrap_or_default();
         nodes.to_string().contains("unreachable")
     })
@@ -319,14 +319,14 @@ fn a_removed_member_is_out_at_once_also_when_it_has_not_noticed() {
     assert_eq!(members(), 2);
     bed.host(3).daemon().resume().unwrap();
     std::thread::sleep(Duration::from_secs(1));
-    // Whatever it asks for on its own socket does not happen.
+    // Writes through its local socket have no effect.
     let output = bed
         .host(3)
         .jaco(&["token", "issue", "--name", "ghost", "--role", "admin"]);
     assert!(!output.is_ok_and(|output| output.status.success()));
     let tokens = host.jaco_json(&["token", "list"]).unwrap().to_string();
     assert!(!tokens.contains("ghost"), "{tokens}");
-    // The others do not send it the entry of its removal any more. It finds out by itself.
+    // The other members no longer replicate to it, so it must detect its removal by itself.
     poll_until(SOON, "it has left", || {
         let status = bed.host(3).jaco_json(&["cluster", "status"]);
         status.is_ok_and(|status| status["initialized"] == false)

@@ -1,4 +1,4 @@
-//! A network that deployments share, over two hosts (spec 02, `external`).
+//! A network that two deployments share across two hosts.
 
 use std::net::Ipv4Addr;
 
@@ -7,7 +7,7 @@ use jaco_testkit::project::Project;
 
 use crate::support::{bed, containers, replicas};
 
-/// One replica of each service on each host.
+/// Deploys one replica of each service on each host.
 fn deploy(bed: &Bed, name: &str, services: &[(&str, &str)]) {
     let image = bed.image("web:1");
     let service = |(name, networks): &(&str, &str)| {
@@ -41,10 +41,10 @@ fn inside(host: &Host, service: &str, line: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The addresses of a name, as a service sees them.
+/// Resolves a name from inside a service.
 fn found(host: &Host, service: &str, name: &str) -> Vec<Ipv4Addr> {
     let text = inside(host, service, &format!("nslookup -type=a {name}"));
-    // The server's own address has a tab.
+    // The line with the server's own address has a tab instead of a space.
     let lines = text
         .lines()
         .filter_map(|line| line.strip_prefix("Address: "));
@@ -59,7 +59,7 @@ fn reaches(host: &Host, service: &str, address: Ipv4Addr) -> bool {
 }
 
 #[test]
-fn two_deployments_reach_each_other_on_a_shared_network_only() {
+fn deployments_connect_only_on_shared_networks() {
     let bed = bed("shared", 2);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
@@ -77,7 +77,7 @@ fn two_deployments_reach_each_other_on_a_shared_network_only() {
         let shop = found(host, "gate-front", "web.shop");
         assert_eq!(shop.len(), 2, "{shop:?}");
         assert_eq!(found(host, "gate-front", "web").len(), 2);
-        // One on this host, one on the other.
+        // One replica is on this host, one on the other.
         for address in &shop {
             let reached = poll_until(SOON, "it answers", || reaches(host, "gate-front", *address));
             reached.unwrap();

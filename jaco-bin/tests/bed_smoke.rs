@@ -1,4 +1,4 @@
-//! The smoke suite on a host that was set up today; `make test-engines` runs it on all kinds.
+//! The smoke suite on the newest engine; `make test-engines` runs it on all engines.
 
 use jaco_testkit::smoke::{self, NEWEST};
 

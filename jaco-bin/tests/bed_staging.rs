@@ -1,4 +1,4 @@
-//! Staging first, against two real CAs, while whoever leads is killed (spec 08, Stage first).
+//! Staging before production against two real CAs, while each leader is killed.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,10 +15,10 @@ use crate::support::network::events;
 use crate::support::{bed, leader, lets_encrypt, voters, write_web};
 
 const DOMAIN: &str = "stage.test";
-/// Pebble waits about as many seconds before it asks a node, so that each state is seen.
+/// Delays Pebble's validation by up to four seconds, so that the test observes each state.
 const SLOW: [(&str, &str); 2] = [("PEBBLE_VA_NOSLEEP", ""), ("PEBBLE_VA_SLEEPTIME", "4")];
 
-/// Three hosts whose daemons know of no other CA than Let's Encrypt, which here is two Pebbles.
+/// Starts three hosts that use Let's Encrypt, whose two directories are served by Pebble.
 fn cluster() -> Bed {
     let bed = bed("staging", 3);
     let acme = bed.acme();
@@ -37,14 +37,14 @@ fn cluster() -> Bed {
     bed
 }
 
-/// The domain's line of `jaco cert list`, by the first host that tells it.
+/// Returns the domain's row of `jaco cert list` from the first host that responds.
 fn row(bed: &Bed) -> Value {
     let list = |host: &Host| host.jaco_json(&["cert", "list"]).ok();
     let list = bed.hosts().iter().find_map(list).unwrap_or_default();
     list["certs"][0].clone()
 }
 
-/// The serial of the certificate that an address shows; empty when it shows none.
+/// Returns the serial of the certificate that an address presents, or an empty string.
 fn shown(from: &Host, address: Ipv4Addr) -> String {
     let line = format!(
         "openssl s_client -connect {address}:443 -servername {DOMAIN} </dev/null 2>/dev/null \
@@ -56,8 +56,8 @@ fn shown(from: &Host, address: Ipv4Addr) -> String {
     serial.trim_start_matches('0').to_lowercase()
 }
 
-/// Kills whoever leads, and brings it back once another leads. The domain moves to a host that
-/// lives: the CA looks for its answer while the old leader is away, and a refusal costs 15 minutes.
+/// Kills the leader and restarts it after a new election. The domain is pointed at a live host
+/// first, because a failed validation would back off for 15 minutes.
 fn change_leader(bed: &Bed) {
     let old = bed.host(leader(bed).unwrap());
     let others = || {
@@ -81,7 +81,7 @@ fn change_leader(bed: &Bed) {
 }
 
 #[test]
-fn a_domain_is_promoted_once_although_every_leader_is_killed() {
+fn domain_is_promoted_once_across_leader_crashes() {
     let bed = cluster();
     let address = bed.host(2).address();
     bed.acme().set_addresses(DOMAIN, &[address]).unwrap();
@@ -101,7 +101,7 @@ fn a_domain_is_promoted_once_although_every_leader_is_killed() {
             }
             serials
         });
-        // Without waiting for it to run: the first state would be over by then.
+        // Do not wait for the replica: the first certificate state would have passed by then.
         let applied = bed
             .host(1)
             .jaco_json(&["apply", &project.path("jaco.yaml")]);
@@ -116,13 +116,13 @@ fn a_domain_is_promoted_once_although_every_leader_is_killed() {
             }
             state == "issued"
         });
-        // Every node has what the state has, and it is watched for a moment.
+        // Every node must serve the stored certificate and keep serving it.
         let everywhere = || {
             bed.hosts()
                 .iter()
                 .all(|h| !shown(h, h.address()).is_empty())
         };
-        let everywhere = poll_until(SOON, "it is shown everywhere", everywhere);
+        let everywhere = poll_until(SOON, "it is served everywhere", everywhere);
         done.store(true, Ordering::Relaxed);
         assert!(
             reached.is_ok() && everywhere.is_ok(),

@@ -1,4 +1,4 @@
-//! Makes each loop of a real daemon panic and hang, while clients send requests.
+//! Injects a panic and a hang into each loop of a real daemon while clients send requests.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use jaco_testkit::bed::{Daemon, Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::{Value, json};
 
-use crate::support::traffic::under_visitors;
+use crate::support::traffic::under_load;
 use crate::support::{apply, bed, containers, deploy_web, replicas};
 
 const METRICS: &str = "127.0.0.1:9464";
@@ -19,7 +19,7 @@ fn metrics(host: &Host) -> anyhow::Result<String> {
     Ok(host.http_get("localhost", METRICS, "/metrics")?.text())
 }
 
-/// Does what systemd does: starts the daemon again once it has exited.
+/// Restarts the daemon after it exits, as systemd would.
 fn restart_after_exit(host: &Host) {
     poll_until(SOON, "jacod exits", || host.daemon().pid().is_none()).unwrap();
     host.start_daemon().unwrap();
@@ -73,7 +73,7 @@ fn crashed_loop_restarts_the_daemon_and_nothing_else() {
     deploy_web(&bed, &project, 1);
     apply(host, &project);
     let started = start_times(host);
-    under_visitors(&bed, |_| {
+    under_load(&bed, |_| {
         for (fault, cause) in FAULTS {
             let mut slowest = Duration::ZERO;
             for name in Daemon::LOOPS {

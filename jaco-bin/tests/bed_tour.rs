@@ -1,6 +1,6 @@
-//! The tour in the README is a recording: its commands run here, and print what it shows.
+//! Runs the commands of the README's tour and compares their output with the README.
 //!
-//! With `JACO_WRITE_DOCS=1` it is recorded anew.
+//! `JACO_WRITE_DOCS=1` records the output again.
 
 use std::fs;
 use std::path::Path;
@@ -11,10 +11,11 @@ use jaco_testkit::bed::{Bed, Host, SOON, join, poll_until};
 use crate::support::{bed, voters};
 
 const TOUR: &str = "## A tour in 60 seconds\n";
-/// What the tour shows the mistakes of.
-const MISTAKEN: &str = "services:\n  web:\n    image: nginx\n    ports:\n      - \"80:80\"\n";
+/// The invalid compose file that the tour validates.
+const INVALID_COMPOSE: &str =
+    "services:\n  web:\n    image: nginx\n    ports:\n      - \"80:80\"\n";
 
-/// Three hosts, each with the image of `examples/hello`.
+/// Starts three hosts, each with the image of `examples/hello`.
 fn cluster() -> Bed {
     let bed = bed("tour", 3);
     bed.start_daemons().unwrap();
@@ -32,9 +33,9 @@ fn cluster() -> Bed {
     bed
 }
 
-/// What a command prints.
+/// Runs a command and returns its output.
 fn output(host: &Host, folder: &Path, line: &str) -> String {
-    // `bed_up.rs` runs it for real; it ends with what this prints.
+    // `bed_up.rs` tests `jaco up`, whose output ends with the cluster status.
     let line = if line.starts_with("jaco up ") {
         "jaco cluster status"
     } else {
@@ -46,11 +47,11 @@ fn output(host: &Host, folder: &Path, line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Without what is another each time: numbers, ids, and the steps on the way to the last one.
-fn lasting(text: &str) -> Vec<String> {
+/// Removes the parts that vary between runs: numbers, IDs and intermediate progress lines.
+fn stable_parts(text: &str) -> Vec<String> {
     let word = |word: &str| {
         let is_id = word.len() > 30 && word.contains('-');
-        // Behind it, there is the digest of an image.
+        // Drop the digest of an image.
         let (word, _) = word.split_once('@').unwrap_or((word, ""));
         let numberless = word.split(|c: char| c.is_ascii_digit());
         if is_id {
@@ -66,7 +67,7 @@ fn lasting(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_tour_in_the_readme_is_what_happens() {
+fn readme_tour_matches_real_output() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let file = root.join("README.md");
     let readme = fs::read_to_string(&file).unwrap();
@@ -77,7 +78,7 @@ fn the_tour_in_the_readme_is_what_happens() {
     let bed = cluster();
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(root.join("examples"), folder.path().join("examples")).unwrap();
-    fs::write(folder.path().join("compose.yaml"), MISTAKEN).unwrap();
+    fs::write(folder.path().join("compose.yaml"), INVALID_COMPOSE).unwrap();
     fs::write(folder.path().join("jaco.yaml"), "deployment: shop\n").unwrap();
     let mut recorded = String::new();
     for (number, part) in tour.split("```").enumerate() {
@@ -98,5 +99,5 @@ fn the_tour_in_the_readme_is_what_happens() {
         fs::write(&file, [before, TOUR, &recorded, after].concat()).unwrap();
         return;
     }
-    assert_eq!(lasting(tour), lasting(&recorded));
+    assert_eq!(stable_parts(tour), stable_parts(&recorded));
 }

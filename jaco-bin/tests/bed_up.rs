@@ -1,4 +1,4 @@
-//! From plain Debian hosts to a cluster and back, over SSH (spec 09, `up`).
+//! `jaco up` and `jaco down` on plain Debian hosts, over SSH.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::support::laptop::Laptop;
 use crate::support::packages::{package, traces};
-use crate::support::ssh::{SSH, let_in};
+use crate::support::ssh::{SSH, authorize};
 use crate::support::{bed, binaries, deploy_web, lets_encrypt, releases};
 
 fn answers(machine: &Machine) {
@@ -19,7 +19,7 @@ fn answers(machine: &Machine) {
     poll_until(SOON, "an answer", || machine.shell(fetch).is_ok()).unwrap();
 }
 
-/// The nodes, each with its status.
+/// Returns each node with its status.
 fn nodes(status: &Value) -> Vec<String> {
     let nodes = status["nodes"].as_array();
     let nodes = nodes.unwrap_or_else(|| panic!("{status}")).iter();
@@ -38,19 +38,19 @@ fn machines(bed: &Bed) -> Vec<Machine> {
 }
 
 #[test]
-fn bare_hosts_become_a_cluster_over_ssh_and_are_bare_again() {
+fn up_and_down_over_ssh() {
     let bed = bed("up", 2);
     let (file, _) = package(&bed);
     let machines = machines(&bed);
     let laptop = Laptop::new(&bed);
-    let_in(&laptop, &machines);
+    authorize(&laptop, &machines);
     let (first, second) = (&machines[0], &machines[1]);
     let before = [traces(first), traces(second)];
     let at = |user: &str, machine: &Machine| format!("{user}@{}", machine.address());
     let (root, ops) = (at("root", first), at("ops", second));
     let package = ["--package", file.to_str().unwrap()];
 
-    // Everything that is in the way is told at once, and nothing is changed.
+    // All problems are reported at once, and nothing is changed.
     let web = "systemd-run --unit web systemd-socket-activate --listen 80 /bin/cat";
     first.shell(web).unwrap();
     let guest = at("guest", second);
@@ -59,43 +59,43 @@ fn bare_hosts_become_a_cluster_over_ssh_and_are_bare_again() {
     let findings = found["findings"]
         .as_array()
         .unwrap_or_else(|| panic!("{found}"));
-    let told: Vec<&str> = findings
+    let message: Vec<&str> = findings
         .iter()
         .filter_map(|it| it["node"].as_str())
         .collect();
-    assert_eq!(told, [&root, &guest], "{found}");
+    assert_eq!(message, [&root, &guest], "{found}");
     let has = |at: usize, part: &str| findings[at]["problem"].as_str().unwrap().contains(part);
     assert!(has(0, "tcp port 80") && has(1, "not root"), "{found}");
     first.shell("systemctl stop web").unwrap();
     assert_eq!([traces(first), traces(second)], before);
 
-    // One of them has no engine either.
+    // One of the hosts also lacks an engine.
     let remove = "DEBIAN_FRONTEND=noninteractive apt-get --yes remove docker.io";
     second.shell(remove).unwrap();
 
-    // Nobody confirms.
+    // Without confirmation, nothing happens.
     let up = [&["up", &root, &ops], &package[..]].concat();
     let refused = laptop.json(&up, "");
     assert_eq!(refused["details"]["field"], "--yes", "{refused}");
     let formed = laptop.json(&[&up[..], &["--yes"]].concat(), "");
     assert_eq!(nodes(&formed), ["node-1 ready", "node-2 ready"]);
 
-    // The laptop reaches the cluster from now on.
+    // The laptop now has a context for the cluster.
     let project = Project::new("up").unwrap();
     deploy_web(&bed, &project, 2);
     let apply = ["apply", &project.path("jaco.yaml"), "--wait"];
-    let (code, _, told) = laptop.jaco(&apply, "");
-    assert_eq!(code, 0, "{told}");
+    let (code, _, message) = laptop.jaco(&apply, "");
+    assert_eq!(code, 0, "{message}");
     machines.iter().for_each(answers);
 
-    // Again, it has nothing to do and nothing to ask.
+    // A second run changes nothing and does not prompt.
     let events = || laptop.json(&["audit"], "");
     let known = events();
     let again = laptop.json(&["up", &root, &ops], "");
     assert_eq!(nodes(&again), nodes(&formed));
     assert_eq!(events(), known);
 
-    // One leaves, and the other goes on.
+    // One node leaves, and the other keeps running.
     let bare = laptop.json(&["down", &ops, "--yes"], "");
     assert_eq!(bare["hosts"][0]["host"], *ops, "{bare}");
     assert_eq!(traces(second), before[1]);
@@ -103,18 +103,18 @@ fn bare_hosts_become_a_cluster_over_ssh_and_are_bare_again() {
     assert_eq!(nodes(&alone), ["node-1 ready"]);
     answers(first);
 
-    // It comes back with the package that a node has.
+    // The host rejoins with a package copied from a node.
     let key = laptop.home.path("key");
     first.put(Path::new(&key), "/root/.ssh/id_ed25519").unwrap();
     let config = format!("chmod 600 /root/.ssh/id_ed25519; printf '{SSH}' > /root/.ssh/config");
     first.shell(&config).unwrap();
     let up = format!("jaco up root@{} --yes", second.address());
-    let told = first.shell(&up).unwrap();
-    assert!(told.contains("node-2"), "{told}");
+    let message = first.shell(&up).unwrap();
+    assert!(message.contains("node-2"), "{message}");
     answers(second);
 
-    let (code, _, told) = laptop.jaco(&["down", &root, &ops, "--yes"], "");
-    assert_eq!(code, 0, "{told}");
+    let (code, _, message) = laptop.jaco(&["down", &root, &ops, "--yes"], "");
+    assert_eq!(code, 0, "{message}");
     assert_eq!([traces(first), traces(second)], before);
     assert_eq!(
         laptop.json(&["context", "list"], "")["contexts"],
@@ -122,16 +122,16 @@ fn bare_hosts_become_a_cluster_over_ssh_and_are_bare_again() {
     );
 }
 
-/// Prints each command with its output and its time; `--no-capture` shows them.
+/// Prints each command with its output and duration; `--no-capture` shows them.
 #[test]
-fn three_commands_lead_from_a_release_to_https() {
+fn three_commands_from_release_to_https() {
     const DOMAIN: &str = "hello.test";
     let bed = bed("release", 3);
     let machines = machines(&bed);
     let laptop = Laptop::new(&bed);
-    let_in(&laptop, &machines);
+    authorize(&laptop, &machines);
 
-    // The hosts have no settings of JACO: their resolver leads Let's Encrypt's names to Pebble.
+    // The hosts use JACO's defaults; their resolver points Let's Encrypt's names at Pebble.
     let acme = bed.acme();
     acme.start(&[]).unwrap();
     acme.start_staging(&[]).unwrap();
@@ -187,7 +187,7 @@ fn three_commands_lead_from_a_release_to_https() {
     );
     run(
         &format!("! {up} --release-url {url}/changed"),
-        "the checksum of",
+        "checksum mismatch",
     );
     assert!(
         machines[0]
@@ -221,7 +221,7 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian, setups: [&str;
         .map(|host| Machine::boot_release(host, registry, release).unwrap())
         .collect();
     let laptop = Laptop::new(&bed);
-    let_in(&laptop, &machines);
+    authorize(&laptop, &machines);
     for (machine, setup) in machines.iter().zip(setups) {
         machine.shell(setup).unwrap();
     }
@@ -241,8 +241,8 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian, setups: [&str;
     let project = Project::new(name).unwrap();
     deploy_web(&bed, &project, 3);
     let apply = ["apply", &project.path("jaco.yaml"), "--wait"];
-    let (code, _, told) = laptop.jaco(&apply, "");
-    assert_eq!(code, 0, "{told}");
+    let (code, _, message) = laptop.jaco(&apply, "");
+    assert_eq!(code, 0, "{message}");
     for machine in &machines {
         let resolve = "docker exec $(docker ps --quiet --filter label=jaco.service=web) \
                        nslookup web | grep --count '^Address.*: 10\\.244\\.'";
@@ -263,8 +263,8 @@ fn firewalled_hosts_become_a_cluster(name: &str, release: Debian, setups: [&str;
     let checked = laptop.json(&["net", "check"], "");
     assert_eq!(checked["ok"], true, "{checked}");
 
-    let (code, _, told) = laptop.jaco(&[&["down"], &roots[..], &["--yes"]].concat(), "");
-    assert_eq!(code, 0, "{told}");
+    let (code, _, message) = laptop.jaco(&[&["down"], &roots[..], &["--yes"]].concat(), "");
+    assert_eq!(code, 0, "{message}");
     assert_eq!(rules(), rules_before);
 }
 

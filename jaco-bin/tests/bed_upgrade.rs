@@ -1,4 +1,4 @@
-//! `jaco self-upgrade` on a plain Debian host with systemd (spec 11, Self-upgrade).
+//! `jaco self-upgrade` on a plain Debian host with systemd.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,8 +12,8 @@ use crate::support::laptop::Laptop;
 use crate::support::releases::{INSTALLED, Releases, SERVER};
 use crate::support::{bed, ssh};
 
-/// Visits the host until the work is done. Nobody may be turned away, but may have to wait.
-fn under_visitors(host: &Host, work: impl FnOnce()) {
+/// Sends requests to the host while `work` runs. They can be delayed, but none may fail.
+fn under_load(host: &Host, work: impl FnOnce()) {
     let is_done = AtomicBool::new(false);
     let visit = || {
         let request = Request::get("web.test", "/health").timeout(Duration::from_secs(60));
@@ -25,10 +25,10 @@ fn under_visitors(host: &Host, work: impl FnOnce()) {
         statuses
     };
     thread::scope(|scope| {
-        let visitor = scope.spawn(|| host.enter(visit).unwrap());
+        let client = scope.spawn(|| host.enter(visit).unwrap());
         let worked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
         is_done.store(true, Ordering::Relaxed);
-        let statuses = visitor.join().unwrap();
+        let statuses = client.join().unwrap();
         if let Err(panic) = worked {
             std::panic::resume_unwind(panic);
         }
@@ -43,7 +43,7 @@ fn under_visitors(host: &Host, work: impl FnOnce()) {
 }
 
 #[test]
-fn regression_an_upgrade_is_signed_and_runs_or_the_previous_version_does() {
+fn regression_upgrade_is_verified_and_rolled_back_on_failure() {
     let bed = bed("upgrade", 1);
     let host = bed.host(1);
     let machine = Machine::boot(host, bed.registry().address()).unwrap();
@@ -76,8 +76,8 @@ fn regression_an_upgrade_is_signed_and_runs_or_the_previous_version_does() {
         let done = machine
             .run(&format!("jaco self-upgrade --url {url}"))
             .unwrap();
-        let said = [done.stdout, done.stderr].concat();
-        String::from_utf8(said).unwrap()
+        let printed = [done.stdout, done.stderr].concat();
+        String::from_utf8(printed).unwrap()
     };
     let programs = || shell("sha256sum $(ls /usr/bin/jaco* | grep -v failed)");
     let daemon = || shell("systemctl show --property MainPID jaco");
@@ -89,7 +89,7 @@ fn regression_an_upgrade_is_signed_and_runs_or_the_previous_version_does() {
         assert!(refused.contains(code), "{release}: {refused}");
         assert_eq!((programs(), daemon()), before, "{release}");
     };
-    // Its key is none of this host's yet.
+    // The host does not trust the release key yet.
     refuse("good");
     let key = releases.directory.join("release.pub");
     machine.put(&key, "/etc/jaco-release.pub").unwrap();
@@ -97,53 +97,53 @@ fn regression_an_upgrade_is_signed_and_runs_or_the_previous_version_does() {
         refuse(release);
     }
 
-    under_visitors(host, || {
+    under_load(host, || {
         for (count, release) in (1..).zip(["exits", "hangs"]) {
             let failed = upgrade(release);
-            let outcome = format!("does not answer; {INSTALLED} runs again");
+            let outcome = format!("does not respond; {INSTALLED} was restored");
             assert!(failed.contains("upgrade_failed"), "{release}: {failed}");
             assert!(failed.contains(&outcome), "{release}: {failed}");
             assert_eq!(programs(), before.0, "{release}");
             let events = || shell("jaco audit --type upgrade_failed");
-            let is_told = || events().matches("upgrade_failed").count() == count;
-            poll_until(SOON, "an event", is_told).unwrap();
+            let is_audited = || events().matches("upgrade_failed").count() == count;
+            poll_until(SOON, "an event", is_audited).unwrap();
         }
         let done = upgrade("good");
-        let outcome = format!("{} runs in the place of {INSTALLED}", releases.version);
+        let outcome = format!("upgraded {INSTALLED} to {}", releases.version);
         assert!(done.contains(&outcome), "{done}");
     });
     let running = shell("/proc/$(systemctl show --property MainPID --value jaco)/exe --version");
     assert_eq!(running.trim(), format!("jacod {}", releases.version));
-    let is_told = || shell("jaco audit").contains("upgrade_succeeded");
-    poll_until(SOON, "an event", is_told).unwrap();
+    let is_audited = || shell("jaco audit").contains("upgrade_succeeded");
+    poll_until(SOON, "an event", is_audited).unwrap();
     let kept = shell("/usr/bin/jacod.prev --version");
     assert_eq!(kept.trim(), format!("jacod {INSTALLED}"));
     let again = upgrade("good");
-    assert!(again.contains("is installed already"), "{again}");
+    assert!(again.contains("is already installed"), "{again}");
 
-    // Back by hand; then again, while no daemon runs.
+    // Roll back manually, then upgrade again while the daemon is stopped.
     let back = "cd /usr/bin && mv jaco.prev jaco && mv jacod.prev jacod";
     shell(&format!(
         "{back} && systemctl restart jaco && systemctl stop jaco"
     ));
     assert_eq!(programs(), before.0);
     let done = upgrade("good");
-    assert!(done.contains("runs from the next start"), "{done}");
+    assert!(done.contains("restart jacod to run it"), "{done}");
 
-    // The package is still that of the host, and takes everything along.
+    // The package still owns the binaries, so removing it deletes them all.
     shell("dpkg --remove jaco");
     assert!(machine.run("ls /usr/bin/jaco*").unwrap().stdout.is_empty());
 }
 
 #[test]
-fn a_cluster_is_upgraded_node_by_node_and_stops_at_the_first_that_fails() {
+fn cluster_upgrade_stops_at_the_first_failed_node() {
     let bed = bed("upgrades", 2);
     let boot = |host| Machine::boot(host, bed.registry().address()).unwrap();
     let machines: Vec<Machine> = bed.hosts().iter().map(boot).collect();
     let releases = Releases::new(bed.host(1).directory().join("releases"));
     releases.publish("exits", "exit 1");
     let laptop = Laptop::new(&bed);
-    ssh::let_in(&laptop, &machines);
+    ssh::authorize(&laptop, &machines);
     let hosts: Vec<String> = machines
         .iter()
         .map(|machine| format!("root@{}", machine.address()))
@@ -156,8 +156,8 @@ fn a_cluster_is_upgraded_node_by_node_and_stops_at_the_first_that_fails() {
     }
     let package = releases.package();
     let up = ["up", "--yes", "--package", package.to_str().unwrap()];
-    let (code, _, told) = laptop.jaco(&[&up[..], &hosts].concat(), "");
-    assert_eq!(code, 0, "{told}");
+    let (code, _, message) = laptop.jaco(&[&up[..], &hosts].concat(), "");
+    assert_eq!(code, 0, "{message}");
 
     let upgrade = |release: &str, hosts: &[&str]| {
         let url = format!("http://{SERVER}/{release}/{}.tar.gz", releases.name());
@@ -173,7 +173,7 @@ fn a_cluster_is_upgraded_node_by_node_and_stops_at_the_first_that_fails() {
     assert_eq!(found["findings"][0]["node"], "node-2", "{found}");
     let found = upgrade("exits", &hosts);
     assert_eq!(found["findings"].as_array().unwrap().len(), 1, "{found}");
-    // The first node leads, so that the other one is tried first.
+    // The first node is the leader, so the other one is upgraded first.
     assert_eq!(found["findings"][0]["node"], hosts[1], "{found}");
     assert_eq!(versions(), before);
 

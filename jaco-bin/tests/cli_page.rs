@@ -1,4 +1,4 @@
-//! The reference of the command line is what the programs say of themselves.
+//! Generates the command-line reference from the help texts.
 
 use std::fmt::Write;
 
@@ -7,7 +7,35 @@ use jaco_bin::cli::Cli;
 use jaco_bin::daemon::lifecycle::Args as Daemon;
 use jaco_testkit::docs::assert_page_ends_with;
 
-/// Text of a help page as Markdown: what stands in angle brackets is no HTML.
+/// The pages of the reference, each with its file name, its title and its commands.
+const GROUPS: [(&str, &str, &str); 8] = [
+    (
+        "deploying",
+        "Deploying",
+        "deploy init validate plan apply scale restart rollback delete",
+    ),
+    (
+        "inspecting",
+        "Inspecting",
+        "status get why history top doctor audit console notify",
+    ),
+    ("containers", "Containers", "logs exec run forward"),
+    (
+        "data",
+        "Data and images",
+        "volume secret config backup restore image registry",
+    ),
+    ("networks", "Networks and certificates", "network net cert"),
+    ("access", "Access", "token context"),
+    (
+        "cluster",
+        "Cluster and hosts",
+        "up down cluster node state self-upgrade migrate",
+    ),
+    ("help", "Help", "explain completion version"),
+];
+
+/// Converts help text to Markdown, escaping angle brackets.
 fn prose(text: &str) -> String {
     let parts = text.split('`').enumerate().map(|(number, part)| {
         let is_code = number % 2 == 1;
@@ -25,7 +53,7 @@ fn about(command: &Command) -> String {
     prose(&command.get_about().unwrap().to_string())
 }
 
-/// A row for each argument, with what the help page adds to its text.
+/// Appends a table row for each argument, with its default and environment variable.
 fn arguments<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
     let shown = arguments
         .filter(|it| !it.is_hide_set() && !matches!(it.get_id().as_str(), "help" | "version"));
@@ -59,7 +87,7 @@ fn arguments<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
     }
 }
 
-/// A section for the command, and one for each below it.
+/// Appends a section for the command and for each of its subcommands.
 fn section(page: &mut String, command: &mut Command, level: usize) {
     let name = command.get_bin_name().unwrap().to_owned();
     let _ = write!(
@@ -68,7 +96,7 @@ fn section(page: &mut String, command: &mut Command, level: usize) {
         "#".repeat(level),
         about(command)
     );
-    // `jaco backup` takes a file, or one of its commands.
+    // `jaco backup` has both its own arguments and subcommands.
     let has_own = command.get_arguments().any(is_own);
     if has_own || !command.has_subcommands() {
         let usage = command.render_usage().to_string();
@@ -96,22 +124,23 @@ fn is_shown(command: &&mut Command) -> bool {
     !command.is_hide_set() && command.get_name() != "help"
 }
 
-fn page() -> String {
-    let mut jaco = Cli::command();
-    jaco.build();
-    let mut page = "## Commands\n\n| command | what it does |\n|---|---|\n".to_owned();
-    for command in jaco.get_subcommands_mut().filter(is_shown) {
-        let (name, about) = (command.get_name(), about(command));
-        let _ = writeln!(page, "| [`{name}`](#jaco-{name}) | {about} |");
+fn index(jaco: &mut Command) -> String {
+    let mut page = "## Commands\n".to_owned();
+    for (file, title, names) in GROUPS {
+        let _ = write!(
+            page,
+            "\n### {title}\n\n| command | what it does |\n|---|---|\n"
+        );
+        for name in names.split(' ') {
+            let about = about(jaco.find_subcommand(name).unwrap());
+            let _ = writeln!(page, "| [`{name}`]({file}.md#jaco-{name}) | {about} |");
+        }
     }
     page.push_str("\n## General options\n");
     arguments(
         &mut page,
         jaco.get_arguments().filter(|it| it.is_global_set()),
     );
-    for command in jaco.get_subcommands_mut().filter(is_shown) {
-        section(&mut page, command, 2);
-    }
     let mut jacod = Daemon::command().bin_name("jacod");
     jacod.build();
     section(&mut page, &mut jacod, 2);
@@ -119,6 +148,27 @@ fn page() -> String {
 }
 
 #[test]
-fn the_page_of_commands_is_what_their_help_says() {
-    assert_page_ends_with("reference/cli.md", &page());
+fn reference_matches_help() {
+    let mut jaco = Cli::command();
+    jaco.build();
+    assert_page_ends_with("reference/cli/index.md", &index(&mut jaco));
+    for (file, title, names) in GROUPS {
+        let mut page = format!("# {title}\n\nAll commands accept the ");
+        page.push_str("[general options](index.md#general-options).\n");
+        for name in names.split(' ') {
+            section(&mut page, jaco.find_subcommand_mut(name).unwrap(), 2);
+        }
+        assert_page_ends_with(&format!("reference/cli/{file}.md"), &page);
+    }
+}
+
+#[test]
+fn every_command_is_on_one_page() {
+    let mut jaco = Cli::command();
+    let commands = jaco.get_subcommands_mut().filter(is_shown);
+    let mut commands: Vec<&str> = commands.map(|command| command.get_name()).collect();
+    let mut listed: Vec<&str> = GROUPS.iter().flat_map(|group| group.2.split(' ')).collect();
+    commands.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, commands);
 }

@@ -1,4 +1,4 @@
-//! `jacod.yaml`: a closed schema; what is wrong is named (spec 11).
+//! Parsing and validation of `jacod.yaml`.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn every_key_has_a_default() {
 }
 
 #[test]
-fn values_are_read_as_the_go_version_writes_them() {
+fn go_version_values_are_accepted() {
     let text = "listen_addr: ':7100'\nnode_status_interval: 1m30s\ndns: {forwarder_timeout: 500ms}";
     let config = parse(text, &environment()).unwrap();
     assert_eq!(config.listen.to_string(), "0.0.0.0:7100");
@@ -39,7 +39,7 @@ fn values_are_read_as_the_go_version_writes_them() {
 }
 
 #[test]
-fn a_collector_is_a_url() {
+fn collector_must_be_a_url() {
     let mut environment = environment();
     for (url, is_one) in [("http://c.example:4318", true), ("c.example:4318", false)] {
         environment.collector = Some(url.to_owned());
@@ -48,7 +48,7 @@ fn a_collector_is_a_url() {
 }
 
 #[test]
-fn the_reference_lists_every_setting_with_its_default() {
+fn reference_lists_every_setting_with_its_default() {
     let page = include_str!("../../docs/reference/jacod.md");
     let (_, rest) = page.split_once("```yaml\n").unwrap();
     let (listed, _) = rest.split_once("```").unwrap();
@@ -65,7 +65,7 @@ fn the_reference_lists_every_setting_with_its_default() {
 }
 
 #[test]
-fn the_status_interval_is_between_five_seconds_and_five_minutes() {
+fn status_interval_is_between_5s_and_5m() {
     for (text, seconds) in [("5s", 5), ("90s", 90), ("5m", 300), ("0", 30), ("0s", 30)] {
         let config = parse(&format!("node_status_interval: {text}"), &environment()).unwrap();
         assert_eq!(config.node_status_interval, Duration::from_secs(seconds));
@@ -73,7 +73,7 @@ fn the_status_interval_is_between_five_seconds_and_five_minutes() {
 }
 
 #[test]
-fn images_are_kept_for_a_while_and_up_to_a_share_of_the_disk() {
+fn image_retention_settings_are_validated() {
     let images = |text: &str| parse(text, &environment()).map(|config| config.images);
     let days = |days: u64| Duration::from_secs(days * 86_400);
     let default = images("").unwrap();
@@ -93,7 +93,7 @@ fn images_are_kept_for_a_while_and_up_to_a_share_of_the_disk() {
 }
 
 #[test]
-fn only_lets_encrypt_is_tried_in_staging_first() {
+fn staging_is_used_for_lets_encrypt_only() {
     let settings = |text: &str| parse(text, &environment()).unwrap().acme.settings;
     let default = settings("");
     assert!(default.enabled && default.staging.is_some());
@@ -119,7 +119,7 @@ fn trusted_proxies_are_addresses_and_blocks() {
 }
 
 #[test]
-fn forwarders_are_the_configured_ones_or_those_of_the_host() {
+fn forwarders_default_to_the_hosts_resolvers() {
     let mut environment = environment();
     environment.resolv_conf = "nameserver 127.0.0.11\nnameserver 192.0.2.7\n".to_owned();
     let of = |text: &str| {
@@ -134,7 +134,7 @@ fn forwarders_are_the_configured_ones_or_those_of_the_host() {
 }
 
 #[test]
-fn regression_docker_resolver_or_a_gateway_as_forwarder_is_refused_at_start() {
+fn regression_looping_forwarder_is_rejected_at_start() {
     for (pool, address) in [
         ("10.244.0.0/16", "127.0.0.11"),
         ("10.244.0.0/16", "10.244.3.1"),
@@ -153,7 +153,7 @@ fn regression_docker_resolver_or_a_gateway_as_forwarder_is_refused_at_start() {
 }
 
 #[test]
-fn a_wrong_value_or_an_unknown_key_stops_the_start_by_name() {
+fn invalid_values_and_unknown_keys_are_named() {
     let cases = [
         ("colour: red", "colour"),
         ("metrics_addr: localhost", "metrics_addr"),
@@ -199,11 +199,11 @@ fn a_wrong_value_or_an_unknown_key_stops_the_start_by_name() {
 }
 
 #[test]
-fn every_violation_is_told_with_its_place() {
+fn every_violation_has_a_position() {
     let text = "colour: red\nlog_level: loud\naudit_retention: many\n\nlisten_addr: nonsense\n\
                 docker_host: {a: b}\nipam_pool: none\n";
     let report = parse(text, &environment()).unwrap_err();
-    let told: Vec<String> = report
+    let reported: Vec<String> = report
         .violations
         .iter()
         .map(|violation| {
@@ -213,7 +213,7 @@ fn every_violation_is_told_with_its_place() {
         })
         .collect();
     assert_eq!(
-        told,
+        reported,
         [
             "1:1 colour",
             "2:1 log_level",
@@ -226,7 +226,7 @@ fn every_violation_is_told_with_its_place() {
 }
 
 #[test]
-fn a_text_that_is_no_mapping_is_refused() {
+fn config_must_be_a_mapping() {
     for text in [
         "- a",
         "just words",
@@ -244,13 +244,13 @@ fn a_text_that_is_no_mapping_is_refused() {
 
 proptest! {
     #[test]
-    fn no_text_makes_the_daemon_panic(text in "\\PC{0,200}") {
+    fn parser_never_panics(text in "\\PC{0,200}") {
         let _ = parse(&text, &environment());
     }
 }
 
 #[test]
-fn what_containers_may_have_and_reach_is_checked() {
+fn workload_and_isolation_settings_are_validated() {
     let config = parse("", &environment()).unwrap();
     let metadata = Block::read("169.254.169.254").unwrap();
     assert_eq!(config.isolation_deny, [metadata]);
@@ -278,7 +278,7 @@ fn what_containers_may_have_and_reach_is_checked() {
 }
 
 #[test]
-fn a_trusted_proxy_may_have_to_introduce_its_connections() {
+fn trusted_proxy_has_a_proxy_protocol_mode() {
     let text = "ingress:\n  trusted_proxies:\n    - 192.0.2.1\n    \
                 - {from: 10.0.0.0/8, proxy: required}\n    - {from: 10.1.0.0/16, proxy: off}\n";
     let trusted = parse(text, &environment()).unwrap().trusted_proxies;
@@ -299,7 +299,7 @@ fn a_trusted_proxy_may_have_to_introduce_its_connections() {
 }
 
 #[test]
-fn the_control_plane_is_open_to_whom_the_configuration_allows() {
+fn control_plane_allow_list_is_parsed() {
     let text = "control_plane: {allow: [203.0.113.0/24, '2001:db8::1']}";
     let config = parse(text, &environment()).unwrap();
     let rules = config.local_rules();
@@ -313,7 +313,7 @@ fn the_control_plane_is_open_to_whom_the_configuration_allows() {
 }
 
 #[test]
-fn containers_and_the_mesh_are_never_trusted_as_a_balancer() {
+fn containers_and_mesh_are_never_trusted_proxies() {
     let text = "ingress: {trusted_proxies: [10.0.0.0/8]}";
     let trusted = parse(text, &environment()).unwrap().trusted_proxies;
     assert!(trusted.contains("10.1.2.3".parse().unwrap()));

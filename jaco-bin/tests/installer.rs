@@ -37,8 +37,8 @@ impl Server {
         Self { project, url }
     }
 
-    /// Runs the genuine script on a machine that has only basic tools and `tools`. Returns the
-    /// output of the installed program, or the script's errors.
+    /// Runs the real script on a machine that has only basic tools and `tools`. Returns the output
+    /// of the installed program, or the script's errors.
     fn install(&self, uname: &str, tools: &str, mirror: Option<&str>) -> Result<String, String> {
         let (system, machine) = uname.split_once(' ').unwrap();
         let prepare = format!(
@@ -69,7 +69,7 @@ impl Server {
 }
 
 #[test]
-fn installer_picks_the_program_of_the_machine() {
+fn installer_picks_the_binary_for_the_platform() {
     let server = Server::start("installer-machines");
     let install = |uname| server.install(uname, "shasum", None);
     assert_eq!(install("Linux aarch64").unwrap(), "linux-arm64");
@@ -85,13 +85,13 @@ fn installer_picks_the_program_of_the_machine() {
 }
 
 #[test]
-fn installer_rejects_a_changed_mirror_with_each_verifier() {
+fn installer_rejects_a_tampered_mirror_with_each_verifier() {
     let server = Server::start("installer-mirrors");
     for tools in ["sha256sum minisign", "sha256sum openssl", "shasum"] {
         let install = |mirror| server.install("Linux x86_64", tools, Some(mirror));
         assert_eq!(install("good").unwrap(), "linux-amd64");
         for (mirror, reason) in [
-            ("changed", "the checksum of"),
+            ("changed", "checksum mismatch"),
             ("forged", "the signature of"),
             ("missing", "cannot download"),
         ] {

@@ -1,5 +1,5 @@
-//! The integration tests of the programs. Modules that begin with `bed_` run on test clusters.
-// A test that fails reports where.
+//! Integration tests of the binaries. Modules named `bed_*` run on test clusters.
+// In tests, a failed `unwrap` reports its location, which is enough.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod bed_address;
@@ -33,6 +33,7 @@ mod bed_ports;
 mod bed_postgres;
 mod bed_recover;
 mod bed_registry;
+mod bed_released;
 mod bed_rollout;
 mod bed_runs;
 mod bed_security;
@@ -45,10 +46,10 @@ mod bed_up;
 mod bed_upgrade;
 mod cli_page;
 mod config;
+mod documented_commands;
 mod installer;
 mod local_socket;
 #[path = "../../jaco-adapters/tests/store/mod.rs"]
 mod store;
 mod support;
-mod told_commands;
 mod validate;

@@ -1,4 +1,4 @@
-//! `jaco validate` as a program: no cluster, and no `jaco.yaml` either when there is none.
+//! Runs `jaco validate` and `jaco init` without a cluster, with and without a `jaco.yaml`.
 
 use std::process::{Command, Output};
 
@@ -11,7 +11,7 @@ fn validate(project: &Project, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn regression_a_compose_file_is_judged_without_a_jaco_yaml() {
+fn regression_compose_file_validates_without_jaco_yaml() {
     let project = Project::new("alone").unwrap();
     let compose = "services: {web: {image: 'w:1', command: [echo, $$A, 'costs 5$']}}\n";
     project.write("other.yaml", compose).unwrap();
@@ -23,7 +23,7 @@ fn regression_a_compose_file_is_judged_without_a_jaco_yaml() {
         "{printed}"
     );
 
-    // What was printed is a compose file, found by its name.
+    // The printed document is itself a valid compose file.
     project.write("compose.yaml", &printed).unwrap();
     let again = validate(&project, &["--print"]);
     assert_eq!(String::from_utf8(again.stdout).unwrap(), printed);
@@ -33,13 +33,13 @@ fn regression_a_compose_file_is_judged_without_a_jaco_yaml() {
         validate(&project, &["--compose", "bad.yaml"]).status.code(),
         Some(1)
     );
-    // One that is named must be there.
+    // A file that is named explicitly must exist.
     let missing = validate(&project, &["--jaco", "jaco.yaml"]);
     assert_eq!(missing.status.code(), Some(1), "{missing:?}");
 }
 
 #[test]
-fn an_override_file_is_found_and_others_are_named() {
+fn override_file_is_discovered_unless_files_are_named() {
     let project = Project::new("overrides").unwrap();
     let image = |tag: &str| format!("services: {{web: {{image: 'w:{tag}'}}}}\n");
     project
@@ -63,7 +63,7 @@ fn an_override_file_is_found_and_others_are_named() {
 }
 
 #[test]
-fn init_writes_what_a_compose_file_lacks_and_never_overwrites() {
+fn init_writes_jaco_yaml_and_never_overwrites() {
     let project = Project::new("init").unwrap();
     let compose = "services: {web: {image: 'w:1', ports: ['80:8080']}}\n";
     project.write("compose.yaml", compose).unwrap();
@@ -121,10 +121,7 @@ fn link_out_of_the_project_is_reported_or_refused() {
         for (flags, code) in [(&[][..], 0), (&["--strict"], 1)] {
             let output = validate(&project, flags);
             let message = String::from_utf8_lossy(&output.stderr);
-            assert!(
-                message.contains("leads through a link"),
-                "{compose}: {message}"
-            );
+            assert!(message.contains("is a link to"), "{compose}: {message}");
             assert_eq!(output.status.code(), Some(code), "{compose}");
         }
     }

@@ -1,5 +1,5 @@
-//! Benchmarks of the core: reading manifests, hashing, placing replicas, planning again after a
-//! loss, applying entries, writing a snapshot.
+//! Benchmarks of the core: parsing manifests, hashing, placing replicas, replanning after a node
+//! loss, applying entries and writing a snapshot.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -32,7 +32,7 @@ criterion_group! {
 }
 criterion_main!(core);
 
-/// A compose file of so many services.
+/// Returns a bundle whose compose file has [`SERVICES`] services.
 fn thousand_services() -> Bundle {
     let mut compose = String::from("services:\n");
     for n in 0..SERVICES {
@@ -44,7 +44,7 @@ fn thousand_services() -> Bundle {
              ports: ['{}:80']\n    deploy: {{replicas: 2}}\n",
             10_000 + n
         )
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
     }
     Bundle {
         jaco: "deployment: shop\n".to_owned(),
@@ -107,13 +107,13 @@ fn applying(criterion: &mut Criterion) {
     assert_eq!(big.state.replicas().count(), 3 * DEPLOYMENTS);
     group.throughput(Throughput::Elements(DEPLOYMENTS as u64));
     group.bench_function("snapshot_1000_deployments_of_3_replicas", |b| {
-        b.iter(|| serde_json::to_vec(black_box(&big.state)).expect("a plain structure"));
+        b.iter(|| serde_json::to_vec(black_box(&big.state)).expect("the state always serializes"));
     });
     group.finish();
 }
 
-/// A thousand deployments of one service, none of them placed. So many have a network; a pool
-/// has no more than 256.
+/// Returns a cluster with 1,000 unplaced single-service deployments. Only `networked` of them have
+/// a network, since a pool has 256 subnets.
 fn thousand_deployments(nodes: usize, replicas: u32, networked: usize) -> Cluster {
     let mut cluster = Cluster::of(nodes);
     for number in 1..=nodes {
@@ -153,7 +153,7 @@ fn unconnected(replicas: u32) -> ServiceSpec {
 
 fn placing(criterion: &mut Criterion) {
     let mut cluster = thousand_deployments(NODES, REPLICAS, 0);
-    // One log entry contains no more steps.
+    // This is the maximum number of steps in one log entry.
     let count = 1_000;
     assert_eq!(plan(&cluster.state, cluster.now).len(), count);
     let mut group = criterion.benchmark_group("scheduler");
@@ -181,7 +181,7 @@ fn placing(criterion: &mut Criterion) {
     one_change(criterion);
 }
 
-/// Places everything evenly and reports it as running. Returns a planner with an empty plan. The
+/// Places all replicas evenly, reports them as running, and returns a converged planner. The real
 /// scheduler would need a thousand plans for a million replicas.
 fn at_rest(cluster: &mut Cluster) -> Planner {
     // The first placement counts the load of the nodes, which later plans only update.
@@ -206,8 +206,8 @@ fn at_rest(cluster: &mut Cluster) -> Planner {
     planner
 }
 
-/// One more replica wanted, among 100,000 on 1,000 nodes and among ten times fewer of both: what
-/// it costs is to follow the change, not the size.
+/// Plans one additional replica at two cluster sizes, to show that the cost depends on the change
+/// and not on the size.
 fn one_change(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("scheduler");
     for (nodes, replicas) in [(100, 10), (1_000, 100)] {

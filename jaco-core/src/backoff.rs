@@ -1,4 +1,4 @@
-//! Exponential back-off: how long to wait before the next attempt.
+//! Exponential back-off between attempts.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ impl Backoff {
         Self { first, max }
     }
 
-    /// Returns the delay after `failures` failures in a row. Both 0 and 1 give the first delay.
+    /// Returns the delay after `failures` consecutive failures. Both 0 and 1 yield the first delay.
     pub fn delay(self, failures: u32) -> Duration {
         let factor = 2u32.saturating_pow(failures.saturating_sub(1));
         self.first.saturating_mul(factor).min(self.max)

@@ -1,9 +1,8 @@
-//! Contexts (spec 09): clusters that the command line knows by name, and which daemon a command
-//! talks to.
+//! Contexts: named clusters in the CLI, and the choice of the daemon that a command connects to.
 //!
-//! A cluster is passed on as one line: `jaco://<CA hash and token>@<address>,<address>/<check>`.
-//! The file of a context is that line, then the CA's certificate. `ssh://[user@]host[:port]` is a
-//! line too, and so are several of them with commas between.
+//! A cluster is shared as one line: `jaco://<CA hash and token>@<address>,<address>/<check>`. A
+//! context file contains that line, followed by the CA certificate. A line can also be one or more
+//! comma-separated `ssh://[user@]host[:port]` URLs.
 
 use std::net::Ipv6Addr;
 
@@ -18,36 +17,37 @@ use crate::view::cluster::ClusterStatus;
 
 const API: &str = "jaco://";
 const SSH: &str = "ssh://";
-/// Hex characters at the end of a line that show whether it was copied whole.
+/// Length of the hex checksum at the end of a line, which detects incomplete copies.
 const CHECK_LENGTH: usize = 8;
 
-/// How a cluster is reached from other machines.
+/// The way to reach a cluster from another machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remote {
     /// Through the API of any member.
     Api(Access),
-    /// Through the local socket of any host that `ssh` logs in to; URLs, as `ssh` takes them.
+    /// Through the unix socket of any of these hosts, specified as `ssh://` URLs.
     Ssh(Vec<String>),
 }
 
-/// What a caller of a cluster's API needs.
+/// The addresses and credentials for calling a cluster's API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// `host:port` of each member, in the order in which they are tried.
+    /// The `host:port` of each member, in the order in which they are tried.
     pub addresses: Vec<String>,
     /// Hex SHA-256 of the CA's public key.
     pub ca_hash: String,
-    /// The CA's certificate, PEM, once it is known; it outlives a change of the CA.
+    /// The CA's PEM certificate, once fetched. It remains usable after a CA rotation.
     pub ca_cert: Option<String>,
-    /// An operator's.
+    /// The operator token.
     pub token: Secret,
 }
 
 impl Remote {
-    /// Reads a line, or the file of a context.
+    /// Parses a context line or a context file.
     ///
     /// # Errors
-    /// `validation_failed` for anything else, and for a line that is not whole.
+    ///
+    /// `validation_failed` if the text is malformed or truncated.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let refuse = |message: &str| {
             Error::new(ErrorCode::ValidationFailed, message).with("field", "context line")
@@ -63,25 +63,25 @@ impl Remote {
         }
         if line.is_empty() {
             return Err(refuse(
-                "the line of the context is empty: `jaco context export` on a node prints one",
+                "the context line is empty; run `jaco context export` on a node to get one",
             ));
         }
         if !line.starts_with(API) {
             return Err(refuse(
-                "this is not the line of a context: `jaco context export` on a node prints one",
+                "this is not a context line; run `jaco context export` on a node to get one",
             ));
         }
         let access = access(line).ok_or_else(|| {
             refuse(
-                "the line of the context is damaged or incomplete: copy it again, or print a new \
-                 one with `jaco context export` on a node",
+                "the context line is damaged or incomplete; copy it again, or run `jaco context \
+                 export` on a node",
             )
         })?;
         let ca_cert = (!rest.trim().is_empty()).then(|| format!("{}\n", rest.trim()));
         Ok(Remote::Api(Access { ca_cert, ..access }))
     }
 
-    /// The line, which [`Remote::parse`] reads. It contains the token.
+    /// Formats the context line, which contains the token. [`Remote::parse`] is the inverse.
     pub fn line(&self) -> Secret {
         match self {
             Remote::Api(access) => {
@@ -98,7 +98,7 @@ impl Remote {
         }
     }
 
-    /// What the file of a context contains.
+    /// Formats the contents of the context file.
     pub fn file(&self) -> Secret {
         let ca_cert = match self {
             Remote::Api(access) => access.ca_cert.as_deref().unwrap_or_default(),
@@ -107,7 +107,7 @@ impl Remote {
         format!("{}\n{ca_cert}", &*self.line()).into()
     }
 
-    /// Where it leads, without secrets.
+    /// Returns the addresses or SSH URLs, which contain no secrets.
     pub fn addresses(&self) -> Vec<String> {
         match self {
             Remote::Api(access) => access.addresses.clone(),
@@ -117,8 +117,8 @@ impl Remote {
 }
 
 fn access(line: &str) -> Option<Access> {
-    let (body, told) = line.split_at_checked(line.len().checked_sub(CHECK_LENGTH)?)?;
-    if check(body) != told {
+    let (body, checksum) = line.split_at_checked(line.len().checked_sub(CHECK_LENGTH)?)?;
+    if check(body) != checksum {
         return None;
     }
     let (credential, addresses) = body.strip_prefix(API)?.strip_suffix('/')?.split_once('@')?;
@@ -136,7 +136,7 @@ fn check(body: &str) -> String {
     sha256_hex(body.as_bytes())[..CHECK_LENGTH].to_owned()
 }
 
-/// `host:port`; an IPv6 address is in brackets.
+/// Returns true for `host:port`, with an IPv6 address in brackets.
 fn is_address(text: &str) -> bool {
     let parts = text.rsplit_once(':');
     parts.is_some_and(|(host, port)| is_host(host) && is_port(port))
@@ -146,7 +146,7 @@ fn is_port(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u16>().is_ok_and(|it| it > 0)
 }
 
-/// Nothing that a shell or the options of a program could take for something else.
+/// Returns true for a host that a shell or an option parser cannot misinterpret.
 fn is_host(text: &str) -> bool {
     let inside = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     match inside {
@@ -168,7 +168,7 @@ fn is_ssh(url: &str) -> bool {
     is_word(user) && (is_host(host) || is_address(host))
 }
 
-/// The API addresses of all members; those that answer the cluster come first.
+/// Returns the API addresses of all members, reachable ones first.
 pub fn addresses(status: &ClusterStatus) -> Vec<String> {
     let is_lost =
         |status: NodeStatus| matches!(status, NodeStatus::Joining | NodeStatus::Unreachable);
@@ -192,7 +192,7 @@ pub fn is_member(status: &ClusterStatus, address: &str) -> bool {
     })
 }
 
-/// `jaco context list`.
+/// The output of `jaco context list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ContextList {
     pub contexts: Vec<ContextRow>,
@@ -202,33 +202,32 @@ pub struct ContextList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ContextRow {
     pub name: String,
-    /// Whether commands use it when they are told of nothing else.
+    /// True if commands use this context by default.
     pub current: bool,
-    /// In the order in which they are tried.
+    /// The addresses, in the order in which they are tried.
     pub addresses: Vec<String>,
 }
 
-/// What a context is to a cluster that `jaco up` has just brought some hosts into.
+/// The relation of a context to the cluster that `jaco up` has just added hosts to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// It leads there.
+    /// The context points to that cluster.
     SameCluster,
-    /// It leads to another cluster, which the hosts have left.
+    /// The context points to another cluster, which the hosts have left.
     HostsLeft,
     Unrelated,
 }
 
 impl ContextRow {
-    /// The hosts that this context names beside `hosts`; each is to say whether it is a node of
-    /// their cluster. `None` if the context has nothing to do with them.
+    /// Returns the context's hosts other than `hosts`, which should be asked whether they belong to
+    /// the same cluster. Returns `None` if the context is unrelated to `hosts`.
     pub fn other_hosts(&self, hosts: &[String]) -> Option<Vec<String>> {
-        let leads_through_ssh = self.addresses.iter().all(|it| it.starts_with(SSH));
+        let uses_ssh = self.addresses.iter().all(|it| it.starts_with(SSH));
         let others = self.addresses.iter().filter(|it| !hosts.contains(it));
-        (leads_through_ssh && (self.current || self.names_any(hosts)))
-            .then(|| others.cloned().collect())
+        (uses_ssh && (self.current || self.names_any(hosts))).then(|| others.cloned().collect())
     }
 
-    /// What this context is, by what its other hosts said. One that is down says nothing.
+    /// Classifies the context from the answers of its other hosts. `None` is an unreachable host.
     pub fn claim(&self, hosts: &[String], is_node: &[Option<bool>]) -> Claim {
         let is_named = self.names_any(hosts);
         match (is_node.contains(&Some(false)), is_named) {
@@ -244,20 +243,20 @@ impl ContextRow {
     }
 }
 
-/// The daemon that a command talks to.
+/// The daemon that a command connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The API at this address.
     Server(String),
-    /// The cluster of this line.
+    /// The cluster of this context line.
     Line(Secret),
-    /// The context of this name.
+    /// The context with this name.
     Context(String),
     /// The daemon behind this socket.
     Socket(String),
 }
 
-/// What flags name, or what variables name.
+/// The connection settings from either command-line flags or environment variables.
 #[derive(Clone, Debug, Default)]
 pub struct Named {
     pub server: Option<String>,
@@ -276,10 +275,10 @@ impl Named {
     }
 }
 
-/// Chooses the daemon: what a flag names, then a variable, then this host's daemon if it has one,
-/// then the current context.
+/// Chooses the daemon. The order of precedence is flags, environment variables, the local daemon
+/// and the current context.
 ///
-/// A variable that is set counts even if it is empty: a pipeline without its secret must not
+/// A variable counts as set even if it is empty, so a CI pipeline with a missing secret cannot
 /// change the cluster of the machine that it happens to run on.
 pub fn target(
     flags: Named,

@@ -1,13 +1,13 @@
-//! SHA-256 and hexadecimal text.
+//! SHA-256 hashing and hex encoding.
 
 use sha2::{Digest, Sha256};
 
-/// Hex SHA-256 of bytes.
+/// Returns the SHA-256 of `bytes` in lower-case hex.
 pub fn sha256_hex(bytes: &[u8]) -> String {
     hex(&Sha256::digest(bytes))
 }
 
-/// Lower-case hex.
+/// Encodes `bytes` as lower-case hex.
 pub fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut text = String::with_capacity(bytes.len() * 2);
@@ -18,7 +18,7 @@ pub fn hex(bytes: &[u8]) -> String {
     text
 }
 
-/// Reads lower- or upper-case hex; `None` for anything else.
+/// Decodes lower- or upper-case hex. Returns `None` for invalid input.
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
     if !text.len().is_multiple_of(2) || !text.is_ascii() {
         return None;

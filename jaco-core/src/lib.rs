@@ -1,4 +1,4 @@
-//! Decides how containers run across a cluster. Pure: no IO, no clock, no randomness.
+//! Decides how containers run across a cluster, without IO, clocks or randomness.
 //!
 #![doc = include_str!("../README.md")]
 
@@ -19,6 +19,7 @@ pub mod notify;
 pub mod ports;
 pub mod provision;
 pub mod release;
+mod renamed;
 pub mod scheduler;
 #[doc(hidden)]
 pub mod secret;

@@ -1,4 +1,4 @@
-//! The differences for an installation of the Go version of JACO (`jaco migrate check`).
+//! Lists what changes when migrating from the Go version of JACO (`jaco migrate check`).
 
 use std::collections::BTreeSet;
 
@@ -17,16 +17,16 @@ const HOST: &str = "host";
 /// The result of `jaco migrate check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Migration {
-    /// Required changes first.
+    /// The differences, with required changes first.
     pub changes: Vec<Difference>,
 }
 
-/// One difference from the Go version.
+/// A difference from the Go version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Difference {
-    /// The file that it concerns, or `host`.
+    /// The affected file, or `host`.
     pub place: String,
-    /// The operator must act before the first `jaco apply`.
+    /// True if the operator must act before the first `jaco apply`.
     pub required: bool,
     pub change: String,
     pub advice: String,
@@ -36,18 +36,18 @@ pub struct Difference {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GoHost {
     pub hostname: String,
-    /// The data directory, if it has the state of the Go version.
+    /// The data directory, if it contains state from the Go version.
     pub state_directory: Option<String>,
-    /// The host has joined a cluster of this version.
+    /// True if the host has joined a cluster of this version.
     pub is_member: bool,
     /// The containers of the Go version.
     pub containers: Vec<String>,
-    /// The networks of either version: they have the same labels.
+    /// The networks of both versions, which use the same labels.
     pub networks: Vec<String>,
-    /// The interface `wg-jaco` exists.
+    /// True if the interface `wg-jaco` exists.
     pub has_mesh: bool,
     pub unlabelled_volumes: BTreeSet<String>,
-    /// Volumes that are named by a hash: deployment, key and name.
+    /// The deployment, key and name of each volume that is named by a hash.
     pub hashed_volumes: Vec<[String; 3]>,
     /// The parts of the host that could not be read.
     pub unchecked: Vec<String>,
@@ -59,8 +59,8 @@ impl Migration {
         self.changes.iter().all(|change| !change.required)
     }
 
-    /// Adds the mistakes in a file.
-    pub fn add_mistakes(&mut self, report: &Report) {
+    /// Adds each violation in `report` as a required change.
+    pub fn add_violations(&mut self, report: &Report) {
         for violation in &report.violations {
             let at = violation
                 .span
@@ -71,7 +71,7 @@ impl Migration {
         }
     }
 
-    /// Adds what must be removed from a host. Its volumes stay.
+    /// Adds the leftovers that must be removed from a host. Volumes are kept.
     pub fn add_host(&mut self, host: &GoHost) {
         for part in &host.unchecked {
             let advice = "run this command as root on each node";
@@ -100,7 +100,7 @@ impl Migration {
         }
     }
 
-    /// Adds what changes for a deployment; `compose` is its resolved compose file.
+    /// Adds the differences for a deployment. `compose` is its resolved compose file.
     pub fn add_deployment(
         &mut self,
         file: &str,
@@ -121,12 +121,12 @@ impl Migration {
                 self.inform(
                     file,
                     change,
-                    "write `placement: spread` to prefer empty nodes",
+                    "set `placement: spread` to prefer empty nodes",
                 );
             }
             if !service.restart.condition.is_always() {
                 let change = format!("{name} is no longer restarted after exit code 0");
-                self.inform(file, change, "write `restart: always` for a server");
+                self.inform(file, change, "set `restart: always` for a server");
             }
             let path = format!("/services/{name}/deploy");
             self.add_keys(
@@ -148,7 +148,7 @@ impl Migration {
                 if deployment == spec.name.as_str() && own_key == key && !is_used {
                     let change = format!("volume {key} would start empty: its data is in {name}");
                     let advice = format!(
-                        "write `external: true` and `name: {name}`, and pin its services to {}",
+                        "set `external: true` and `name: {name}`, and pin its services to {}",
                         host.hostname
                     );
                     self.require(file, change, &advice);
@@ -157,7 +157,8 @@ impl Migration {
         }
     }
 
-    /// An apply finds the node of a volume only by its default name.
+    /// Adds advice on a service's existing volumes, which an apply can locate only by their default
+    /// names.
     fn add_data(&mut self, file: &str, spec: &DeploymentSpec, name: &ServiceName, host: &GoHost) {
         let service = &spec.services[name];
         let is_pinned = match &service.placement {
@@ -165,7 +166,7 @@ impl Migration {
             Placement::Global => true,
             Placement::Spread | Placement::Pack => false,
         };
-        let pin = format!("write `placement: hosts` and `hosts: [{}]`", host.hostname);
+        let pin = format!("set `placement: hosts` and `hosts: [{}]`", host.hostname);
         for volume in of_service(spec, service).filter(|it| host.unlabelled_volumes.contains(*it)) {
             let change = format!("{name} keeps its data in {volume}");
             match (is_pinned, split_name(volume)) {
@@ -180,11 +181,12 @@ impl Migration {
         }
     }
 
-    /// Adds those of `keys` below a JSON pointer that are set. The Go version ignored them.
+    /// Adds a difference for each of `keys` that is set under `pointer`. The Go version ignored
+    /// them.
     fn add_keys(&mut self, file: &str, compose: &Value, pointer: &str, keys: &[&str]) {
         for path in keys.iter().map(|key| format!("{pointer}/{key}")) {
             if compose.pointer(&path).is_some() {
-                let change = format!("{} has an effect now", path[1..].replace('/', "."));
+                let change = format!("{} now takes effect", path[1..].replace('/', "."));
                 self.inform(file, change, "remove the key to keep the behaviour");
             }
         }

@@ -1,7 +1,6 @@
-//! Decides whether hosts can become nodes, and what each of them lacks (spec 09, `up`).
+//! Checks whether hosts can become nodes, and lists what is missing (`jaco up`).
 //!
-//! A host is looked at once, before anything is changed there; everything that is in the way is
-//! told together.
+//! Each host is probed once, before any change, and all problems are reported together.
 
 mod facts;
 mod package;
@@ -16,37 +15,40 @@ use crate::view::doctor::{Diagnosis, Finding};
 
 pub use facts::Facts;
 pub use package::Package;
-pub use ready::{apart, unready};
+pub use ready::{not_ready, unreachable_peers};
 pub use upgrade::{Upgrade, upgrades};
 
-/// How far clocks may be apart, in milliseconds.
+/// Maximum clock difference between hosts, in milliseconds.
 const MAX_CLOCK_DIFFERENCE: i64 = 1_000;
-/// What came of looking at a host.
+/// The outcome of probing a host.
 #[derive(Clone, Debug)]
 pub enum HostInspection {
-    /// Nobody could log in; why.
+    /// The login failed for this reason.
     Unreachable(String),
     /// The user is not root, and cannot become root without a password.
     NotRoot,
-    /// What the host is like.
+    /// The host was probed successfully.
     Host(Box<Facts>),
 }
 
 /// The former name of [`HostInspection`].
 pub use HostInspection as Answer;
 
-/// One look at a host, with the caller's time before and after it.
+/// A probe of one host, with the caller's clock readings before and after it.
 #[derive(Clone, Debug)]
-pub struct Visit {
-    /// The host as the operator named it.
+pub struct InspectedHost {
+    /// The host as the operator specified it.
     pub target: String,
     pub begin: Timestamp,
     pub end: Timestamp,
     pub answer: HostInspection,
 }
 
-impl Visit {
-    /// What the host is like, if it told.
+/// The former name of [`InspectedHost`].
+pub use InspectedHost as Visit;
+
+impl InspectedHost {
+    /// Returns the facts about the host, if the probe succeeded.
     pub fn facts(&self) -> Option<&Facts> {
         match &self.answer {
             HostInspection::Host(facts) => Some(facts),
@@ -54,12 +56,13 @@ impl Visit {
         }
     }
 
-    /// The cluster that the host is a member of.
+    /// Returns the id of the cluster that the host is a member of.
     pub fn cluster(&self) -> Option<&ClusterId> {
         self.facts()?.status.as_ref()?.cluster_id.as_ref()
     }
 
-    /// By how much its clock may be ahead of the caller's, at least and at most; milliseconds.
+    /// Returns the lower and upper bound of the host's clock offset from the caller's, in
+    /// milliseconds.
     fn clock(&self) -> Option<(i64, i64)> {
         let ahead = |of: Timestamp, clock: Timestamp| clock.0.cast_signed() - of.0.cast_signed();
         let time = self.facts()?.time;
@@ -67,18 +70,22 @@ impl Visit {
     }
 }
 
-/// Everything that keeps these hosts from becoming nodes of one cluster. `package` is what the
-/// caller has to install, and `takes_public` whether nodes may reach each other over public
-/// addresses.
-pub fn examine(visits: &[Visit], package: Option<&Package>, takes_public: bool) -> Diagnosis {
+/// Returns all problems that prevent these hosts from forming one cluster.
+///
+/// `package` is the package to install, and `takes_public` allows nodes to reach each other over
+/// public addresses.
+pub fn examine(
+    visits: &[InspectedHost],
+    package: Option<&Package>,
+    takes_public: bool,
+) -> Diagnosis {
     let mut found = Vec::new();
-    let lacks_package = |visit: &Visit| visit.facts().is_some_and(|it| it.jaco.is_none());
+    let lacks_package = |visit: &InspectedHost| visit.facts().is_some_and(|it| it.jaco.is_none());
     if package.is_none() && visits.iter().any(lacks_package) {
         found.push(Finding {
             node: None,
             problem: "no package to install: this `jaco` was not installed from one".to_owned(),
-            advice: "name one with --package <file>, or a release with --release-url <url>"
-                .to_owned(),
+            advice: "pass --package <file>, or --release-url <url> for a release".to_owned(),
         });
     }
     let clocks = clocks(visits);
@@ -86,42 +93,42 @@ pub fn examine(visits: &[Visit], package: Option<&Package>, takes_public: bool) 
     let member = visits.iter().find(|visit| visit.cluster().is_some());
     for visit in visits {
         let Some(facts) = visit.facts() else {
-            found.extend(silent(visit));
+            found.extend(unreachable_finding(visit));
             continue;
         };
-        let mut tell = |problem: String, advice: &str| {
+        let mut report = |problem: String, advice: &str| {
             found.push(Finding::on(&visit.target, problem, advice));
         };
         if let Some(other) = names.insert(&facts.hostname, &visit.target) {
-            let problem = format!("its hostname, {}, is also that of {other}", facts.hostname);
-            tell(
+            let problem = format!("hostname {} is already used by {other}", facts.hostname);
+            report(
                 problem,
                 "if they are two hosts, rename one: `hostnamectl set-hostname <name>`",
             );
         }
         if let Some(difference) = clocks.get(visit.target.as_str()) {
-            let problem = format!("its clock is {difference} s away from those of the others");
-            tell(
+            let problem = format!("clock differs by {difference} s from the other hosts");
+            report(
                 problem,
-                "run `timedatectl set-ntp true`, and look at `timedatectl`",
+                "run `timedatectl set-ntp true`, then check `timedatectl`",
             );
         }
         match (visit.cluster(), member) {
-            // What a member lacks, `jaco doctor` tells.
+            // Existing members are not checked here; `jaco doctor` reports their problems.
             (Some(own), Some(first)) if Some(own) != first.cluster() => {
-                let problem = format!("it is a member of another cluster than {}", first.target);
-                let down = format!("leave it out, or run `jaco down {}` first", visit.target);
-                tell(problem, &down);
+                let problem = format!("it belongs to a different cluster than {}", first.target);
+                let down = format!("omit it, or run `jaco down {}` first", visit.target);
+                report(problem, &down);
             }
             (Some(_), _) => {}
-            (None, _) => facts.lacks(package, takes_public, &mut tell),
+            (None, _) => facts.report_missing_requirements(package, takes_public, &mut report),
         }
     }
     Diagnosis { findings: found }
 }
 
-/// Whether a host is a member of a cluster that hosts other than `all` keep.
-pub fn goes_on_without(visit: &Visit, all: &[Visit]) -> bool {
+/// Returns true if the host's cluster has members other than the hosts in `all`.
+pub fn cluster_survives_without(visit: &InspectedHost, all: &[InspectedHost]) -> bool {
     let Some(status) = visit.facts().and_then(|it| it.status.as_ref()) else {
         return false;
     };
@@ -133,40 +140,55 @@ pub fn goes_on_without(visit: &Visit, all: &[Visit]) -> bool {
     members.any(|row| !going.contains(row.hostname.as_str()))
 }
 
-/// Why nothing can be done on a host, if that is so.
-pub fn silent(visit: &Visit) -> Option<Finding> {
+/// The former name of [`cluster_survives_without`].
+pub use cluster_survives_without as goes_on_without;
+
+/// Returns a finding if the host could not be probed, because the login or sudo failed.
+pub fn unreachable_finding(visit: &InspectedHost) -> Option<Finding> {
     let (problem, advice) = match &visit.answer {
         HostInspection::Unreachable(reason) => (
             format!("cannot log in: {reason}"),
             format!(
-                "`ssh {} true` must work without a question",
-                ssh_word(&visit.target)
+                "`ssh {} true` must succeed without a prompt",
+                ssh_argument(&visit.target)
             ),
         ),
         HostInspection::NotRoot => (
-            "the user is not root, and sudo needs a password or is not there".to_owned(),
-            "log in as root, or allow the user sudo without a password".to_owned(),
+            "not root, and passwordless sudo is not available".to_owned(),
+            "log in as root, or allow passwordless sudo for the user".to_owned(),
         ),
         HostInspection::Host(_) => return None,
     };
     Some(Finding::on(&visit.target, problem, &advice))
 }
 
-/// Why nobody knows whether a host is a member, if that is so. Removed all the same, it would be a
-/// lost node of its cluster for good.
-pub fn deaf(visit: &Visit) -> Option<Finding> {
+/// The former name of [`unreachable_finding`].
+pub use unreachable_finding as silent;
+
+/// Returns a finding if the host's membership is unknown because its daemon does not respond.
+/// Removing JACO from it could leave a dead member behind.
+pub fn unresponsive_daemon_finding(visit: &InspectedHost) -> Option<Finding> {
     let facts = visit.facts()?;
-    let is_deaf = facts.jaco.is_some() && facts.status.is_none();
-    is_deaf.then(|| {
-        let problem = "its daemon does not answer, so it cannot leave its cluster".to_owned();
-        let advice = "look at `journalctl --unit jaco` there; or add --force, and remove it on \
-                      another node: `jaco node remove <hostname> --force`";
+    let is_unresponsive = facts.jaco.is_some() && facts.status.is_none();
+    is_unresponsive.then(|| {
+        let problem = "its daemon is not responding, so it cannot leave its cluster".to_owned();
+        let advice = "check `journalctl --unit jaco` on the host; or pass --force, and remove it \
+            from another node: `jaco node remove <hostname> --force`";
         Finding::on(&visit.target, problem, advice)
     })
 }
 
-/// A target as `ssh` takes it: only a URL may have a port.
-fn ssh_word(target: &str) -> String {
+/// The former name of [`unresponsive_daemon_finding`].
+pub use unresponsive_daemon_finding as deaf;
+
+/// The former name of [`unreachable_peers`].
+pub use unreachable_peers as apart;
+
+/// The former name of [`not_ready`].
+pub use not_ready as unready;
+
+/// Formats a target as an argument for `ssh`, which accepts a port only in a URL.
+fn ssh_argument(target: &str) -> String {
     if target.contains(':') {
         format!("ssh://{target}")
     } else {
@@ -174,9 +196,9 @@ fn ssh_word(target: &str) -> String {
     }
 }
 
-/// The hosts whose clocks are wrong for sure, with the seconds: logging in takes its time, so that
-/// a clock is known to lie in a range only. Compared with the one in the middle.
-fn clocks(visits: &[Visit]) -> BTreeMap<&str, i64> {
+/// Returns the hosts whose clocks definitely differ from the median host's, with the difference in
+/// seconds. Each offset is known only as a range, because logging in takes time.
+fn clocks(visits: &[InspectedHost]) -> BTreeMap<&str, i64> {
     let known = visits
         .iter()
         .filter_map(|it| Some((it.clock()?, &*it.target)));

@@ -1,5 +1,4 @@
-//! Releases (spec 11, Self-upgrade): which one a host may install, and whether a download is the
-//! one that was signed.
+//! Releases: version compatibility, and verification of downloads against the signed checksums.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,24 +6,24 @@ use std::str::FromStr;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 
-/// The checksums of a release, in the format of `sha256sum`.
+/// The name of a release's checksum file, which is in the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
-/// The signature of [`SUMS`].
+/// The name of the file with the signature of [`SUMS`].
 pub const SIGNATURE: &str = "SHA256SUMS.minisig";
 
-/// `major.minor.patch`.
+/// A version of the form `major.minor.patch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version([u32; 3]);
 
 impl Version {
-    /// Whether nodes with these two versions work together: their minor versions are the same or
-    /// follow one another.
+    /// Returns true if nodes with these versions are compatible, which requires equal or
+    /// consecutive minor versions.
     pub fn works_with(self, other: Self) -> bool {
         let Version([old_major, old_minor, _]) = self.min(other);
         let Version([major, minor, _]) = self.max(other);
         match major - old_major {
             0 => minor <= old_minor + 1,
-            // Nobody knows here which minor version was the last.
+            // The last minor version of the old major is unknown here, so accept any.
             1 => minor == 0,
             _ => false,
         }
@@ -38,9 +37,9 @@ impl FromStr for Version {
         let numbers = text.split('.').filter_map(|part| part.parse().ok());
         let numbers: Vec<u32> = numbers.collect();
         let version = numbers.try_into().ok().map(Self);
-        // There is one spelling.
+        // Accept only the canonical spelling.
         let version = version.filter(|version| version.to_string() == text);
-        version.ok_or_else(|| invalid(format!("\"{text}\" is no version such as 1.2.3")))
+        version.ok_or_else(|| invalid(format!("\"{text}\" is not a version such as 1.2.3")))
     }
 }
 
@@ -54,21 +53,21 @@ impl fmt::Display for Version {
 /// The tarball of a release, at a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// What stands before the name of each file in its URL.
+    /// The URL prefix of all files of the release.
     base: String,
-    /// `jaco-v<version>-linux-<architecture>`: the name of the tarball and of the directory in it.
+    /// The name of the tarball and of the directory in it: `jaco-v<version>-linux-<architecture>`.
     pub name: String,
-    /// Its version.
     pub version: Version,
-    /// Of Debian: `amd64`, `arm64`.
+    /// The Debian architecture name, such as `amd64` or `arm64`.
     architecture: String,
 }
 
 impl Release {
-    /// Reads the URL of a tarball.
+    /// Parses the URL of a release tarball.
     ///
     /// # Errors
-    /// `validation_failed` for a URL of anything else.
+    ///
+    /// `validation_failed` for any other URL.
     pub fn at(url: &str) -> Result<Self, Error> {
         let parts = || {
             let (base, file) = url.rsplit_once('/')?;
@@ -87,17 +86,17 @@ impl Release {
         })
     }
 
-    /// The tarball's file name.
+    /// Returns the tarball's file name.
     pub fn file(&self) -> String {
         format!("{}.tar.gz", self.name)
     }
 
-    /// Where a file of the release is. May hold a password.
+    /// Returns the URL of a file of the release. It may contain a password.
     pub fn url_of(&self, file: &str) -> String {
         format!("{}{file}", self.base)
     }
 
-    /// The same release for another host, whose architecture `uname -m` names.
+    /// Returns the same release for the architecture `machine`, as reported by `uname -m`.
     pub fn for_machine(&self, machine: &str) -> Self {
         let architecture = architecture(machine);
         Self {
@@ -108,27 +107,29 @@ impl Release {
         }
     }
 
-    /// Whether nodes with this release work together with those that still have another version,
-    /// and may follow them.
+    /// Checks that a cluster running `installed` can be upgraded to this release one node at a
+    /// time.
     ///
     /// # Errors
-    /// `validation_failed` for an older release, and for one that skips a minor version.
+    ///
+    /// `validation_failed` for a downgrade or a skipped minor version.
     pub fn follows(&self, installed: Version) -> Result<(), Error> {
         match (self.version < installed, self.version.works_with(installed)) {
             (true, _) => Err(self.is_older(installed)),
             (false, true) => Ok(()),
             (false, false) => Err(invalid(format!(
-                "{} does not work together with {installed}, which is installed: upgrade to the \
-                 minor versions between them first",
+                "{} is not compatible with the installed {installed}; upgrade one minor version \
+                 at a time",
                 self.version
             ))),
         }
     }
 
-    /// Whether a host of this architecture with this version may install it. Old releases are as
-    /// well signed as new ones, and have flaws that are known by now.
+    /// Checks that a host with this version and architecture can install the release. Downgrades
+    /// are rejected, because old releases are validly signed but may have known flaws.
     ///
     /// # Errors
+    ///
     /// `validation_failed` for another architecture or an older version.
     pub fn admit(&self, installed: Version, architecture: &str) -> Result<(), Error> {
         let Self { name, version, .. } = self;
@@ -146,27 +147,27 @@ impl Release {
 
     fn is_older(&self, installed: Version) -> Error {
         let version = self.version;
-        invalid(format!(
-            "{version} is older than {installed}, which is installed"
-        ))
+        invalid(format!("{version} is older than the installed {installed}"))
     }
 
-    /// Compares the tarball with the checksums, which are known to be genuine.
+    /// Verifies the tarball against checksums whose signature has been verified.
     ///
     /// # Errors
-    /// `upgrade_verification_failed` when they do not list it, or with another sum.
+    ///
+    /// `upgrade_verification_failed` if it is not listed or its checksum differs.
     pub fn check(&self, sums: &str, tarball: &[u8]) -> Result<(), Error> {
         check(sums, &self.file(), tarball)
     }
 }
 
-/// Compares a file of a release with its checksums, whose signature has been verified.
+/// Verifies a file of a release against checksums whose signature has been verified.
 ///
 /// # Errors
-/// `upgrade_verification_failed` when they do not list it, or with another sum.
+///
+/// `upgrade_verification_failed` if it is not listed or its checksum differs.
 pub fn check(sums: &str, file: &str, bytes: &[u8]) -> Result<(), Error> {
     if checksum(sums, file)? != sha256_hex(bytes) {
-        let message = format!("the checksum of {file} is wrong");
+        let message = format!("checksum mismatch for {file}");
         return Err(Error::new(ErrorCode::UpgradeVerificationFailed, message));
     }
     Ok(())
@@ -186,7 +187,7 @@ pub fn checksum<'a>(sums: &'a str, file: &str) -> Result<&'a str, Error> {
     })
 }
 
-/// An architecture as releases name it, from how the kernel does.
+/// Converts a kernel architecture name to the one used in release names.
 pub fn architecture(machine: &str) -> &str {
     match machine {
         "x86_64" => "amd64",

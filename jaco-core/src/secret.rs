@@ -1,11 +1,12 @@
-//! Secret text: it is never printed, and its memory is overwritten when it is dropped.
+//! Secret text, which is never printed and is zeroed when dropped.
 
 use std::fmt;
 use std::ops::Deref;
 
 use zeroize::Zeroizing;
 
-/// A token, a password, a key. Read through `Deref`; told to nobody by `Debug`.
+/// A secret string, such as a token, password or key. Access it through `Deref`; `Debug` prints a
+/// placeholder.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
@@ -34,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_read_and_never_printed() {
+    fn secret_is_readable_but_never_printed() {
         let secret = Secret::from("hunter2".to_owned());
         assert_eq!(&*secret, "hunter2");
         assert_eq!(format!("{:?}", Some(secret)), "Some([redacted])");

@@ -1,4 +1,4 @@
-//! Types that are written as text: their `Display`, read back by their `parse`.
+//! Serde support for types that serialize with `Display` and deserialize with `parse`.
 
 macro_rules! as_text {
     ($type:ident, $refusal:literal) => {

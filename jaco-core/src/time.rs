@@ -9,17 +9,17 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::serde_text::as_text;
 
-/// A moment, in whole milliseconds since the Unix epoch; written as RFC 3339 UTC.
+/// An instant, in milliseconds since the Unix epoch. Serialized as RFC 3339 in UTC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// How long after `earlier` this is; zero when it is not after it.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is not in the past.
     pub fn since(self, earlier: Timestamp) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
-    /// Reads RFC 3339; `None` for anything else, or for a moment before the epoch.
+    /// Parses an RFC 3339 time. Returns `None` if it is invalid or before the epoch.
     pub fn parse(text: &str) -> Option<Self> {
         let nanos = OffsetDateTime::parse(text, &Rfc3339)
             .ok()?
@@ -57,8 +57,8 @@ impl fmt::Display for Timestamp {
 
 as_text!(Timestamp, "not an RFC 3339 time");
 
-/// A length of time for people, in the largest unit that says enough.
-pub fn in_words(time: Duration) -> String {
+/// Formats a duration for display, in the largest unit that is still precise enough.
+pub fn format_duration(time: Duration) -> String {
     match time.as_secs() {
         seconds @ ..=119 => format!("{seconds} s"),
         seconds @ ..=7_199 => format!("{} min", seconds / 60),
@@ -67,35 +67,39 @@ pub fn in_words(time: Duration) -> String {
     }
 }
 
-/// How far a host's clock and the time that its processes run may drift apart between two looks.
-const MAX_DRIFT_PER_MILLION: i64 = 1_000;
-/// How long a clock that jumped must stay where it is until it is believed.
-const BELIEVED_AFTER: Duration = Duration::from_secs(60);
+/// The former name of [`format_duration`].
+pub use format_duration as in_words;
 
-/// The time of a host whose clock may jump and come back (spec 04, Failure): between jumps it
-/// follows the clock, and through them it goes on as the host does.
+/// Maximum drift between the wall clock and the monotonic clock between two readings, in
+/// milliseconds.
+const MAX_DRIFT_MILLIS: i64 = 1_000;
+/// Time for which the wall clock must stay at a new offset before a jump is accepted.
+const JUMP_ACCEPTED_AFTER: Duration = Duration::from_secs(60);
+
+/// A clock that filters out temporary jumps of the wall clock. It normally follows the wall clock,
+/// and advances monotonically during a jump.
 #[derive(Clone, Debug, Default)]
 pub struct SteadyTime {
-    /// From the time that the process runs to that of the clock, in milliseconds.
+    /// The offset from the process's uptime to the wall clock, in milliseconds.
     offset: Option<i64>,
-    /// Where the clock jumped to, and when.
+    /// The offset that the wall clock jumped to, and the uptime at which it did.
     jump: Option<(i64, Duration)>,
 }
 
 impl SteadyTime {
-    /// The time, when the clock shows `clock` and the process has been running for `running`.
+    /// Returns the filtered time, given the wall clock `clock` and the process's uptime `running`.
     pub fn read(&mut self, clock: Timestamp, running: Duration) -> Timestamp {
         let millis = i64::try_from(running.as_millis()).unwrap_or(i64::MAX);
         let shown = i64::try_from(clock.0).unwrap_or(i64::MAX) - millis;
-        let is_near = |offset: i64| (shown - offset).abs() <= MAX_DRIFT_PER_MILLION;
+        let is_near = |offset: i64| (shown - offset).abs() <= MAX_DRIFT_MILLIS;
         let offset = *self.offset.get_or_insert(shown);
         self.jump = match self.jump {
             _ if is_near(offset) => None,
             Some((to, at)) if is_near(to) => Some((shown, at)),
             _ => Some((shown, running)),
         };
-        let is_believed = |(_, at): &(i64, Duration)| running - *at >= BELIEVED_AFTER;
-        if self.jump.is_none() || self.jump.as_ref().is_some_and(is_believed) {
+        let is_accepted = |(_, at): &(i64, Duration)| running - *at >= JUMP_ACCEPTED_AFTER;
+        if self.jump.is_none() || self.jump.as_ref().is_some_and(is_accepted) {
             self.offset = Some(shown);
             self.jump = None;
         }
@@ -109,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn regression_a_clock_that_jumps_an_hour_and_comes_back_moves_no_time() {
+    fn regression_temporary_clock_jump_is_ignored() {
         let mut time = SteadyTime::default();
         let base = 1_700_000_000_000;
         let mut at = |second: u64, ahead: u64| {
@@ -120,14 +124,14 @@ mod tests {
             let ahead = if (50..70).contains(&second) { 3600 } else { 0 };
             assert_eq!(at(second, ahead), second * 1000);
         }
-        // One that stays where it jumped to was wrong before.
+        // A jump that persists is a correction, and is accepted.
         let later: Vec<u64> = (200..300).map(|second| at(second, 3600)).collect();
         assert_eq!(later[0], 200_000);
         assert_eq!(later[99], (299 + 3600) * 1000);
     }
 
     #[test]
-    fn a_timestamp_survives_its_text_form() {
+    fn timestamp_round_trips_through_text() {
         for millis in [0, 1, 999, 1_700_000_000_123] {
             let moment = Timestamp(millis);
             assert_eq!(Timestamp::parse(&moment.to_string()), Some(moment));
@@ -135,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_not_a_time() {
+    fn malformed_timestamp_is_rejected() {
         assert_eq!(Timestamp::parse("yesterday"), None);
         assert_eq!(Timestamp::parse("1960-01-01T00:00:00Z"), None);
     }

@@ -1,4 +1,4 @@
-//! Where a request belongs in a distributed trace (spec 11, Telemetry).
+//! The position of a request in a distributed trace.
 
 use std::fmt;
 
@@ -18,17 +18,18 @@ use serde::{Deserialize, Serialize};
 pub struct TraceParent(String);
 
 impl TraceParent {
-    /// Of version 00, which is the only one; `None` for anything else.
+    /// Parses a `traceparent` of version 00, the only one defined. Returns `None` for anything
+    /// else.
     pub fn parse(text: &str) -> Option<Self> {
         let is_hex = |part: &str| {
             let mut digits = part.bytes();
             digits.all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
         };
         let parts: Vec<&str> = text.split('-').collect();
-        let is_whole = parts.iter().map(|part| part.len()).eq([2, 32, 16, 2])
+        let is_valid = parts.iter().map(|part| part.len()).eq([2, 32, 16, 2])
             && parts[0] == "00"
             && parts.iter().all(|part| is_hex(part));
-        is_whole.then(|| Self(text.to_owned()))
+        is_valid.then(|| Self(text.to_owned()))
     }
 }
 

@@ -35,7 +35,7 @@ pub struct PlanQuery {
     pub bundle: Option<Vec<u8>>,
     /// A node to treat as lost.
     pub lose: Option<NodeName>,
-    /// Resolves the tags of images again.
+    /// If true, image tags are resolved to digests again.
     pub pull: bool,
 }
 
@@ -49,7 +49,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         query: PlanQuery,
         executor: &impl Offload,
     ) -> Result<Forecast, Error> {
-        let state = self.state(false).await?.seen_with(&caller.rights);
+        let state = self.state(false).await?.visible_to(&caller.rights);
         let mut scenario = Scenario {
             change: None,
             loss: query.lose,
@@ -90,7 +90,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             service,
             replicas,
         };
-        revise(self, caller, deployment, command).await
+        commit_revision(self, caller, deployment, command).await
     }
 
     /// Restores revision `to`, or else the latest earlier revision that did not fail.
@@ -104,7 +104,8 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             Some(to) => to,
             None => {
                 caller.require(&*self.state(false).await?, Role::Deploy, Some(deployment))?;
-                // A node that lags behind would take an earlier revision for the current one.
+                // Read consistently, since a lagging node could mistake an earlier revision for the
+                // current one.
                 rollback_target(&*self.state(true).await?, deployment)?
             }
         };
@@ -112,7 +113,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             deployment: deployment.clone(),
             to: Some(to),
         };
-        revise(self, caller, deployment, command).await
+        commit_revision(self, caller, deployment, command).await
     }
 
     /// Replaces the replicas of one service, or of all, in a new revision.
@@ -126,7 +127,7 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             deployment: deployment.clone(),
             service,
         };
-        revise(self, caller, deployment, command).await
+        commit_revision(self, caller, deployment, command).await
     }
 
     /// Starts a run of a scheduled service.
@@ -181,7 +182,7 @@ pub fn decode_bundle(bytes: &[u8]) -> Result<Bundle, Error> {
     })
 }
 
-/// Parses a bundle, and checks that the caller may read the deployment and could apply it.
+/// Parses a bundle, and checks that the caller can read the deployment and could apply it.
 fn check_bundle(
     state: &ClusterState,
     caller: &Caller,
@@ -196,7 +197,7 @@ fn check_bundle(
 }
 
 /// Commits a command that creates a revision, and returns its changes.
-async fn revise(
+async fn commit_revision(
     control_plane: &(impl StateCalls + DeploymentCalls + ?Sized),
     caller: &Caller,
     deployment: &DeploymentName,

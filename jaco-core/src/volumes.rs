@@ -1,4 +1,4 @@
-//! Which volume a command means, and which node gets a new one (spec 09, `volume`).
+//! Resolves the volume that a `jaco volume` command refers to, and picks the node for a new one.
 
 pub mod ownership;
 
@@ -14,23 +14,24 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::manifest::is_same_path;
 use crate::manifest::spec::{Placement, ServiceSpec, VolumeSpec};
-use crate::scheduler::placement::standing;
+use crate::scheduler::placement::static_rejection;
 use crate::view::volume::{VolumeList, VolumeRow};
 
-/// A volume as an operator names it.
+/// A volume as specified by an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     pub deployment: DeploymentName,
-    /// Its key in the compose file, or the path of a relative bind.
+    /// The volume's key in the compose file, or the path of a relative bind.
     pub key: String,
-    /// Needed only when several nodes have it.
+    /// The node, which is needed only if several nodes have the volume.
     pub node: Option<NodeName>,
 }
 
-/// The volume that a command means, of those that there are.
+/// Finds the specified volume in `list`.
 ///
 /// # Errors
-/// `validation_failed` when there is none, or one on each of several nodes.
+///
+/// `validation_failed` if it does not exist, or exists on several nodes.
 pub fn find<'a>(
     state: &ClusterState,
     list: &'a VolumeList,
@@ -40,13 +41,13 @@ pub fn find<'a>(
         .volumes
         .iter()
         .filter(|row| row.deployment == wanted.deployment);
-    let is_it = |row: &&VolumeRow| {
+    let matches = |row: &&VolumeRow| {
         is_same_path(&row.volume, &wanted.key)
             && wanted.node.as_ref().is_none_or(|node| row.node == *node)
     };
-    let found: Vec<&VolumeRow> = of_it.clone().filter(is_it).collect();
+    let found: Vec<&VolumeRow> = of_it.clone().filter(matches).collect();
     match found.as_slice() {
-        [one] => match silent_holder(state, list, wanted, one) {
+        [one] => match unreachable_holder(state, list, wanted, one) {
             Some(silent) => Err(ambiguous(wanted, [silent, &one.node].into_iter())),
             None => Ok(one),
         },
@@ -59,8 +60,8 @@ pub fn find<'a>(
     }
 }
 
-/// A node that has the volume as well and did not answer.
-fn silent_holder<'a>(
+/// Returns an unreachable node that also holds the volume.
+fn unreachable_holder<'a>(
     state: &'a ClusterState,
     list: &VolumeList,
     wanted: &Wanted,
@@ -72,8 +73,8 @@ fn silent_holder<'a>(
     holders.find(|node| wanted.node.is_none() && is_other(node))
 }
 
-/// A volume that the log knows of and its node does not have: it was removed there by hand, or
-/// never made.
+/// Returns a volume that is recorded in the state but missing on its node, because it was removed
+/// manually or never created.
 pub fn only_recorded(
     state: &ClusterState,
     list: &VolumeList,
@@ -91,8 +92,8 @@ pub fn only_recorded(
     })
 }
 
-/// True while all containers that use a volume are about to go, as right after `jaco scale` to 0:
-/// then it is worth waiting for them.
+/// Returns true if all containers that use a volume are about to stop, as after scaling to 0, so
+/// that it is worth waiting for them.
 pub fn is_being_released(state: &ClusterState, id: &VolumeId) -> bool {
     let is_unwanted = |replica: &Replica| {
         let deployment = state.deployments.get(&replica.deployment);
@@ -107,12 +108,13 @@ pub fn is_being_released(state: &ClusterState, id: &VolumeId) -> bool {
     !users.is_empty() && users.iter().all(leaves)
 }
 
-/// Where a volume is to be filled, and what it is: the node that has it, else one that can run the
-/// services that mount it.
+/// Returns the node, key and spec for restoring a volume. The node is the one that has the volume,
+/// or else one that can run the services that mount it.
 ///
 /// # Errors
-/// `validation_failed` for a volume that the deployment does not declare, or when there is no node
-/// for it; `unknown_host`.
+///
+/// `unknown_host`, or `validation_failed` if the deployment does not declare the volume or no node
+/// is suitable.
 pub fn destination(
     state: &ClusterState,
     wanted: &Wanted,
@@ -141,9 +143,12 @@ pub fn destination(
             Some(second) => Err(ambiguous(wanted, [first, second].into_iter())),
         };
     }
-    let node = emptiest(state, live.map(AsRef::as_ref), &volume.engine_name);
+    let node = least_loaded(state, live.map(AsRef::as_ref), &volume.engine_name);
     let node = node.ok_or_else(|| {
-        let message = format!("no node can run what mounts volume \"{}\"", wanted.key);
+        let message = format!(
+            "no node can run the services that mount volume \"{}\"",
+            wanted.key
+        );
         Error::new(ErrorCode::ValidationFailed, message).with("field", "node")
     })?;
     Ok((node, key, volume))
@@ -157,7 +162,7 @@ fn declared(deployment: &Deployment, wanted: &Wanted) -> Result<(String, VolumeS
     match found {
         Some((_, volume)) if volume.external => {
             let message = format!(
-                "volume \"{}\" is external: it belongs to its engine and not to \"{}\"",
+                "volume \"{}\" is external, so it does not belong to \"{}\"",
                 wanted.key, wanted.deployment
             );
             Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"))
@@ -170,8 +175,9 @@ fn declared(deployment: &Deployment, wanted: &Wanted) -> Result<(String, VolumeS
     }
 }
 
-/// The node with the fewest replicas of those that may run all services that mount the volume.
-fn emptiest(
+/// Returns the node with the fewest replicas among those that can run all services that mount the
+/// volume.
+fn least_loaded(
     state: &ClusterState,
     deployment: Option<&Deployment>,
     volume: &str,
@@ -183,8 +189,8 @@ fn emptiest(
     });
     let services: Vec<&ServiceSpec> = services.collect();
     let suits = |node: &&Arc<Node>| {
-        let stands = |service: &&ServiceSpec| standing(node, service).is_none();
-        node.status() == NodeStatus::Ready && services.iter().all(stands)
+        let is_eligible = |service: &&ServiceSpec| static_rejection(node, service).is_none();
+        node.status() == NodeStatus::Ready && services.iter().all(is_eligible)
     };
     let load = |name: &NodeName| state.replicas().filter(|it| it.node == *name).count();
     let nodes = state.nodes.values().filter(suits);
@@ -216,7 +222,7 @@ fn unknown(wanted: &Wanted, known: &[&str], silent: &BTreeMap<NodeName, String>)
 fn ambiguous<'a>(wanted: &Wanted, nodes: impl Iterator<Item = &'a NodeName>) -> Error {
     let nodes: Vec<&str> = nodes.map(NodeName::as_str).collect();
     let message = format!(
-        "each of {} has a volume \"{}\" of its own: say which with --node",
+        "{} each have a volume \"{}\"; choose one with --node",
         nodes.join(", "),
         wanted.key
     );

@@ -1,4 +1,4 @@
-//! Rights: nothing that a token writes changes anything outside its role and its deployments.
+//! Access control: a token cannot change anything outside its role and its deployments.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ fn code(applied: Applied) -> ErrorCode {
 }
 
 #[test]
-fn a_deploy_token_issues_revokes_and_invites_nobody() {
+fn deploy_token_cannot_manage_other_tokens() {
     let mut cluster = two();
     let mut other = issue("other", Rights::of(Role::Read));
     write(&mut cluster, root(), issue("dev", Rights::of(Role::Deploy))).unwrap();
@@ -119,14 +119,14 @@ fn a_deploy_token_issues_revokes_and_invites_nobody() {
         assert_eq!(error.details["right"], "admin");
         assert_eq!(error.details["holders"], "bootstrap");
     }
-    // Itself it may.
+    // A token can revoke itself.
     write(&mut cluster, token("dev"), revoke("dev")).unwrap();
     let after = write(&mut cluster, token("dev"), changed("a", "2"));
     assert_eq!(code(after), ErrorCode::TokenRevoked);
 }
 
 #[test]
-fn a_token_that_expired_or_was_revoked_writes_nothing() {
+fn expired_or_revoked_token_cannot_write() {
     let mut cluster = two();
     let mut short = issue("short", Rights::of(Role::Deploy));
     if let Command::TokenIssue { ttl, .. } = &mut short {
@@ -141,10 +141,10 @@ fn a_token_that_expired_or_was_revoked_writes_nothing() {
         code(write(&mut cluster, token("?"), changed("a", "3"))),
         ErrorCode::TokenInvalid
     );
-    // A slow clock of the node that is asked does not revive it.
+    // A slow clock on the queried node does not revive the token.
     let asked = Caller::of_token(&cluster.state, "short", Timestamp(0));
     assert_eq!(asked.unwrap_err().code, ErrorCode::TokenRevoked);
-    // The name is free again, and the old one leaves after 30 days.
+    // The name can be reused, and the old token is dropped after 30 days.
     cluster.now = cluster.now + DAY * 30;
     let again = Command::TokenIssue {
         hash: "short2".to_owned(),
@@ -157,7 +157,7 @@ fn a_token_that_expired_or_was_revoked_writes_nothing() {
 }
 
 #[test]
-fn privileged_containers_need_the_right_on_every_way_in() {
+fn privileged_right_is_checked_by_every_command() {
     let mut cluster = two();
     let mut spec = deployment("a", [("web", service(1, "p"))]);
     for service in spec.services.values_mut() {
@@ -168,7 +168,7 @@ fn privileged_containers_need_the_right_on_every_way_in() {
     let tried = write(&mut cluster, token("dev"), applied(spec.clone()));
     assert_eq!(code(tried), ErrorCode::PermissionDenied);
     write(&mut cluster, root(), applied(spec)).unwrap();
-    // `scale` and `rollback` bring it back without its own manifest.
+    // `scale` and `rollback` can start a privileged container without a new manifest.
     let scale = Command::Scale {
         deployment: DeploymentName::new("a"),
         service: ServiceName::new("web"),
@@ -205,7 +205,7 @@ fn published(node: &NodeName) -> Command {
 }
 
 #[test]
-fn a_member_speaks_for_itself_only() {
+fn member_can_only_report_on_itself() {
     let mut cluster = two();
     let (n1, n2) = (NodeName::new("n1"), NodeName::new("n2"));
     let member = |node: &NodeName| Author::Member(node.clone());
@@ -217,7 +217,7 @@ fn a_member_speaks_for_itself_only() {
     assert_eq!(code(forged), ErrorCode::PermissionDenied);
     let gone = write(&mut cluster, member(&NodeName::new("n9")), published(&n1));
     assert_eq!(code(gone), ErrorCode::NodeNotFound);
-    // On the wire: another's socket, and what only a leader decides.
+    // A member cannot forward for another node's socket, or forward leader-only commands.
     let schedule = Command::Schedule {
         after: 0,
         steps: vec![],
@@ -229,12 +229,12 @@ fn a_member_speaks_for_itself_only() {
         (member(&n2), published(&n2), true),
         (Author::Token("t".to_owned()), token, true),
     ] {
-        assert_eq!(entry::may_pass_on(&n2, &author, &command).is_ok(), is_let);
+        assert_eq!(entry::may_forward(&n2, &author, &command).is_ok(), is_let);
     }
 }
 
 #[test]
-fn the_user_of_the_socket_is_in_the_audit_log() {
+fn socket_user_is_recorded_in_audit_log() {
     let mut cluster = two();
     let author = Author::Local {
         node: NodeName::new("n2"),
@@ -258,16 +258,16 @@ fn the_user_of_the_socket_is_in_the_audit_log() {
 }
 
 #[test]
-fn a_removed_members_key_stands_for_nobody() {
+fn removed_members_key_is_rejected() {
     let mut cluster = Cluster::of(3);
     let node = cluster.state.nodes["n3"].clone();
-    let standing = |cluster: &Cluster| cluster.state.standing(&node.key_hash, "forged");
+    let standing = |cluster: &Cluster| cluster.state.certificate_status(&node.key_hash, "forged");
     assert_eq!(
         standing(&cluster),
         CertificateStatus::Member(node.name.clone())
     );
     assert_eq!(
-        cluster.state.standing("forged", &node.serial),
+        cluster.state.certificate_status("forged", &node.serial),
         CertificateStatus::Unknown
     );
     let remove = Command::NodeRemove {
@@ -280,7 +280,7 @@ fn a_removed_members_key_stands_for_nobody() {
 }
 
 #[test]
-fn tokens_of_versions_without_roles_deploy_and_the_first_one_runs_the_cluster() {
+fn legacy_tokens_get_default_roles() {
     let read = |identity: &str| -> OperatorToken {
         let text = format!(
             r#"{{"identity":"{identity}","allow_privileged":true,"issued_at":"2026-01-01T00:00:00Z",
@@ -305,34 +305,34 @@ fn tokens_of_versions_without_roles_deploy_and_the_first_one_runs_the_cluster() 
 }
 
 #[test]
-fn a_flood_of_failed_logins_is_told_once_a_minute_and_address() {
+fn failed_logins_are_reported_once_a_minute() {
     let mut logins = logins::Logins::default();
     let start = Timestamp(1_000_000);
     let address = |n: u32| std::net::Ipv4Addr::from(n).into();
-    let mut told = 0;
+    let mut reported = 0;
     for n in 0..5_000u64 {
         let now = start + Duration::from_millis(n);
-        told += u32::from(logins.fail(address(7), now).is_some());
+        reported += u32::from(logins.fail(address(7), now).is_some());
     }
-    assert_eq!(told, 1);
+    assert_eq!(reported, 1);
     assert!(logins.admit(address(7), start).is_err());
     assert!(logins.admit(address(8), start).is_ok());
     let later = start + logins::REPORT_INTERVAL;
     assert!(logins.admit(address(7), later).is_ok());
     assert_eq!(logins.fail(address(7), later).unwrap().count, 5_000);
-    // A crowd is told of together.
+    // Addresses beyond the limit share one report.
     let crowd = (0..10_000).filter(|n| logins.fail(address(100 + n), later).is_some());
     assert!(crowd.count() <= logins::MAX_ADDRESSES);
 }
 
 #[test]
-fn the_page_of_rights_is_that_of_the_table() {
+fn rights_page_matches_the_table() {
     assert_page_ends_with("reference/rights.md", &rpc::page());
     let paths: BTreeSet<_> = RPCS.iter().map(|rpc| rpc.path).collect();
-    assert_eq!(paths.len(), RPCS.len(), "a row stands there twice");
+    assert_eq!(paths.len(), RPCS.len(), "duplicate row");
 }
 
-/// A state as a token that is bound to `a` must leave and must see it.
+/// Returns the part of the state that a token limited to `a` must not change.
 fn outside(state: &ClusterState) -> impl PartialEq + std::fmt::Debug + use<> {
     let others = state
         .deployments
@@ -383,7 +383,7 @@ fn any_command() -> impl Strategy<Value = Command> {
             ttl: None,
         }),
         who()
-            .prop_filter("itself it may", |name| name.as_str() != "dev")
+            .prop_filter("a token can revoke itself", |name| name.as_str() != "dev")
             .prop_map(|name| Command::TokenRevoke { name, force: true }),
         node().prop_map(|node| Command::NodeDrain { node, drain: true }),
         node().prop_map(|node| Command::NodeRemove {
@@ -407,7 +407,7 @@ fn any_command() -> impl Strategy<Value = Command> {
 
 proptest! {
     #[test]
-    fn a_token_changes_nothing_outside_its_role_and_its_deployments(
+    fn token_changes_nothing_outside_its_rights(
         commands in proptest::collection::vec((any_command(), 0..3usize), 1..20),
     ) {
         let mut cluster = two();
@@ -431,7 +431,7 @@ proptest! {
                 prop_assert_eq!(&same, &cluster.state);
             }
         }
-        let seen = Arc::new(cluster.state.clone()).seen_with(&bound_to("a"));
+        let seen = Arc::new(cluster.state.clone()).visible_to(&bound_to("a"));
         prop_assert!(seen.deployments.keys().all(|name| name.as_str() == "a"));
         let named = seen.audit.iter().map(|event| event.payload.get("deployment"));
         prop_assert!(named.flatten().all(|name| name == "a"));
@@ -439,7 +439,7 @@ proptest! {
 }
 
 #[test]
-fn regression_a_write_that_is_repeated_happens_once() {
+fn regression_retried_write_runs_once() {
     let mut cluster = Cluster::of(1);
     let mut caller = Caller::local(NodeName::new("n1"), 0, "root".to_owned());
     caller.write_id = Some("a1".repeat(32).into());
@@ -475,7 +475,7 @@ fn regression_a_write_that_is_repeated_happens_once() {
 }
 
 #[test]
-fn regression_one_write_id_opens_one_door() {
+fn regression_write_id_is_bound_to_its_caller() {
     let mut cluster = two();
     write(&mut cluster, root(), issue("dev", bound_to("a"))).unwrap();
     let mut caller = Caller::of_token(&cluster.state, "dev", cluster.now).unwrap();
@@ -489,11 +489,11 @@ fn regression_one_write_id_opens_one_door() {
     assert!(show("b").is_err());
 }
 
-/// For what draws nothing.
+/// A random source for code that must not use one.
 struct NoIds;
 
 impl Ids for NoIds {
     fn fill(&self, _: &mut [u8]) {
-        unreachable!("nothing is drawn")
+        unreachable!("no random value is needed")
     }
 }

@@ -1,4 +1,4 @@
-//! Wrong join tokens: a burst, then one every so often, for each address on its own.
+//! The rate limit for invalid join tokens: a burst, then a steady refill, per address.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -15,7 +15,7 @@ fn millis() -> u64 {
 }
 
 #[test]
-fn wrong_join_tokens_are_limited_for_each_address() {
+fn invalid_join_tokens_are_limited_per_address() {
     let mut attempts = Attempts::default();
     let start = Timestamp(1_000_000);
     for _ in 0..BURST {
@@ -30,17 +30,17 @@ fn wrong_join_tokens_are_limited_for_each_address() {
 }
 
 #[test]
-fn right_tokens_use_nothing_up() {
+fn valid_join_tokens_do_not_count_as_attempts() {
     let mut attempts = Attempts::default();
     for _ in 0..100 {
         attempts.begin(HERE, Timestamp(5)).unwrap();
-        attempts.forgive(HERE);
+        attempts.refund(HERE);
     }
-    assert_eq!(attempts.remembered(), 0);
+    assert_eq!(attempts.tracked_addresses(), 0);
 }
 
 #[test]
-fn addresses_of_one_ipv6_network_share_their_tries() {
+fn ipv6_network_shares_one_budget() {
     let mut attempts = Attempts::default();
     let address = |last: u32| format!("2001:db8:1:2::{last:x}").parse().unwrap();
     for last in 0..BURST {
@@ -53,7 +53,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn no_address_gets_more_than_its_burst_and_its_refills(
+    fn attempts_never_exceed_burst_plus_refills(
         waits in prop::collection::vec(0..30_000u64, 1..200),
     ) {
         let mut attempts = Attempts::default();
@@ -67,13 +67,13 @@ proptest! {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded(
+    fn tracked_addresses_are_bounded(
         addresses in prop::collection::vec(any::<u32>(), 1_000..1_200),
     ) {
         let mut attempts = Attempts::default();
         for address in addresses {
             attempts.begin(Ipv4Addr::from(address).into(), Timestamp(7)).unwrap();
         }
-        prop_assert!(attempts.remembered() <= 1_024);
+        prop_assert!(attempts.tracked_addresses() <= 1_024);
     }
 }

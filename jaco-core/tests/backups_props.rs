@@ -1,5 +1,5 @@
-//! Backups that the cluster takes of itself, over simulated weeks in which members are off, disks
-//! fill up and leaders have wrong clocks.
+//! Scheduled backups over simulated weeks in which members are down, disks fill up and leaders have
+//! wrong clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
 use jaco_core::cluster::backup::job::{PARTIAL, due};
 use jaco_core::cluster::backup::restored;
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Rhythm};
+use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::id::NodeName;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::time::Timestamp;
@@ -19,10 +19,10 @@ use jaco_testkit::builders::{Cluster, new_node};
 use proptest::prelude::*;
 
 const HOUR: Duration = Duration::from_secs(3_600);
-/// How often members look in these tests.
-const LOOK: Duration = Duration::from_secs(600);
+/// Interval at which members check for due backups in these tests.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const KEEP: usize = 3;
-/// What others have in the same directory.
+/// Unrelated files in the backup directory.
 const FOREIGN: [&str; 4] = [
     "notes.txt",
     "jaco-cluster-n1-before-the-upgrade.backup",
@@ -30,7 +30,7 @@ const FOREIGN: [&str; 4] = [
     "jaco-cluster-n9-20261218T030000Z.backup",
 ];
 
-fn plan(rhythm: Rhythm) -> BackupPlan {
+fn plan(rhythm: Recurrence) -> BackupPlan {
     BackupPlan {
         destination: Destination::Directory("/var/backups/jaco".to_owned()),
         rhythm,
@@ -38,34 +38,34 @@ fn plan(rhythm: Rhythm) -> BackupPlan {
     }
 }
 
-/// What is wrong for a while.
+/// A temporary fault.
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
+enum Fault {
     None,
-    /// This member is off.
+    /// This member is powered off.
     Off(usize),
     /// The disk of this member is full.
     Full(usize),
-    /// This member is killed whenever a backup is written and not tested yet.
+    /// This member is killed after writing each backup, before its test restore.
     Killed(usize),
-    /// The leader's clock is ahead by so many hours, and right again afterwards.
+    /// The leader's clock is ahead by this many hours, and is corrected afterwards.
     Ahead(u64),
 }
 
 struct World {
     cluster: Cluster,
-    /// The right time.
+    /// The actual time, without any clock skew.
     time: Timestamp,
-    /// What each member has in its directory.
+    /// The files in each member's backup directory.
     disks: BTreeMap<NodeName, BTreeSet<String>>,
     taken: BTreeMap<NodeName, u64>,
-    /// Since when nothing is in the way of a member's backups.
+    /// The time since which each member has been free of faults.
     fine_since: BTreeMap<NodeName, Timestamp>,
     term: u64,
 }
 
 impl World {
-    fn new(rhythm: Rhythm) -> Self {
+    fn new(rhythm: Recurrence) -> Self {
         let mut cluster = Cluster::of(3);
         cluster.now = Timestamp(1_790_000_000_000);
         cluster.must(Command::Backups(BackupStep::Set(plan(rhythm))));
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    /// A leader with this clock presents itself.
+    /// Announces a leader whose clock shows `now`.
     fn lead(&mut self, now: Timestamp) {
         self.cluster.now = now;
         self.term += 1;
@@ -96,15 +96,15 @@ impl World {
         });
     }
 
-    fn pass(&mut self, time: Duration, trouble: Trouble) {
-        let ahead = match trouble {
-            Trouble::Ahead(hours) => HOUR * u32::try_from(hours).unwrap(),
+    fn pass(&mut self, time: Duration, fault: Fault) {
+        let ahead = match fault {
+            Fault::Ahead(hours) => HOUR * u32::try_from(hours).unwrap(),
             _ => Duration::ZERO,
         };
         self.lead(self.time + ahead);
         let end = self.time + time;
         while self.time < end {
-            self.time = self.time + LOOK;
+            self.time = self.time + CHECK_INTERVAL;
             self.cluster.now = self.time + ahead;
             self.cluster.must(Command::Published {
                 node: NodeName::new("n1"),
@@ -112,24 +112,24 @@ impl World {
                 in_use: Default::default(),
             });
             for number in 1..=3 {
-                self.look(number, trouble);
+                self.look(number, fault);
             }
         }
         self.lead(self.time);
     }
 
-    fn look(&mut self, number: usize, trouble: Trouble) {
+    fn look(&mut self, number: usize, fault: Fault) {
         let node = NodeName::new(format!("n{number}"));
-        let is_off = matches!(trouble, Trouble::Off(off) if off == number);
-        let is_full = matches!(trouble, Trouble::Full(full) if full == number);
-        let is_killed = matches!(trouble, Trouble::Killed(killed) if killed == number);
-        if is_off || is_full || is_killed || matches!(trouble, Trouble::Ahead(_)) {
+        let is_off = matches!(fault, Fault::Off(off) if off == number);
+        let is_full = matches!(fault, Fault::Full(full) if full == number);
+        let is_killed = matches!(fault, Fault::Killed(killed) if killed == number);
+        if is_off || is_full || is_killed || matches!(fault, Fault::Ahead(_)) {
             self.fine_since.insert(node.clone(), self.time);
         }
         if let Some(job) = due(&self.cluster.state, &node, false).filter(|_| !is_off) {
             let disk = self.disks.get_mut(&node).unwrap();
             let names: Vec<String> = disk.iter().cloned().collect();
-            for name in job.leftovers(&names) {
+            for name in job.partial_files(&names) {
                 disk.remove(name);
             }
             if is_killed {
@@ -142,7 +142,7 @@ impl World {
             } else {
                 disk.insert(job.name.clone());
                 let names: Vec<String> = disk.iter().cloned().collect();
-                for name in job.surplus(&names) {
+                for name in job.expired(&names) {
                     disk.remove(name);
                 }
                 *self.taken.entry(node.clone()).or_default() += 1;
@@ -150,10 +150,10 @@ impl World {
             };
             self.cluster.must(job.outcome(taken));
         }
-        self.check(&node, trouble);
+        self.check(&node, fault);
     }
 
-    fn check(&self, node: &NodeName, trouble: Trouble) {
+    fn check(&self, node: &NodeName, fault: Fault) {
         let schedule = self.cluster.state.backup_schedule.as_ref().unwrap();
         let disk = &self.disks[node];
         assert!(FOREIGN.iter().all(|name| disk.contains(*name)), "{disk:?}");
@@ -165,25 +165,25 @@ impl World {
             last.is_none_or(|last| disk.contains(&last.name)),
             "{disk:?}"
         );
-        let is_settled = self.time.since(self.fine_since[node]) > HOUR + LOOK;
-        if is_settled && matches!(trouble, Trouble::None) {
+        let is_settled = self.time.since(self.fine_since[node]) > HOUR + CHECK_INTERVAL;
+        if is_settled && matches!(fault, Fault::None) {
             let age = self.time.since(last.unwrap().at);
-            // A clock that was an hour ahead at the last backup delays the next one by that.
+            // A clock that was an hour ahead at the last backup delays the next one by an hour.
             assert!(
-                age <= HOUR * 25 + LOOK,
+                age <= HOUR * 25 + CHECK_INTERVAL,
                 "the backup of {node} is {age:?} old"
             );
         }
     }
 }
 
-fn any_trouble() -> impl Strategy<Value = Trouble> {
+fn any_fault() -> impl Strategy<Value = Fault> {
     prop_oneof![
-        Just(Trouble::None),
-        (1..=3usize).prop_map(Trouble::Off),
-        (1..=3usize).prop_map(Trouble::Full),
-        (1..=3usize).prop_map(Trouble::Killed),
-        (1..200u64).prop_map(Trouble::Ahead),
+        Just(Fault::None),
+        (1..=3usize).prop_map(Fault::Off),
+        (1..=3usize).prop_map(Fault::Full),
+        (1..=3usize).prop_map(Fault::Killed),
+        (1..200u64).prop_map(Fault::Ahead),
     ]
 }
 
@@ -191,29 +191,29 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn whoever_can_write_has_a_backup_of_each_day_and_removes_only_its_own(
-        troubles in prop::collection::vec((any_trouble(), 1..60u32), 1..8),
+    fn backup_schedule_keeps_daily_backups_per_node(
+        faults in prop::collection::vec((any_fault(), 1..60u32), 1..8),
         is_cron in any::<bool>(),
     ) {
         let rhythm = if is_cron {
-            Rhythm::Cron("30 3 * * *".to_owned())
+            Recurrence::Cron("30 3 * * *".to_owned())
         } else {
-            Rhythm::Every(86_400)
+            Recurrence::Every(86_400)
         };
         let mut world = World::new(rhythm);
         let begun = world.time;
-        for (trouble, hours) in &troubles {
-            world.pass(HOUR * *hours, *trouble);
-            world.pass(HOUR * 30, Trouble::None);
+        for (fault, hours) in &faults {
+            world.pass(HOUR * *hours, *fault);
+            world.pass(HOUR * 30, Fault::None);
         }
         let days = world.time.since(begun).as_secs() / 86_400;
-        // Besides one a day, there is the first one, and some for each change of the clock.
-        let most = days + 2 + 3 * troubles.len() as u64;
+        // Allow one per day, the initial one, and a few for each clock change.
+        let most = days + 2 + 3 * faults.len() as u64;
         prop_assert!(world.taken.values().all(|taken| *taken <= most), "{:?}", world.taken);
     }
 }
 
-/// The findings of `jaco doctor` that are about backups.
+/// Returns the `jaco doctor` findings about backups.
 fn findings(cluster: &Cluster) -> Vec<String> {
     let consensus = ConsensusStatus {
         leader: Some(1),
@@ -226,23 +226,23 @@ fn findings(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_backup_that_fails_is_told_and_tried_again_ever_more_rarely() {
-    let mut world = World::new(Rhythm::Every(86_400));
-    world.pass(HOUR, Trouble::None);
+fn failed_backup_is_reported_and_backs_off() {
+    let mut world = World::new(Recurrence::Every(86_400));
+    world.pass(HOUR, Fault::None);
     assert_eq!(findings(&world.cluster), [""; 0]);
     let node = NodeName::new("n2");
     let before = world.disks[&node].clone();
-    world.pass(HOUR * 47, Trouble::Full(2));
-    let told = ["the scheduled backup fails: No space left on device"];
-    assert_eq!(findings(&world.cluster), told);
+    world.pass(HOUR * 47, Fault::Full(2));
+    let reported = ["the scheduled backup is failing: No space left on device"];
+    assert_eq!(findings(&world.cluster), reported);
     assert!(
         world.disks[&node].is_superset(&before),
-        "what there was stays"
+        "existing backups are kept"
     );
     let schedule = world.cluster.state.backup_schedule.as_ref().unwrap();
     let attempts = schedule.members[&node].failure.as_ref().unwrap().attempts;
     assert!((20..40).contains(&attempts), "{attempts}");
-    world.pass(HOUR * 2, Trouble::None);
+    world.pass(HOUR * 2, Fault::None);
     assert_eq!(findings(&world.cluster), [""; 0]);
     let shown = scheduled(&world.cluster.state);
     assert!(
@@ -257,9 +257,9 @@ fn a_backup_that_fails_is_told_and_tried_again_ever_more_rarely() {
 }
 
 #[test]
-fn a_backup_is_old_once_a_whole_one_was_left_out() {
-    let mut world = World::new(Rhythm::Every(86_400));
-    world.pass(HOUR, Trouble::None);
+fn backup_is_overdue_after_one_is_missed() {
+    let mut world = World::new(Recurrence::Every(86_400));
+    world.pass(HOUR, Fault::None);
     for (hours, is_old) in [(23, false), (23, false), (2, true)] {
         let cluster = &mut world.cluster;
         cluster.now = cluster.now + HOUR * hours;
@@ -269,10 +269,8 @@ fn a_backup_is_old_once_a_whole_one_was_left_out() {
             in_use: Default::default(),
         });
         let found = findings(cluster);
-        let is_told = found
-            .iter()
-            .any(|it| it.starts_with("the last backup is of "));
-        assert_eq!(is_told, is_old, "{found:?}");
+        let is_reported = found.iter().any(|it| it.starts_with("last backup: "));
+        assert_eq!(is_reported, is_old, "{found:?}");
     }
     let other = world.cluster.state.backed_up_at;
     world.cluster.must(Command::BackupTaken);
@@ -280,38 +278,38 @@ fn a_backup_is_old_once_a_whole_one_was_left_out() {
     assert_eq!(
         findings(&world.cluster),
         [""; 0],
-        "one by hand counts as well"
+        "a manual backup counts too"
     );
 }
 
 #[test]
-fn a_restored_cluster_leaves_the_backups_of_the_former_one_alone() {
-    let world = World::new(Rhythm::Every(86_400));
+fn restored_cluster_keeps_original_clusters_backups() {
+    let world = World::new(Recurrence::Every(86_400));
     let state = &world.cluster.state;
     let (restored, _) = restored(state, &new_node("n1"), state.clock).unwrap();
     let node = NodeName::new("n1");
     assert_eq!(due(&restored, &node, true), None);
-    // Nor does it touch them once it has a schedule of its own.
+    // It also leaves them alone once it has its own schedule.
     let mut drill = Cluster::of(1);
     drill.now = restored.clock;
     drill.state = restored;
     drill.must(Command::Backups(BackupStep::Set(BackupPlan {
         keep: 1,
-        ..plan(Rhythm::Every(86_400))
+        ..plan(Recurrence::Every(86_400))
     })));
     let job = due(&drill.state, &node, true).unwrap();
     let former = due(state, &node, true).unwrap();
     let names = [former.name.clone(), job.name.clone()];
-    assert!(job.surplus(&names).is_empty() && former.surplus(&names).is_empty());
+    assert!(job.expired(&names).is_empty() && former.expired(&names).is_empty());
 }
 
 #[test]
-fn what_came_of_an_earlier_schedule_does_not_count() {
-    let mut world = World::new(Rhythm::Every(86_400));
+fn results_of_replaced_schedules_are_ignored() {
+    let mut world = World::new(Recurrence::Every(86_400));
     let node = NodeName::new("n1");
     let job = due(&world.cluster.state, &node, false).unwrap();
-    world.cluster.now = world.cluster.now + LOOK;
-    let again = BackupStep::Set(plan(Rhythm::Every(86_400)));
+    world.cluster.now = world.cluster.now + CHECK_INTERVAL;
+    let again = BackupStep::Set(plan(Recurrence::Every(86_400)));
     world.cluster.must(Command::Backups(again));
     world.cluster.must(job.outcome(Ok((1, None))));
     assert!(due(&world.cluster.state, &node, false).is_some());
@@ -320,9 +318,9 @@ fn what_came_of_an_earlier_schedule_does_not_count() {
 }
 
 #[test]
-fn a_plan_that_cannot_be_carried_out_is_refused() {
+fn invalid_backup_plan_is_rejected() {
     let field = |plan: BackupPlan| plan.check().map_err(|error| error.details["field"].clone());
-    let fine = || plan(Rhythm::Cron("30 3 * * *".to_owned()));
+    let fine = || plan(Recurrence::Cron("30 3 * * *".to_owned()));
     assert_eq!(field(fine()), Ok(()));
     for path in [
         "",
@@ -342,12 +340,12 @@ fn a_plan_that_cannot_be_carried_out_is_refused() {
         assert_eq!(refused, Err("destination".to_owned()), "{path:?}");
     }
     for (rhythm, name) in [
-        (Rhythm::Every(1), "every"),
-        (Rhythm::Every(u64::MAX), "every"),
-        (Rhythm::Cron("0 0 30 2 *".to_owned()), "cron"),
-        (Rhythm::Cron("daily".to_owned()), "cron"),
-        (Rhythm::Cron("* 3 * * *".to_owned()), "cron"),
-        (Rhythm::Cron("0,59 0,23 * * *".to_owned()), "cron"),
+        (Recurrence::Every(1), "every"),
+        (Recurrence::Every(u64::MAX), "every"),
+        (Recurrence::Cron("0 0 30 2 *".to_owned()), "cron"),
+        (Recurrence::Cron("daily".to_owned()), "cron"),
+        (Recurrence::Cron("* 3 * * *".to_owned()), "cron"),
+        (Recurrence::Cron("0,59 0,23 * * *".to_owned()), "cron"),
     ] {
         assert_eq!(field(plan(rhythm)), Err(name.to_owned()));
     }
@@ -368,38 +366,38 @@ fn bucket(name: &str, endpoint: &str) -> BackupPlan {
     });
     BackupPlan {
         destination,
-        ..plan(Rhythm::Every(86_400))
+        ..plan(Recurrence::Every(86_400))
     }
 }
 
 #[test]
-fn a_store_gets_one_backup_from_whoever_leads() {
+fn only_the_leader_backs_up_to_a_bucket() {
     let mut cluster = Cluster::of(3);
     cluster.must(Command::Backups(BackupStep::Set(bucket("s3://b/shop", ""))));
     let [first, second] = ["n1", "n2"].map(NodeName::new);
     assert_eq!(due(&cluster.state, &first, false), None);
     let job = due(&cluster.state, &first, true).unwrap();
-    cluster.must(job.outcome(Err("it answers 503, SlowDown".to_owned())));
-    assert_eq!(due(&cluster.state, &first, true), None, "it waits");
+    cluster.must(job.outcome(Err("server returned 503 (SlowDown)".to_owned())));
+    assert_eq!(due(&cluster.state, &first, true), None, "it backs off");
     assert_eq!(findings(&cluster).len(), 1);
-    // The next leader may have a better way there.
+    // The next leader may be able to reach the bucket.
     let job = due(&cluster.state, &second, true).unwrap();
     cluster.must(job.outcome(Ok((1, None))));
     assert_eq!(findings(&cluster), [""; 0]);
     for node in [&first, &second] {
         assert_eq!(due(&cluster.state, node, true), None, "one is enough");
     }
-    // Whoever made them, they are of one kind, and others are not. This clock is in 1970, so that
-    // these names are of one that was wrong.
+    // Backups by any leader belong to the schedule, and other files do not. The test clock is in
+    // 1970, so these names look like they came from a wrong clock.
     let own = |day: u32| format!("jaco-cluster-202001{day:02}T000000Z.backup");
     let mut names: Vec<String> = (1..=5).map(own).collect();
     names.extend(FOREIGN.map(str::to_owned));
     names.push(job.name.clone());
-    assert_eq!(job.surplus(&names), [1, 2, 3].map(own));
+    assert_eq!(job.expired(&names), [1, 2, 3].map(own));
 }
 
 #[test]
-fn a_store_is_named_by_its_bucket_and_folder_and_no_url_leads_elsewhere() {
+fn bucket_url_is_parsed_and_validated() {
     let check = |name: &str, endpoint: &str| bucket(name, endpoint).check().is_ok();
     for (name, endpoint) in [
         ("s3://backups", ""),

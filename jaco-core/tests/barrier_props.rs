@@ -1,5 +1,4 @@
-//! The drain barrier: a draining replica runs until clients have stopped using it, or for its grace
-//! period.
+//! The drain barrier: a draining replica runs until clients stop using it or its grace period ends.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +15,8 @@ use proptest::prelude::*;
 
 const GRACE: Duration = Duration::from_secs(30);
 
-/// A cluster of three nodes that has just begun to drain the replicas of `web` that `to` lacks.
+/// Returns a three-node cluster that has just started to drain the replicas of `web` that `to`
+/// replaces or removes.
 fn draining(from: ServiceSpec, to: ServiceSpec) -> Cluster {
     let mut cluster = Cluster::of(3);
     for mut web in [from, to] {
@@ -38,7 +38,7 @@ fn drained(cluster: &Cluster) -> Vec<Replica> {
     draining.map(|it| Replica::clone(it)).collect()
 }
 
-/// Reports that a node serves the newest state, and that clients still use these replicas.
+/// Reports that a node serves the newest state, and that clients still use `in_use`.
 fn publish(cluster: &mut Cluster, node: &str, in_use: &[&ReplicaId]) {
     cluster.must(Command::Published {
         node: NodeName::new(node),
@@ -47,7 +47,7 @@ fn publish(cluster: &mut Cluster, node: &str, in_use: &[&ReplicaId]) {
     });
 }
 
-/// The replicas that are stopped so long after the drain began.
+/// Returns the replicas that are stopped `after` the drain started.
 fn stopped(cluster: &Cluster, after: Duration) -> BTreeSet<ReplicaId> {
     let steps = plan(&cluster.state, cluster.now + after);
     let stopped = steps.into_iter().filter_map(|step| match step {
@@ -68,7 +68,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_replica_stops_once_no_node_uses_it_or_its_time_is_over(
+    fn replica_stops_when_unused_or_grace_period_ends(
         reports in proptest::collection::vec(
             prop::sample::select(vec![Report::None, Report::Unused, Report::InUse]), 3),
         after in 0..40_u64,
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn a_use_holds_up_a_replica_that_has_a_substitute(
+    fn clients_delay_stop_of_a_replaced_replica(
         requests in 0..2_usize,
         connections in 0..2_usize,
         is_named in any::<bool>(),
@@ -113,7 +113,7 @@ proptest! {
 }
 
 #[test]
-fn a_service_that_is_down_meanwhile_waits_two_seconds_at_most() {
+fn barrier_waits_two_seconds_if_service_is_down() {
     let with_data = |hash| {
         let mut spec = service(1, hash);
         spec.container.mounts = vec![data_mount()];
@@ -129,7 +129,7 @@ fn a_service_that_is_down_meanwhile_waits_two_seconds_at_most() {
 }
 
 #[test]
-fn a_node_reports_again_when_a_replica_is_released() {
+fn node_reports_again_when_replica_is_released() {
     let mut cluster = draining(service(3, "a"), service(1, "a"));
     let (node, index) = (NodeName::new("n1"), cluster.state.index);
     let ids: Vec<_> = drained(&cluster).into_iter().map(|it| it.id).collect();
@@ -150,7 +150,7 @@ fn a_node_reports_again_when_a_replica_is_released() {
 }
 
 #[test]
-fn the_planner_wakes_when_the_grace_period_is_over() {
+fn planner_wakes_when_grace_period_ends() {
     let mut cluster = draining(service(2, "a"), service(1, "a"));
     let replica = drained(&cluster).remove(0).id;
     for node in ["n1", "n2", "n3"] {
@@ -164,7 +164,7 @@ fn the_planner_wakes_when_the_grace_period_is_over() {
 }
 
 #[test]
-fn reports_of_older_versions_name_no_replica() {
+fn legacy_report_lists_no_replicas_in_use() {
     let old = r#"{"published":{"node":"n1","index":7}}"#;
     let command: Command = serde_json::from_str(old).unwrap();
     let Command::Published { ref in_use, .. } = command else {

@@ -1,4 +1,4 @@
-//! Relative binds: what they are on a node that has no project directory (spec 02).
+//! Relative binds, which become bundled files or volumes because nodes have no project directory.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use crate::support::{JACO, Project, service};
 
 const DATABASE: &[u8] = b"SQLite format 3\0";
 
-fn saying(bind: &str, word: &str) -> String {
+fn with_bind_kind(bind: &str, word: &str) -> String {
     format!("{JACO}services: [{{name: web, binds: {{{bind}: {word}}}}}]\n")
 }
 
-/// The first mount of `web`, as `volume <key>` or `<access> <number of files>`.
+/// Describes the first mount of `web` as `volume <key>` or `<access> <number of files>`.
 fn mounted(web: &ServiceSpec) -> String {
     let mount = &web.container.mounts[0];
     match &mount.source {
@@ -29,7 +29,7 @@ fn mounted(web: &ServiceSpec) -> String {
 }
 
 #[test]
-fn what_is_there_decides() {
+fn bind_kind_is_inferred_from_the_directory() {
     let project = Project::default()
         .file("conf/a.conf", "a")
         .file("conf/b.conf", "b")
@@ -65,7 +65,7 @@ fn what_is_there_decides() {
 }
 
 #[test]
-fn what_may_be_data_is_asked_for() {
+fn ambiguous_bind_requires_an_explicit_kind() {
     let project = Project::default()
         .file_with_mode("db/main.sqlite", 0o644, DATABASE.to_vec())
         .file_with_mode("one.sqlite", 0o644, DATABASE.to_vec())
@@ -73,16 +73,16 @@ fn what_may_be_data_is_asked_for() {
     let compose = service("volumes: ['./db:/db']");
     assert_eq!(
         project.refused(JACO, &compose),
-        "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./db\": it holds more \
-         than text; set `binds: {./db: data}` for this service in jaco.yaml (data: a volume, \
-         filled by `jaco volume import`; config: a fresh copy at each restart)"
+        "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./db\": it contains \
+         files that are not text; set `binds: {./db: data}` for this service in jaco.yaml (data: \
+         a volume, filled by `jaco volume import`; config: a fresh copy at each restart)"
     );
     assert_eq!(
-        mounted(&project.web(&saying("./db", "data"), &compose)),
+        mounted(&project.web(&with_bind_kind("./db", "data"), &compose)),
         "volume ./db"
     );
     assert_eq!(
-        mounted(&project.web(&saying("db/", "config"), &compose)),
+        mounted(&project.web(&with_bind_kind("db/", "config"), &compose)),
         "writes 1"
     );
 
@@ -90,7 +90,7 @@ fn what_may_be_data_is_asked_for() {
     let refused = project.refused(JACO, &big);
     assert!(refused.contains("`binds: {./big: data}`"), "{refused}");
     assert_eq!(
-        mounted(&project.web(&saying("./big", "config"), &big)),
+        mounted(&project.web(&with_bind_kind("./big", "config"), &big)),
         "writes 1"
     );
 
@@ -100,15 +100,15 @@ fn what_may_be_data_is_asked_for() {
         refused.contains("`binds: {./one.sqlite: config}`"),
         "{refused}"
     );
-    let refused = project.refused(&saying("./one.sqlite", "data"), &file);
+    let refused = project.refused(&with_bind_kind("./one.sqlite", "data"), &file);
     assert!(
-        refused.contains("a file cannot be data, but its folder can"),
+        refused.contains("only a folder can be data, not a file"),
         "{refused}"
     );
 }
 
 #[test]
-fn contradictions_are_refused_and_slips_told() {
+fn conflicting_binds_fail_and_unused_ones_warn() {
     let project = Project::default().file("a.conf", "a");
     let compose = service("volumes: ['./data:/a', 'data:/b']") + "volumes: {data: {}}\n";
     assert_eq!(
@@ -117,16 +117,16 @@ fn contradictions_are_refused_and_slips_told() {
          would be the same volume on a node; rename one"
     );
     let resolved = project.resolve(
-        &saying("./b.conf", "config"),
+        &with_bind_kind("./b.conf", "config"),
         &service("volumes: ['./a.conf:/a']"),
     );
-    let told: Vec<&str> = resolved
+    let reported: Vec<&str> = resolved
         .notices
         .iter()
         .map(|notice| &*notice.message)
         .collect();
     assert_eq!(
-        told,
+        reported,
         [
             "no active service has the bind \"./b.conf\"",
             "each container of \"web\" gets its own copy of \"./a.conf\"; changes to it are lost \
@@ -135,16 +135,17 @@ fn contradictions_are_refused_and_slips_told() {
     );
 }
 
-/// What is beside the compose file, and what `jaco.yaml` says of it.
-fn apply(cluster: &mut Cluster, here: u8, said: u8) -> Option<String> {
+/// Applies a project whose directory contents are selected by `here`, and whose `binds` setting by
+/// `choice`.
+fn apply(cluster: &mut Cluster, here: u8, choice: u8) -> Option<String> {
     let project = match here {
         0 => Project::default(),
         1 => Project::default().file("data/a.txt", "a"),
         _ => Project::default().file_with_mode("data/db", 0o644, DATABASE.to_vec()),
     };
-    let jaco = match said {
-        0 => saying("./data", "data"),
-        1 => saying("./data", "config"),
+    let jaco = match choice {
+        0 => with_bind_kind("./data", "data"),
+        1 => with_bind_kind("./data", "config"),
         _ => JACO.to_owned(),
     };
     let resolved = project.resolve(&jaco, &service("volumes: ['./data:/data']"));
@@ -159,18 +160,18 @@ fn apply(cluster: &mut Cluster, here: u8, said: u8) -> Option<String> {
 }
 
 proptest! {
-    /// A volume is let go only when somebody says so, and its containers stay where it is.
+    /// A volume is dropped only on explicit request, and its containers stay on its node.
     #[test]
-    fn what_a_container_wrote_stays_in_its_sight(
+    fn bind_volume_is_never_dropped_implicitly(
         applies in prop::collection::vec((0..3u8, 0..5u8), 1..8),
     ) {
         let mut cluster = Cluster::of(3);
         let (mut kind, mut home): (Option<String>, Option<NodeName>) = (None, None);
-        for (here, said) in applies {
-            let Some(now) = apply(&mut cluster, here, said) else { continue };
-            let is_said = said < 2;
+        for (here, choice) in applies {
+            let Some(now) = apply(&mut cluster, here, choice) else { continue };
+            let is_mentioned = choice < 2;
             let before = kind.replace(now.clone());
-            prop_assert!(is_said || before.is_none_or(|before| before == now));
+            prop_assert!(is_mentioned || before.is_none_or(|before| before == now));
             cluster.settle();
             let replicas = cluster.state.replicas();
             let active: Vec<_> = replicas.filter(|it| it.phase == Phase::Active).collect();

@@ -1,4 +1,4 @@
-//! What is too large is refused, before anything is made of it (spec 10, Bounds).
+//! Oversized input is rejected before it is processed.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ fn refusal(compose: &str) -> String {
 }
 
 #[test]
-fn input_beyond_each_limit_is_refused_by_name() {
+fn error_names_each_exceeded_limit() {
     for case in oversized::all() {
         let check = |report: Report, expected: &str| {
             let (name, text) = (&case.sample.name, lines(&report));
@@ -43,7 +43,7 @@ fn input_beyond_each_limit_is_refused_by_name() {
         };
         check(case.sample.resolve().report, case.by_client);
         if let Some(expected) = case.by_daemon
-// The API refuses a larger request before it parses anything.
+// The API rejects a larger request before it parses anything.
 && case.sample.bytes() < 4 << 20
         {
             check(
@@ -55,9 +55,9 @@ fn input_beyond_each_limit_is_refused_by_name() {
 }
 
 #[test]
-fn plan_refuses_too_many_replicas_and_bytes() {
+fn plan_rejects_too_many_replicas_or_bytes() {
     let cluster = Cluster::of(1);
-    let expected = ["at most 20000", "at most 1048576"];
+    let expected = ["at most 20000", "limited to 1048576"];
     for (sample, expected) in oversized::growing(1_050).iter().zip(expected) {
         let bundle = sample.unchecked_bundle();
         let apply = Command::Apply {
@@ -86,14 +86,14 @@ fn ports_are_counted_across_services() {
 }
 
 #[test]
-fn a_yaml_bomb_by_bytes_is_refused() {
+fn yaml_bomb_is_rejected_by_size() {
     let text = format!(
         "x-a: &a \"{}\"\nx-b: [{}]\nservices: {{w: {{image: a}}}}\n",
         "A".repeat(1 << 20),
         "*a,".repeat(100_000)
     );
     assert!(refusal(&text).contains("expand to more than"));
-    // A thousand services that share a block of a few hundred bytes are no bomb.
+    // A thousand services that share a block of a few hundred bytes are legitimate.
     let services: String = (0..1_000).map(|n| format!("  s{n}: *a\n")).collect();
     let shared = format!(
         "x-a: &a {{image: a, command: \"{}\"}}\nservices:\n{services}",
@@ -103,12 +103,12 @@ fn a_yaml_bomb_by_bytes_is_refused() {
 }
 
 #[test]
-fn variables_includes_and_env_files_do_not_expand_without_bound() {
+fn expansion_of_variables_and_includes_is_bounded() {
     let long = "v".repeat(1 << 19);
     let jaco = "deployment: shop\nenvironment: .env\n";
     let project = Project::default().file(".env", &format!("A={long}\n"));
     let one = "x: [\"${A}${A}${A}${A}\"]\nservices: {w: {image: a}}\n".replace("x:", "x-x:");
-    assert!(project.refused(jaco, &one).contains("longer than"));
+    assert!(project.refused(jaco, &one).contains("value exceeds"));
     let many = format!(
         "x-x: [{}]\nservices: {{w: {{image: a}}}}\n",
         "\"${A}\",".repeat(1_000)
@@ -130,7 +130,7 @@ fn variables_includes_and_env_files_do_not_expand_without_bound() {
 }
 
 #[test]
-fn a_manifest_has_a_size_and_its_names_have_a_form() {
+fn manifest_size_and_names_are_validated() {
     let long = format!("services: {{w: {{image: a}}}}\n# {}\n", "x".repeat(1 << 20));
     assert!(
         Project::default()
@@ -164,7 +164,7 @@ fn a_manifest_has_a_size_and_its_names_have_a_form() {
 }
 
 #[test]
-fn replicas_are_bounded_on_every_way_in() {
+fn replica_limit_is_checked_by_every_command() {
     let mut cluster = Cluster::of(3);
     let quiet = |name: &str, replicas: u32| {
         let mut quiet = service(replicas, "a");
@@ -216,12 +216,12 @@ fn replicas_are_bounded_on_every_way_in() {
 }
 
 #[test]
-fn a_leader_survives_a_count_that_an_old_log_holds() {
+fn leader_survives_huge_replica_count_in_old_log() {
     let mut cluster = Cluster::of(3);
     let mut absurd = service(u32::MAX, "a");
     absurd.network_mode = NetworkMode::None;
     absurd.networks.clear();
-    // Entries without an author are of versions that knew no bound.
+    // Entries without an author come from versions that had no limit.
     cluster
         .deploy(deployment("absurd", [("web", absurd)]))
         .unwrap();
@@ -237,7 +237,7 @@ fn a_leader_survives_a_count_that_an_old_log_holds() {
 }
 
 #[test]
-fn a_plan_places_a_thousand_replicas_and_goes_on() {
+fn large_deployment_is_placed_in_batches() {
     let mut cluster = Cluster::of(3);
     let mut many = service(2_500, "a");
     many.network_mode = NetworkMode::None;
@@ -258,7 +258,7 @@ fn a_plan_places_a_thousand_replicas_and_goes_on() {
 }
 
 #[test]
-fn every_value_of_the_environment_is_redacted_and_whatever_contains_it() {
+fn environment_values_are_redacted_everywhere() {
     let compose = "services:\n  web:\n    image: hunter2hunter2/web\n    \
         environment: {DB_PASSWORD: hunter2hunter2, DEBUG: \"1\"}\n    \
         command: [serve, --dsn, \"postgres://u:hunter2hunter2@db/1\"]\n    \
@@ -284,19 +284,19 @@ fn every_value_of_the_environment_is_redacted_and_whatever_contains_it() {
 }
 
 #[test]
-fn what_leaves_the_machine_unexpectedly_is_told_or_refused() {
+fn data_from_outside_the_project_is_reported() {
     let compose = "services: {w: {image: a, secrets: [k, t], env_file: ./in.env}}\n\
         secrets: {k: {file: ../../.ssh/id_ed25519}, t: {environment: JACO_TOKEN}}\n";
     let mut project = Project::default()
         .file("../../.ssh/id_ed25519", "key")
         .file("in.env", "A=1\n")
         .variable("JACO_TOKEN", "t");
-    let told = project.resolve(JACO, compose);
-    let notices: Vec<&str> = told.notices.iter().map(|it| &*it.message).collect();
+    let reported = project.resolve(JACO, compose);
+    let notices: Vec<&str> = reported.notices.iter().map(|it| &*it.message).collect();
     assert_eq!(notices.len(), 2, "{notices:?}");
-    assert!(notices[0].starts_with("../../.ssh/id_ed25519 lies outside the project"));
-    assert!(notices[1].starts_with("variable JACO_TOKEN of this process"));
-    assert!(told.bundle.is_some());
+    assert!(notices[0].starts_with("../../.ssh/id_ed25519 is outside the project"));
+    assert!(notices[1].starts_with("environment variable JACO_TOKEN will be sent"));
+    assert!(reported.bundle.is_some());
     project.strict = true;
     assert_eq!(project.resolve(JACO, compose).report.violations.len(), 2);
     let inside = "services: {w: {image: a, env_file: ./in.env}}\n";
@@ -304,7 +304,7 @@ fn what_leaves_the_machine_unexpectedly_is_told_or_refused() {
 }
 
 #[test]
-fn the_reference_lists_the_limits_of_deployments() {
+fn reference_lists_deployment_limits() {
     let page = include_str!("../../docs/reference/limits.md");
     for (what, limit) in [
         ("replicas of a service", u64::from(MAX_REPLICAS)),

@@ -1,4 +1,4 @@
-//! Services with `build:`: what is to be built, and what the cluster gets instead (spec 09).
+//! Services with `build:`: which images are built, and what the cluster receives.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ fn sources(compose: &str) -> [Source; 2] {
 }
 
 #[test]
-fn what_is_built_is_read_from_the_compose_file() {
+fn builds_are_read_from_the_compose_file() {
     let sources = sources(COMPOSE);
     let found = builds(&request(&sources, Builds::Assumed), &Project::default()).unwrap();
     let web = Build {
@@ -63,7 +63,7 @@ fn what_is_built_is_read_from_the_compose_file() {
 }
 
 #[test]
-fn nodes_get_the_images_that_were_built() {
+fn built_images_replace_build_keys() {
     let sources = sources(COMPOSE);
     let refused = resolve(&request(&sources, Builds::Refused), &Project::default());
     assert_eq!(
@@ -89,12 +89,12 @@ fn nodes_get_the_images_that_were_built() {
         assert_eq!(&services[name.as_str()].container.image, image);
     }
     assert_eq!(services["web"].pull_policy, PullPolicy::Missing);
-    // No registry is asked for what only the nodes have.
+    // An image that only the nodes have is never pulled.
     assert_eq!(services["api"].pull_policy, PullPolicy::Never);
 }
 
 #[test]
-fn services_that_share_the_image_of_a_built_one_get_it() {
+fn services_sharing_an_image_get_the_built_one() {
     let compose = "services:\n  web: {build: ., image: 'registry.test/shop:3'}\n  \
                    worker: {image: 'registry.test/shop:3'}\n  \
                    other: {image: 'registry.test/shop:2'}\n";
@@ -112,7 +112,7 @@ fn services_that_share_the_image_of_a_built_one_get_it() {
 }
 
 #[test]
-fn an_image_goes_to_all_nodes_or_to_those_named() {
+fn image_is_pushed_to_all_or_named_nodes() {
     let state = Cluster::of(3).state;
     let targets = |names: &[&str]| {
         let image = PushedImage {

@@ -1,4 +1,4 @@
-//! The self-test: what a node tries, and what is made of the outcome.
+//! The network self-test: the checks that a node runs, and how their outcomes are reported.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -24,7 +24,7 @@ fn cluster(nodes: usize, counts: &[u32]) -> Cluster {
 
 proptest! {
     #[test]
-    fn every_other_member_is_tried_and_names_are_those_of_the_responder(
+    fn checks_cover_every_member_and_match_dns(
         nodes in 1..5usize,
         counts in prop::collection::vec(0..6u32, 0..4),
     ) {
@@ -67,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn a_network_is_not_asked_where_nothing_serves_yet() {
+fn dns_is_not_checked_without_a_serving_replica() {
     let mut cluster = Cluster::of(1);
     let spec = deployment("d", [("web", service(1, "a"))]);
     cluster.deploy(spec).unwrap();
@@ -79,7 +79,7 @@ fn a_network_is_not_asked_where_nothing_serves_yet() {
     assert_eq!(checks::desired(&cluster.state, &node).len(), 3);
 }
 
-/// What a host would have had it carried out everything that the state asks for.
+/// Returns the tables of a host that has fully converged on the state.
 fn tables(
     state: &ClusterState,
     node: &NodeName,
@@ -103,7 +103,7 @@ fn tables(
 
 proptest! {
     #[test]
-    fn only_what_differs_from_a_fresh_rendering_is_told(
+    fn only_real_differences_are_reported(
         nodes in 1..5usize,
         counts in prop::collection::vec(0..6u32, 0..4),
         later in 0..6u32,
@@ -116,8 +116,8 @@ proptest! {
         let nodes: Vec<NodeName> = before.nodes.keys().cloned().collect();
         for node in &nodes {
             let found = tables(&before, node, resolve);
-            let told = checks::differences(&before, node, &local, resolve, &found);
-            prop_assert_eq!(told, Vec::<String>::new());
+            let reported = checks::differences(&before, node, &local, resolve, &found);
+            prop_assert_eq!(reported, Vec::<String>::new());
             let nothing = Tables::default();
             prop_assert!(!checks::differences(&before, node, &local, resolve, &nothing).is_empty());
         }
@@ -125,9 +125,9 @@ proptest! {
         cluster.settle();
         for node in &nodes {
             let found = tables(&before, node, resolve);
-            let told = checks::differences(&cluster.state, node, &local, resolve, &found);
-            // At least the packet filter has one network more.
-            prop_assert!(!told.is_empty());
+            let reported = checks::differences(&cluster.state, node, &local, resolve, &found);
+            // At least the firewall rules differ, by one network.
+            prop_assert!(!reported.is_empty());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Ports of deployments: conflicts, and the limit of the cluster.
+//! Port conflicts between deployments, and the cluster-wide port limit.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ fn published(host: u16) -> PublishedPort {
 }
 
 #[test]
-fn cluster_refuses_to_grow_beyond_5000_published_ports() {
+fn cluster_is_limited_to_5000_published_ports() {
     let spec = |name: &str, ports: Range<u16>| {
         let mut web = service(0, "a");
         web.ports = ports.map(published).collect();
@@ -42,7 +42,7 @@ fn cluster_refuses_to_grow_beyond_5000_published_ports() {
     assert!(check(&cluster, 20_000..20_901).is_err());
 }
 
-/// A service that publishes its ports, or is routed on them on the host's network.
+/// A service that publishes its ports, or is routed to them on the host network.
 #[derive(Clone, Debug)]
 struct PortUser {
     ports: Vec<u16>,
@@ -124,7 +124,7 @@ fn first_conflict(ours: &[PortUser], theirs: &[PortUser], owner: &str) -> Option
 
 proptest! {
     #[test]
-    fn port_index_finds_the_same_conflict_as_all_pairs(old in users(), new in users()) {
+    fn port_index_agrees_with_pairwise_comparison(old in users(), new in users()) {
         let mut cluster = Cluster::of(2);
         let mut deploy = |name, users| {
             let details = cluster.deploy(spec(name, users)).err()?.details;

@@ -1,4 +1,4 @@
-//! The cluster's own secrets and configs: what uses them gets the newest, and nothing else changes.
+//! Cluster secrets and configs: their users get the newest version, and nothing else changes.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ fn shop(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments[&DeploymentName::new("shop")]
 }
 
-/// The hash of the secret that the service has.
+/// Returns the hash of the service's secret.
 fn secret(cluster: &Cluster) -> String {
     let web = &shop(cluster).spec().services["web"];
     let mut trees = web.container.mounts.iter().filter_map(|m| match &m.source {
@@ -65,7 +65,7 @@ fn hashes(cluster: &Cluster) -> [String; 2] {
 }
 
 #[test]
-fn what_the_cluster_does_not_have_is_refused_with_the_command_that_sets_it() {
+fn missing_cluster_secret_is_rejected_with_a_hint() {
     let mut cluster = Cluster::of(1);
     set(&mut cluster, FileKind::Config, "site", "a page");
     let refused = cluster.deploy(spec()).unwrap_err();
@@ -77,7 +77,7 @@ fn what_the_cluster_does_not_have_is_refused_with_the_command_that_sets_it() {
 }
 
 #[test]
-fn a_new_version_changes_its_users_only_and_the_same_files_nothing() {
+fn new_version_changes_only_its_users() {
     let mut cluster = with_files();
     cluster.deploy(spec()).unwrap();
     cluster.settle();
@@ -98,7 +98,7 @@ fn a_new_version_changes_its_users_only_and_the_same_files_nothing() {
     cluster.settle();
     cluster.deploy(spec()).unwrap();
     assert_eq!(shop(&cluster).current, revision + 1);
-    // Back to the first value: the containers are those of then.
+    // Restoring the first value restores the original spec hashes.
     set(&mut cluster, FileKind::Secret, "api-key", "one");
     assert_eq!(hashes(&cluster), [web, aside]);
 
@@ -109,7 +109,7 @@ fn a_new_version_changes_its_users_only_and_the_same_files_nothing() {
 }
 
 #[test]
-fn a_rollback_keeps_the_newest_value_unless_that_is_what_failed() {
+fn rollback_keeps_newest_value_unless_it_failed() {
     let mut cluster = with_files();
     cluster.deploy(spec()).unwrap();
     cluster.settle();
@@ -151,7 +151,7 @@ fn a_rollback_keeps_the_newest_value_unless_that_is_what_failed() {
 }
 
 #[test]
-fn a_token_for_one_deployment_gives_it_no_secret_that_it_did_not_have() {
+fn scoped_token_cannot_add_a_cluster_secret() {
     let mut cluster = with_files();
     let scoped = Rights {
         deployments: Some(BTreeSet::from([DeploymentName::new("shop")])),
@@ -164,7 +164,7 @@ fn a_token_for_one_deployment_gives_it_no_secret_that_it_did_not_have() {
 }
 
 #[test]
-fn there_is_an_end_to_their_size() {
+fn total_size_is_limited() {
     let mut cluster = with_files();
     let mut large = |name: &str, size| {
         cluster.apply(Command::FileSet {
@@ -181,7 +181,7 @@ fn there_is_an_end_to_their_size() {
 }
 
 #[test]
-fn what_is_in_use_stays() {
+fn file_in_use_cannot_be_removed() {
     let mut cluster = with_files();
     cluster.deploy(spec()).unwrap();
     let remove = || Command::FileRemove {

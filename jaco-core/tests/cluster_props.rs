@@ -1,4 +1,4 @@
-//! `apply`: determinism, refusals that change nothing, addresses, snapshots.
+//! Properties of `apply`: determinism, side-effect-free rejections, addresses and snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use jaco_core::manifest::spec::{Placement, Protocol, PublishedPort};
 use jaco_testkit::builders::{Cluster, bundle, deployment, service};
 use proptest::prelude::*;
 
-/// One thing that somebody does.
+/// A random operation on the cluster.
 #[derive(Clone, Debug)]
 enum Act {
     Deploy {
@@ -129,7 +129,8 @@ fn perform(cluster: &mut Cluster, act: &Act) {
     }
 }
 
-/// Every address has one holder, and the subnets know exactly the replicas' addresses.
+/// Checks that every address has one holder, and that the subnets list exactly the replicas'
+/// addresses.
 fn check_addresses(state: &ClusterState) {
     let mut holders = BTreeMap::new();
     for replica in state.replicas() {
@@ -151,7 +152,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn equal_logs_give_byte_identical_states(acts in acts()) {
+    fn equal_logs_produce_byte_identical_states(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             perform(&mut cluster, act);
@@ -159,7 +160,7 @@ proptest! {
         let mut replayed = ClusterState::default();
         for (i, entry) in cluster.log.iter().enumerate() {
             if i == cluster.log.len() / 2 {
-                // A snapshot in between makes no difference.
+                // Restoring from a snapshot midway makes no difference.
                 let bytes = serde_json::to_vec(&replayed).unwrap();
                 replayed = serde_json::from_slice(&bytes).unwrap();
             }
@@ -170,7 +171,7 @@ proptest! {
     }
 
     #[test]
-    fn a_refused_command_changes_nothing(acts in acts()) {
+    fn rejected_command_changes_nothing(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             let before = cluster.state.clone();
@@ -199,7 +200,7 @@ proptest! {
     }
 
     #[test]
-    fn an_address_rests_before_it_is_given_out_again(acts in acts()) {
+    fn released_address_is_not_reused_during_cooldown(acts in acts()) {
         let mut cluster = Cluster::of(4);
         let mut released = BTreeMap::new();
         for act in &acts {
@@ -232,7 +233,7 @@ fn refused(cluster: &mut Cluster, spec: jaco_core::manifest::spec::DeploymentSpe
 }
 
 #[test]
-fn what_another_deployment_owns_is_refused_by_name() {
+fn conflict_with_another_deployment_is_rejected() {
     let mut cluster = Cluster::of(1);
     let port = PublishedPort {
         host: 6379,
@@ -262,7 +263,7 @@ fn what_another_deployment_owns_is_refused_by_name() {
     assert_eq!(error.details["members"], "n1");
     cluster.deploy(pinned("n1")).unwrap();
 
-    // `a-b` with `c` and `a` with `b-c` would name the same containers.
+    // `a-b` with `c` and `a` with `b-c` would have the same container names.
     cluster
         .deploy(deployment("a-b", [("c", service(1, "a"))]))
         .unwrap();
@@ -271,7 +272,7 @@ fn what_another_deployment_owns_is_refused_by_name() {
 }
 
 #[test]
-fn regression_subnet_pool_exhausted_and_freed_by_a_delete() {
+fn regression_delete_frees_exhausted_subnet_pool() {
     let mut cluster = Cluster::of(1);
     for number in 0..256 {
         let spec = deployment(&format!("d{number}"), [("idle", service(0, "a"))]);
@@ -288,7 +289,7 @@ fn regression_subnet_pool_exhausted_and_freed_by_a_delete() {
 }
 
 #[test]
-fn the_254th_replica_of_a_network_is_refused_by_name() {
+fn replica_254_of_a_network_is_rejected() {
     let mut cluster = Cluster::of(1);
     cluster
         .deploy(deployment("full", [("web", service(253, "a"))]))
@@ -309,7 +310,7 @@ fn the_254th_replica_of_a_network_is_refused_by_name() {
 }
 
 #[test]
-fn regression_rollback_of_an_unknown_or_single_revision_deployment() {
+fn regression_rollback_without_target_is_rejected() {
     let mut cluster = Cluster::of(1);
     let rollback = |name: &str| Command::Rollback {
         deployment: name.into(),
@@ -336,7 +337,7 @@ fn regression_rollback_of_an_unknown_or_single_revision_deployment() {
 }
 
 #[test]
-fn regression_the_last_active_token_is_revoked_with_force_only() {
+fn regression_revoking_last_token_requires_force() {
     let mut cluster = Cluster::of(1);
     let name = Identity::new("bootstrap");
     let revoke = |force| Command::TokenRevoke {
@@ -363,7 +364,7 @@ fn regression_the_last_active_token_is_revoked_with_force_only() {
 }
 
 #[test]
-fn regression_privileges_need_a_token_that_allows_them() {
+fn regression_privileges_require_a_matching_token() {
     let mut cluster = Cluster::of(1);
     let mut asking = service(1, "a");
     asking.container.privileged = true;
@@ -380,10 +381,10 @@ fn regression_privileges_need_a_token_that_allows_them() {
 }
 
 #[test]
-fn regression_init_twice() {
+fn regression_second_init_is_rejected() {
     let mut cluster = Cluster::of(1);
     let Command::ClusterInit(init) = cluster.log[0].proposal.command.clone() else {
-        panic!("the first entry forms the cluster")
+        panic!("the first entry creates the cluster")
     };
     let error = cluster.apply(Command::ClusterInit(init)).unwrap_err();
     assert_eq!(error.code, ErrorCode::ClusterAlreadyInitialized);
@@ -391,7 +392,7 @@ fn regression_init_twice() {
 }
 
 #[test]
-fn regression_any_command_before_init() {
+fn regression_command_before_init_is_rejected() {
     let mut cluster = Cluster::empty();
     cluster.state = ClusterState::default();
     let error = cluster
@@ -403,7 +404,7 @@ fn regression_any_command_before_init() {
 }
 
 #[test]
-fn a_join_token_works_once_and_in_time() {
+fn join_token_is_single_use_and_expires() {
     let mut cluster = Cluster::of(1);
     cluster.join("n2");
     let again = Command::NodeJoin {
@@ -425,15 +426,15 @@ fn a_join_token_works_once_and_in_time() {
 }
 
 #[test]
-fn a_leader_that_says_twice_that_it_leads_is_told_of_once() {
+fn repeated_leader_announcement_is_audited_once() {
     let mut cluster = Cluster::of(1);
-    let told = |cluster: &Cluster| {
+    let reported = |cluster: &Cluster| {
         let events = cluster.state.audit.iter();
         events
             .filter(|event| event.kind == EventType::LeaderElected)
             .count()
     };
-    let before = told(&cluster);
+    let before = reported(&cluster);
     for (term, more) in [(8, 1), (8, 1), (9, 2)] {
         cluster.must(Command::Lead {
             node: "n1".into(),
@@ -442,12 +443,12 @@ fn a_leader_that_says_twice_that_it_leads_is_told_of_once() {
             mesh_pool: MeshPool::parse("10.240.0.0/16").unwrap(),
             audit_retention: 100,
         });
-        assert_eq!(told(&cluster) - before, more);
+        assert_eq!(reported(&cluster) - before, more);
     }
 }
 
 #[test]
-fn regression_a_service_that_left_the_file_ends_and_its_numbers_are_not_used_again() {
+fn regression_removed_service_keeps_its_counter() {
     let mut cluster = Cluster::of(2);
     let web = || ("web", service(1, "a"));
     let mut ids = |services: Vec<(&'static str, _)>| {
@@ -466,7 +467,7 @@ fn regression_a_service_that_left_the_file_ends_and_its_numbers_are_not_used_aga
 }
 
 #[test]
-fn regression_a_leader_whose_clock_was_wrong_sets_the_logs_clock_right() {
+fn regression_leader_resets_a_clock_that_is_ahead() {
     let mut cluster = Cluster::of(1);
     let truth = cluster.now;
     cluster.now = truth + Duration::from_secs(3600);
@@ -487,7 +488,7 @@ fn regression_a_leader_whose_clock_was_wrong_sets_the_logs_clock_right() {
     cluster.must(scale);
     assert!(
         cluster.state.is_ahead_of(truth),
-        "time does not go back by itself"
+        "ordinary entries never set the clock back"
     );
     cluster.must(lead(1));
     assert_eq!(cluster.state.clock, truth);

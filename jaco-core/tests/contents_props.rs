@@ -1,4 +1,4 @@
-//! Contents that are kept apart from the revisions that name them.
+//! Retention of blobs, which are stored separately from the revisions that refer to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 
-/// A content that is kept apart.
+/// Returns a reference to a blob that is stored separately.
 fn apart(size: usize) -> Content {
     let mut content = Content::of(vec![0; size]);
     content.take();
@@ -49,7 +49,7 @@ fn each_identity_keeps_a_share_of_the_upload_space() {
 
 proptest! {
     #[test]
-    fn what_a_revision_names_stays_and_a_plan_leaves_nothing_to_do(
+    fn referenced_blobs_are_kept_and_plan_converges(
         revisions in prop::collection::vec(prop::collection::btree_set(0..20u8, 0..5), 1..15),
         held in prop::collection::btree_map(0..30u8, (0..200_000_000u64, 0..10_000u64), 0..20),
     ) {
@@ -74,7 +74,7 @@ proptest! {
     }
 
     #[test]
-    fn a_content_outlives_every_failure_that_the_cluster_does(
+    fn safe_blob_survives_any_minority_failure(
         voters in prop::collection::btree_set(1..8u64, 1..7),
         having in prop::collection::btree_set(1..10u64, 0..9),
         lost in prop::collection::btree_set(1..8u64, 0..7),

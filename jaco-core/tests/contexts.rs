@@ -1,5 +1,4 @@
-//! Contexts (spec 09): the line is read as it was written or not at all, and a command talks to the
-//! daemon that was meant.
+//! Contexts: a line is parsed exactly or rejected, and commands connect to the intended daemon.
 
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::context::{
@@ -35,20 +34,20 @@ fn access() -> impl Strategy<Value = Access> {
 
 proptest! {
     #[test]
-    fn a_context_is_read_as_it_was_written(access in access()) {
+    fn context_round_trips(access in access()) {
         let remote = Remote::Api(access.clone());
         prop_assert_eq!(&Remote::parse(&remote.file()).unwrap(), &remote);
         let line = remote.line();
         prop_assert_eq!(line.split_whitespace().count(), 1);
         let without = Remote::Api(Access { ca_cert: None, ..access });
         prop_assert_eq!(Remote::parse(&format!(" {}\r\n", &*line)).unwrap(), without);
-        let told = format!("{remote:?} {:?}", remote.addresses());
-        prop_assert!(!told.contains(&line[80..140]), "the token is told: {}", told);
+        let reported = format!("{remote:?} {:?}", remote.addresses());
+        prop_assert!(!reported.contains(&line[80..140]), "the token leaked: {}", reported);
     }
 
-    /// Cut off, or with another character somewhere.
+    /// The line is truncated or has one character changed.
     #[test]
-    fn a_damaged_line_is_refused_with_what_to_do(
+    fn damaged_line_is_rejected_with_advice(
         access in access(), at in any::<prop::sample::Index>(), other in "[ -~]",
     ) {
         let line = Remote::Api(access).line();
@@ -64,13 +63,15 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics(text in prop_oneof![any::<String>(), "(jaco|ssh)://[a-f0-9@:,/é\\[\\]]*"]) {
+    fn parsing_never_panics(
+        text in prop_oneof![any::<String>(), "(jaco|ssh)://[a-f0-9@:,/é\\[\\]]*"],
+    ) {
         let _ = Remote::parse(&text);
     }
 }
 
 #[test]
-fn an_address_for_ssh_is_no_option_and_no_shell() {
+fn ssh_address_cannot_inject_options_or_shell() {
     for good in [
         "ssh://node-1",
         "ssh://deploy@node-1.example:2222",
@@ -108,7 +109,7 @@ fn an_address_for_ssh_is_no_option_and_no_shell() {
 }
 
 #[test]
-fn flags_come_before_variables_before_this_host_before_the_current_context() {
+fn target_precedence_is_flag_env_local_context() {
     let text = |text: &str| Some(text.to_owned());
     let named = |words: [Option<&str>; 4]| {
         let [server, line, context, socket] = words.map(|word| word.map(str::to_owned));
@@ -137,7 +138,7 @@ fn flags_come_before_variables_before_this_host_before_the_current_context() {
         (none, socket, &here, &home, Some(named_socket.clone())),
         (none, context, &here, &home, Some(prod.clone())),
         (none, line, &here, &home, Some(with_line("line"))),
-        // A secret that the pipeline did not get.
+        // An empty variable stands for a CI secret that was not provided.
         (
             none,
             [None, Some(""), None, None],
@@ -156,7 +157,7 @@ fn flags_come_before_variables_before_this_host_before_the_current_context() {
 }
 
 #[test]
-fn members_that_answer_are_tried_first() {
+fn reachable_members_are_tried_first() {
     let node = |name: &str, status| MemberRow {
         hostname: NodeName::new(name),
         address: format!("{name}:7000"),
@@ -175,10 +176,10 @@ fn members_that_answer_are_tried_first() {
 }
 
 proptest! {
-    /// Hosts 0 to 2 have just come into the cluster; each other host is a node of it, of another
-    /// one, or down.
+    /// Hosts 0 to 2 have just joined the cluster. Each other host is in the same cluster, in
+    /// another one, or down.
     #[test]
-    fn a_context_is_claimed_for_the_cluster_that_its_hosts_are_in(
+    fn context_is_claimed_by_the_cluster_of_its_hosts(
         named in prop::collection::btree_set(0_usize..8, 1..6),
         known in prop::collection::vec(prop::option::of(any::<bool>()), 8),
         current in any::<bool>(),
@@ -197,17 +198,17 @@ proptest! {
         };
         prop_assert!(through_ssh && (is_named || current));
         prop_assert_eq!(asked, others.iter().map(url).collect::<Vec<_>>());
-        let said: Vec<_> = others.iter().map(|host| known[*host]).collect();
-        let another = said.contains(&Some(false));
-        let same = !another && (is_named || said.contains(&Some(true)));
-        let claim = row.claim(&hosts, &said);
+        let actual: Vec<_> = others.iter().map(|host| known[*host]).collect();
+        let another = actual.contains(&Some(false));
+        let same = !another && (is_named || actual.contains(&Some(true)));
+        let claim = row.claim(&hosts, &actual);
         prop_assert_eq!(claim == Claim::SameCluster, same);
         prop_assert_eq!(claim == Claim::HostsLeft, another && is_named);
     }
 }
 
 #[test]
-fn a_server_is_one_of_several_and_a_member_by_address_or_name() {
+fn server_list_matches_members_by_address_or_name() {
     assert_eq!(listed("a:7000, b:7000,"), ["a:7000", "b:7000"]);
     let member = MemberRow {
         hostname: NodeName::new("node-1"),

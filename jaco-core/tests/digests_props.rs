@@ -1,17 +1,17 @@
-//! Properties of digests: one image for a service on all nodes, until somebody asks for another.
+//! Digest pinning: a service runs the same image on all nodes until a new lookup is requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
-use jaco_core::images::digests::{DigestLookup, DigestSource, missing, pin, questions};
+use jaco_core::images::digests::{DigestLookup, DigestSource, images_to_look_up, missing, pin};
 use jaco_core::images::{Digest, LocalImage};
 use jaco_core::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 
-/// What an apply finds: for each image the digest that its registry gives, if it answers, and what
-/// each of two nodes has.
+/// For each image: the digest from its registry, if that responds, and the image on each of two
+/// nodes.
 type World = BTreeMap<String, (Option<u8>, [Option<u8>; 2])>;
 
 fn world() -> impl Strategy<Value = World> {
@@ -70,7 +70,7 @@ fn answers(
     asked.iter().map(answer).collect()
 }
 
-/// The deployment as an apply commits it.
+/// Returns the deployment as an apply would commit it.
 fn applied(
     state: &ClusterState,
     mut spec: DeploymentSpec,
@@ -78,7 +78,7 @@ fn applied(
     world: &World,
 ) -> (DeploymentSpec, Vec<String>) {
     let old = state.deployments.get(&spec.name).map(AsRef::as_ref);
-    let asked = questions(old, &spec, pull);
+    let asked = images_to_look_up(old, &spec, pull);
     let notices = pin(old, &mut spec, pull, &answers(world, &asked));
     (spec, notices)
 }
@@ -100,7 +100,7 @@ fn hashes(spec: &DeploymentSpec) -> Vec<&str> {
 
 proptest! {
     #[test]
-    fn what_is_applied_again_stays_until_somebody_asks(
+    fn reapply_keeps_digests_without_pull(
         services in prop::collection::vec((0..3usize, policy()), 1..4),
         worlds in prop::collection::vec(world(), 2..5),
     ) {
@@ -115,7 +115,7 @@ proptest! {
                     prop_assert_eq!(service, &first.services[name]);
                 }
             }
-            // What a tag became is one more apply with the same outcome.
+            // Applying again produces the same result.
             let twice = applied(&cluster.state, spec(&services), false, world).0;
             prop_assert_eq!(&twice, &again);
             cluster.deploy(again).unwrap();
@@ -124,7 +124,7 @@ proptest! {
     }
 
     #[test]
-    fn who_asks_for_the_same_image_gets_the_same(
+    fn services_with_one_tag_share_its_digest(
         services in prop::collection::vec((0..3usize, policy()), 1..4),
         before in world(),
         now in world(),
@@ -141,7 +141,7 @@ proptest! {
             found
         };
         prop_assert!(by_image(&first).values().all(|digests| digests.len() == 1));
-        // A mere tag is told of, and nothing else.
+        // Every unpinned image gets a notice.
         let tags = first.services.values().filter(|it| it.container.digest.is_none());
         prop_assert!(notices.len() >= tags.count());
         cluster.deploy(first.clone()).unwrap();
@@ -161,19 +161,20 @@ proptest! {
                 prop_assert_eq!(service.container.digest.as_ref(), Some(&digest));
             }
             if service.container.digest.is_none() {
-                prop_assert!(first.services[name].container.digest.is_none(), "none is lost");
+                prop_assert!(first.services[name].container.digest.is_none(), "a pinned digest is \
+                    never lost");
             }
         }
     }
 }
 
-/// A registry where `image:1` has this digest.
+/// Returns a world whose registry resolves `image:1` to this digest.
 fn registry(digest: Option<u8>) -> World {
     BTreeMap::from([("image:1".to_owned(), (digest, [None, None]))])
 }
 
 #[test]
-fn regression_a_rollback_runs_the_image_of_then_although_the_tag_has_moved() {
+fn regression_rollback_restores_the_old_digest() {
     let mut cluster = Cluster::of(1);
     let text = spec(&[(1, PullPolicy::Missing)]);
     let mut deploy = |digest: u8| {
@@ -195,7 +196,7 @@ fn regression_a_rollback_runs_the_image_of_then_although_the_tag_has_moved() {
 }
 
 #[test]
-fn what_an_older_version_applied_is_read_and_its_containers_stay() {
+fn legacy_unpinned_containers_are_not_replaced() {
     let plain = service(1, "1");
     let stored = serde_json::to_value(&plain).unwrap();
     assert!(stored["container"].get("digest").is_none());
@@ -211,13 +212,13 @@ fn what_an_older_version_applied_is_read_and_its_containers_stay() {
     let world = registry(Some(1));
     let (again, notices) = applied(&cluster.state, text.clone(), false, &world);
     assert_eq!(again, text);
-    assert!(notices[0].contains("stays a tag"), "{notices:?}");
+    assert!(notices[0].contains("is not pinned"), "{notices:?}");
     let (pulled, notices) = applied(&cluster.state, text.clone(), true, &world);
     assert!(pulled != text && notices.is_empty());
 }
 
 #[test]
-fn a_tag_that_nothing_knew_is_asked_for_again_until_it_runs() {
+fn unknown_tag_is_looked_up_again_until_it_runs() {
     let mut cluster = Cluster::of(1);
     let text = spec(&[(1, PullPolicy::Missing)]);
     let (tag, notices) = applied(&cluster.state, text.clone(), false, &registry(None));
@@ -229,7 +230,7 @@ fn a_tag_that_nothing_knew_is_asked_for_again_until_it_runs() {
 }
 
 #[test]
-fn an_image_pushed_after_a_failed_update_makes_a_new_revision() {
+fn image_pushed_after_failure_creates_a_revision() {
     let mut cluster = Cluster::of(1);
     let works = BTreeMap::from([("image:0".to_owned(), (Some(1), [None, None]))]);
     let (works, _) = applied(
@@ -250,7 +251,7 @@ fn an_image_pushed_after_a_failed_update_makes_a_new_revision() {
 }
 
 #[test]
-fn an_image_that_its_registry_does_not_know_is_missing() {
+fn image_unknown_to_its_registry_is_missing() {
     let cluster = Cluster::of(1);
     let text = spec(&[(1, PullPolicy::Missing)]);
     let is_missing = |reason: &str, nodes: &[&str]| {
@@ -269,7 +270,7 @@ fn an_image_that_its_registry_does_not_know_is_missing() {
 }
 
 #[test]
-fn a_service_that_comes_beside_others_gets_their_image() {
+fn new_service_inherits_digest_of_the_same_image() {
     let mut cluster = Cluster::of(1);
     let one = spec(&[(1, PullPolicy::Missing)]);
     let (one, _) = applied(&cluster.state, one, false, &registry(Some(1)));
@@ -281,9 +282,9 @@ fn a_service_that_comes_beside_others_gets_their_image() {
     assert_eq!(digest("a"), &Some(Digest::Index("sha256:1".to_owned())));
 }
 
-/// Where containerd has the images, what was built or loaded has a digest too: its own id.
+/// With the containerd image store, a built or loaded image has a digest too: its own id.
 #[test]
-fn an_image_without_a_registry_is_replaced_by_the_one_of_its_name() {
+fn rebuilt_local_image_replaces_the_pinned_one() {
     let rebuilt = |id: &str| {
         let local = |is_pulled: bool| LocalImage {
             id: if is_pulled { "sha256:config" } else { id }.to_owned(),
@@ -322,13 +323,13 @@ fn an_image_without_a_registry_is_replaced_by_the_one_of_its_name() {
     assert_eq!(digest(&first), Some(Digest::Loaded("sha256:1".to_owned())));
     let second = pinned(Some(&first), rebuilt("sha256:2").0);
     assert_eq!(digest(&second), Some(Digest::Loaded("sha256:2".to_owned())));
-    // An engine with a store of its own has digests of registries only.
+    // With Docker's classic store, only pulled images have digests.
     let pulled = pinned(None, rebuilt("sha256:1").1);
     assert_eq!(digest(&pulled), Some(Digest::Index("sha256:1".to_owned())));
 }
 
 #[test]
-fn nodes_that_have_different_images_of_a_name_leave_it_a_tag() {
+fn image_stays_unpinned_if_nodes_disagree() {
     let state = Cluster::of(1).state;
     let text = spec(&[(1, PullPolicy::Never)]);
     let of = |nodes| BTreeMap::from([("image:1".to_owned(), (Some(1), nodes))]);

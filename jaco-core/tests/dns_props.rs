@@ -1,4 +1,4 @@
-//! Names: whatever the cluster, who asks learns what he may and nothing else.
+//! DNS: in any cluster, a client can resolve exactly the names that it is allowed to see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,7 +17,7 @@ const SERVICES: [&str; 3] = ["web", "api", "db"];
 const NETWORKS: [&str; 2] = ["back", "front"];
 const DEPLOYMENTS: [&str; 2] = ["blog", "shop"];
 
-/// A service: which networks, how many replicas, an alias on each network.
+/// The shape of a service: its networks, replica count and an optional alias on each network.
 type Shape = (u8, u32, Option<u8>);
 
 fn shaped((networks, replicas, alias): Shape, hash: &str) -> ServiceSpec {
@@ -32,7 +32,7 @@ fn shaped((networks, replicas, alias): Shape, hash: &str) -> ServiceSpec {
     spec
 }
 
-/// Services of that shape, and `tail`, which shares the network of `web`.
+/// Returns services of these shapes, plus `tail`, which shares the network of `web`.
 fn spec(name: &str, shapes: &[Shape]) -> DeploymentSpec {
     let services = SERVICES.iter().zip(shapes);
     let services = services.map(|(name, shape)| (*name, shaped(*shape, name)));
@@ -49,7 +49,7 @@ fn observe(cluster: &mut Cluster, replica: &Replica, state: ReplicaState) {
     });
 }
 
-/// Two deployments on two nodes; some replicas run, others do not.
+/// Generates two deployments on two nodes, with only some replicas running.
 fn clusters() -> impl Strategy<Value = Cluster> {
     let shape = || (1..4_u8, 0..3_u32, prop::option::of(0..2_u8));
     let shapes = prop::collection::vec(shape(), 3);
@@ -74,8 +74,8 @@ fn node() -> NodeName {
     NodeName::new("n1")
 }
 
-fn ask(zones: &Zones, asker: &Replica, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
-    let from = asker.address().unwrap();
+fn ask(zones: &Zones, client: &Replica, name: &str) -> Option<BTreeSet<Ipv4Addr>> {
+    let from = client.address().unwrap();
     match answered(zones, from, name, QueryKind::A) {
         DnsAnswer::Addresses(addresses) => {
             let set: BTreeSet<_> = addresses.iter().copied().collect();
@@ -92,19 +92,19 @@ fn answered<'a>(zones: &'a Zones, from: Ipv4Addr, name: &str, kind: QueryKind) -
     zones.answer(gateway, from, &Question { name, kind }, 7)
 }
 
-/// The replicas of this node that have an address to ask from.
-fn askers(cluster: &Cluster) -> Vec<Arc<Replica>> {
+/// Returns the replicas on this node that have an address to query from.
+fn clients(cluster: &Cluster) -> Vec<Arc<Replica>> {
     let all = cluster.state.replicas();
     let here = all.filter(|replica| replica.node == node() && replica.address().is_some());
     here.cloned().collect()
 }
 
-/// Every name that the asker may know, with its addresses, found the long way.
-fn expected(cluster: &Cluster, asker: &Replica) -> BTreeMap<String, BTreeSet<Ipv4Addr>> {
-    let deployment = &cluster.state.deployments[&asker.deployment];
+/// Computes naively every name that the client can resolve, with its addresses.
+fn expected(cluster: &Cluster, client: &Replica) -> BTreeMap<String, BTreeSet<Ipv4Addr>> {
+    let deployment = &cluster.state.deployments[&client.deployment];
     let web = ServiceName::new("web");
     let mut names: BTreeMap<String, BTreeSet<Ipv4Addr>> = BTreeMap::new();
-    for network in asker.addresses.keys() {
+    for network in client.addresses.keys() {
         for (name, service) in &deployment.spec().services {
             let with = &deployment.spec().services["web"].networks;
             let shares = service.networks.is_empty();
@@ -116,9 +116,9 @@ fn expected(cluster: &Cluster, asker: &Replica) -> BTreeMap<String, BTreeSet<Ipv
             let attached = service.networks.get(network);
             of_service.extend(attached.iter().flat_map(|on| on.aliases.clone()));
             for replica in deployment.replicas_of(name) {
-                let mut beside = deployment.replicas_of(&web);
+                let mut sidecar = deployment.replicas_of(&web);
                 let holder = if shares {
-                    beside.find(|other| other.node == replica.node)
+                    sidecar.find(|other| other.node == replica.node)
                 } else {
                     Some(replica)
                 };
@@ -151,20 +151,20 @@ fn forms(name: &str, deployment: &str) -> Vec<String> {
 
 proptest! {
     #[test]
-    fn a_replica_learns_what_serves_on_its_networks_by_every_form(cluster in clusters()) {
+    fn replica_resolves_every_form_of_visible_names(cluster in clusters()) {
         let zones = zones(&cluster.state, &node());
-        for asker in askers(&cluster) {
-            for (name, addresses) in expected(&cluster, &asker) {
-                for form in forms(&name, asker.deployment.as_str()) {
-                    let told = ask(&zones, &asker, &form);
-                    prop_assert_eq!(told.as_ref(), Some(&addresses), "{}", form);
+        for client in clients(&cluster) {
+            for (name, addresses) in expected(&cluster, &client) {
+                for form in forms(&name, client.deployment.as_str()) {
+                    let reported = ask(&zones, &client, &form);
+                    prop_assert_eq!(reported.as_ref(), Some(&addresses), "{}", form);
                 }
             }
         }
     }
 
     #[test]
-    fn no_name_of_another_deployment_or_network_is_told(cluster in clusters()) {
+    fn names_of_other_networks_are_hidden(cluster in clusters()) {
         let zones = zones(&cluster.state, &node());
         let everything: BTreeSet<String> = cluster
             .state
@@ -172,23 +172,23 @@ proptest! {
             .flat_map(|replica| [replica.id.to_string(), replica.service.to_string()])
             .chain(["alias0".to_owned(), "alias1".to_owned(), "nobody".to_owned()])
             .collect();
-        for asker in askers(&cluster) {
-            let known = expected(&cluster, &asker);
+        for client in clients(&cluster) {
+            let known = expected(&cluster, &client);
             let known: BTreeSet<String> = known.keys().map(|name| name.to_lowercase()).collect();
             for name in everything.difference(&known) {
                 for form in [name.clone(), format!("{name}.jaco.internal")] {
-                    let from = asker.address().unwrap();
+                    let from = client.address().unwrap();
                     let answer = answered(&zones, from, &form, QueryKind::A);
                     prop_assert_eq!(answer, DnsAnswer::NxDomain, "{}", form);
                 }
             }
-            for other in DEPLOYMENTS.iter().filter(|other| **other != asker.deployment.as_str()) {
+            for other in DEPLOYMENTS.iter().filter(|other| **other != client.deployment.as_str()) {
                 for name in &everything {
                     let form = format!("{name}.{other}.jaco.internal");
-                    let from = asker.address().unwrap();
+                    let from = client.address().unwrap();
                     let got = answered(&zones, from, &form, QueryKind::A);
                     prop_assert_eq!(got, DnsAnswer::NxDomain);
-                    // Outside our domain it may be anybody's name.
+                    // Outside the cluster's domain, the name could belong to an external host.
                     let form = format!("{name}.{other}");
                     let got = answered(&zones, from, &form, QueryKind::A);
                     prop_assert_eq!(got, DnsAnswer::Forward);
@@ -198,20 +198,20 @@ proptest! {
     }
 
     #[test]
-    fn the_name_of_an_address_leads_back_to_it(cluster in clusters()) {
+    fn reverse_name_resolves_to_the_same_address(cluster in clusters()) {
         let zones = zones(&cluster.state, &node());
-        for asker in askers(&cluster) {
+        for client in clients(&cluster) {
             for replica in cluster.state.replicas() {
                 for (network, address) in &replica.addresses {
                     let [a, b, c, d] = address.octets();
                     let question = format!("{d}.{c}.{b}.{a}.In-Addr.Arpa");
-                    let from = asker.address().unwrap();
-                    let shared = replica.deployment == asker.deployment
-                        && asker.addresses.contains_key(network);
+                    let from = client.address().unwrap();
+                    let shared = replica.deployment == client.deployment
+                        && client.addresses.contains_key(network);
                     match answered(&zones, from, &question, QueryKind::Ptr) {
                         DnsAnswer::Pointer(name) => {
-                            prop_assert!(shared, "{name} is told");
-                            let back = ask(&zones, &asker, name).unwrap();
+                            prop_assert!(shared, "{name} was revealed");
+                            let back = ask(&zones, &client, name).unwrap();
                             prop_assert_eq!(back.contains(address), replica.is_serving());
                         }
                         answer => prop_assert!(!shared && answer == DnsAnswer::NxDomain),
@@ -222,7 +222,7 @@ proptest! {
     }
 
     #[test]
-    fn an_asker_who_is_no_replica_learns_what_the_bridge_serves(cluster in clusters()) {
+    fn host_clients_see_names_of_the_bridge(cluster in clusters()) {
         let zones = zones(&cluster.state, &node());
         for (scope, subnet) in &cluster.state.subnets {
             let of_scope = |replica: &&Arc<Replica>| {
@@ -230,7 +230,7 @@ proptest! {
                     && replica.addresses.contains_key(&scope.network)
             };
             let gateway = subnet.gateway();
-            let bridged = askers(&cluster).iter().any(|replica| of_scope(&replica));
+            let bridged = clients(&cluster).iter().any(|replica| of_scope(&replica));
             prop_assert_eq!(zones.gateways().any(|other| other == gateway), bridged);
             if !bridged {
                 continue;
@@ -240,23 +240,23 @@ proptest! {
                 let serving = serving.filter(|r| r.service.as_str() == name && r.is_serving());
                 let serving: BTreeSet<_> = serving.map(|r| r.addresses[&scope.network]).collect();
                 let question = Question { name, kind: QueryKind::A };
-                // The host itself, for one.
-                let told = match zones.answer(gateway, gateway, &question, 1) {
-                    DnsAnswer::Addresses(told) => told.into_iter().collect(),
+                // The host itself is such a client.
+                let reported = match zones.answer(gateway, gateway, &question, 1) {
+                    DnsAnswer::Addresses(reported) => reported.into_iter().collect(),
                     _ => BTreeSet::new(),
                 };
-                prop_assert_eq!(told, serving, "{} on {}", name, scope);
+                prop_assert_eq!(reported, serving, "{} on {}", name, scope);
             }
         }
     }
 
     #[test]
-    fn other_kinds_of_a_known_name_are_empty(cluster in clusters()) {
+    fn other_record_types_of_known_names_are_empty(cluster in clusters()) {
         let zones = zones(&cluster.state, &node());
-        for asker in askers(&cluster) {
-            for name in expected(&cluster, &asker).keys() {
+        for client in clients(&cluster) {
+            for name in expected(&cluster, &client).keys() {
                 for kind in [QueryKind::Other, QueryKind::Ptr] {
-                    let from = asker.address().unwrap();
+                    let from = client.address().unwrap();
                     prop_assert_eq!(answered(&zones, from, name, kind), DnsAnswer::Empty);
                 }
             }
@@ -264,7 +264,7 @@ proptest! {
     }
 
     #[test]
-    fn no_question_makes_it_panic(name in "\\PC{0,80}", random in any::<u64>()) {
+    fn answering_never_panics(name in "\\PC{0,80}", random in any::<u64>()) {
         let mut cluster = Cluster::of(1);
         cluster.deploy(spec("shop", &[(3, 1, None); 3])).unwrap();
         cluster.settle();
@@ -278,7 +278,7 @@ proptest! {
     }
 }
 
-/// One node, one deployment `shop`, everything running.
+/// Returns one node with the deployment `shop` fully running.
 fn shop(shapes: &[Shape]) -> (Cluster, Zones) {
     let mut cluster = Cluster::of(1);
     cluster.deploy(spec("shop", shapes)).unwrap();
@@ -288,9 +288,9 @@ fn shop(shapes: &[Shape]) -> (Cluster, Zones) {
 }
 
 #[test]
-fn what_is_not_ours_is_forwarded_and_what_is_below_our_domain_is_not() {
+fn only_external_names_are_forwarded() {
     let (cluster, zones) = shop(&[(1, 1, None); 3]);
-    let from = askers(&cluster)[0].address().unwrap();
+    let from = clients(&cluster)[0].address().unwrap();
     let cases = [
         ("example.com", QueryKind::A, DnsAnswer::Forward),
         ("example.com", QueryKind::Other, DnsAnswer::Forward),
@@ -336,9 +336,9 @@ fn what_is_not_ours_is_forwarded_and_what_is_below_our_domain_is_not() {
 }
 
 #[test]
-fn a_replica_on_its_way_out_is_not_named() {
+fn draining_replica_is_left_out_of_answers() {
     let (mut cluster, _) = shop(&[(1, 2, Some(1)); 3]);
-    let asker = askers(&cluster)[0].clone();
+    let client = clients(&cluster)[0].clone();
     let command = Command::Scale {
         deployment: "shop".into(),
         service: "web".into(),
@@ -353,19 +353,19 @@ fn a_replica_on_its_way_out_is_not_named() {
         .filter(|r| r.service.as_str() == "web");
     let (serving, leaving): (Vec<_>, Vec<_>) = serving.partition(|replica| replica.is_serving());
     assert_eq!((serving.len(), leaving.len()), (1, 1));
-    let told = ask(&after, &asker, "web").unwrap();
-    assert_eq!(told, BTreeSet::from([serving[0].address().unwrap()]));
-    // Its own name is known until it is gone.
+    let reported = ask(&after, &client, "web").unwrap();
+    assert_eq!(reported, BTreeSet::from([serving[0].address().unwrap()]));
+    // Its own name stays known until it is removed.
     assert_eq!(
-        ask(&after, &asker, leaving[0].id.as_str()),
+        ask(&after, &client, leaving[0].id.as_str()),
         Some(BTreeSet::new())
     );
 }
 
 #[test]
-fn every_address_comes_first_about_as_often_as_any_other() {
+fn address_order_is_uniformly_random() {
     let (cluster, zones) = shop(&[(1, 3, None); 3]);
-    let from = askers(&cluster)[0].address().unwrap();
+    let from = clients(&cluster)[0].address().unwrap();
     let mut first: BTreeMap<Vec<Ipv4Addr>, u32> = BTreeMap::new();
     for random in 0..6_000 {
         let question = Question {
@@ -385,7 +385,7 @@ fn every_address_comes_first_about_as_often_as_any_other() {
 }
 
 #[test]
-fn a_service_may_name_whom_outside_names_are_asked_of() {
+fn service_can_set_its_own_upstreams() {
     let mut cluster = Cluster::of(1);
     let mut web = service(1, "a");
     let named = [
@@ -401,9 +401,9 @@ fn a_service_may_name_whom_outside_names_are_asked_of() {
     cluster.settle();
     let denied = Block::read("169.254.169.254/32").unwrap();
     let zones = zones(&cluster.state, &node()).without(&[denied]);
-    for asker in askers(&cluster) {
-        let asked = zones.upstreams(asker.address().unwrap());
-        match asker.service.as_str() {
+    for client in clients(&cluster) {
+        let asked = zones.upstreams(client.address().unwrap());
+        match client.service.as_str() {
             "web" => assert_eq!(asked, [IpAddr::from([192, 0, 2, 7])]),
             _ => assert!(asked.is_empty()),
         }

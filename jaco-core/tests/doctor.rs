@@ -1,4 +1,4 @@
-//! What `jaco doctor` finds in a state (spec 09).
+//! The findings of `jaco doctor` for a state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::doctor::examine;
 use jaco_testkit::builders::Cluster;
 
-/// What is found when all members up to `voters` vote.
+/// Returns the findings when the members with ids up to `voters` vote.
 fn found(state: &ClusterState, voters: u64) -> Vec<String> {
     let consensus = ConsensusStatus {
         voters: (1..=voters).collect(),
@@ -32,8 +32,8 @@ fn change(cluster: &mut Cluster, node: &str, change: impl FnOnce(&mut Node)) {
     change(Arc::make_mut(node));
 }
 
-/// A cluster whose kernels have WireGuard.
-fn sound(nodes: usize) -> Cluster {
+/// Returns a healthy cluster with kernel WireGuard.
+fn healthy(nodes: usize) -> Cluster {
     let mut cluster = Cluster::of(nodes);
     for number in 1..=nodes {
         change(&mut cluster, &format!("n{number}"), |node| {
@@ -45,20 +45,20 @@ fn sound(nodes: usize) -> Cluster {
 }
 
 #[test]
-fn a_sound_cluster_gives_nothing_to_do() {
+fn healthy_cluster_has_no_findings() {
     for nodes in [1, 3] {
-        assert!(found(&sound(nodes).state, nodes as u64).is_empty());
+        assert!(found(&healthy(nodes).state, nodes as u64).is_empty());
     }
 }
 
 #[test]
-fn a_backup_is_due_a_week_after_the_last_one() {
-    let mut cluster = sound(1);
+fn backup_is_due_after_a_week() {
+    let mut cluster = healthy(1);
     let day = Duration::from_secs(86_400);
     cluster.state.clock = cluster.state.clock + day * 6;
     assert!(
         found(&cluster.state, 1).is_empty(),
-        "a new cluster has time for its first"
+        "a new cluster has a week for its first backup"
     );
     cluster.state.clock = cluster.state.clock + day;
     assert_eq!(found(&cluster.state, 1), ["there is no backup"]);
@@ -67,40 +67,40 @@ fn a_backup_is_due_a_week_after_the_last_one() {
     cluster.must(Command::BackupTaken);
     assert!(found(&cluster.state, 1).is_empty());
     cluster.state.clock = cluster.state.clock + day * 7;
-    assert!(found(&cluster.state, 1)[0].starts_with("the last backup is of "));
+    assert!(found(&cluster.state, 1)[0].starts_with("last backup: "));
 }
 
 #[test]
-fn regression_a_backup_in_a_log_of_an_older_version_counts() {
-    let mut cluster = sound(1);
+fn regression_legacy_backup_entry_counts() {
+    let mut cluster = healthy(1);
     cluster.must(serde_json::from_str("\"backup\"").unwrap());
     assert_eq!(cluster.state.backed_up_at, Some(cluster.state.clock));
 }
 
 #[test]
-fn a_cluster_without_a_leader_is_not_sound() {
-    let findings = examine(&sound(3).state, &ConsensusStatus::default()).findings;
+fn missing_leader_is_reported() {
+    let findings = examine(&healthy(3).state, &ConsensusStatus::default()).findings;
     assert!(findings[0].problem.contains("no leader"), "{findings:?}");
 }
 
 #[test]
-fn a_cluster_without_a_spare_vote_is_told_who_to_bring_back() {
-    let mut cluster = sound(3);
+fn lack_of_spare_voter_is_reported() {
+    let mut cluster = healthy(3);
     change(&mut cluster, "n3", |node| {
         node.condition = NodeCondition::Unreachable;
     });
     let lost = [
-        "one more loss, and the cluster takes no changes",
-        "n3: the node does not answer",
+        "losing one more node would make the cluster read-only",
+        "n3: node is unreachable",
     ];
     assert_eq!(found(&cluster.state, 3), lost);
-    let two = found(&sound(2).state, 1);
-    assert_eq!(two, ["without n1, the cluster takes no changes"]);
+    let two = found(&healthy(2).state, 1);
+    assert_eq!(two, ["losing n1 would make the cluster read-only"]);
 }
 
 #[test]
-fn what_a_node_reports_of_itself_comes_with_its_advice() {
-    let mut cluster = sound(3);
+fn node_problems_are_reported_with_advice() {
+    let mut cluster = healthy(3);
     change(&mut cluster, "n2", |node| {
         let report = node.report.as_mut().unwrap();
         "0.9.0".clone_into(&mut report.version);
@@ -116,5 +116,5 @@ fn what_a_node_reports_of_itself_comes_with_its_advice() {
     change(&mut cluster, "n2", |node| {
         node.report.as_mut().unwrap().engine = None;
     });
-    assert!(found(&cluster.state, 3).contains(&"n2: Docker does not answer".to_owned()));
+    assert!(found(&cluster.state, 3).contains(&"n2: Docker is not responding".to_owned()));
 }

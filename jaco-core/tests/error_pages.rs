@@ -1,4 +1,4 @@
-//! Every error code has its page in `docs/errors`, and every page its code.
+//! Every error code has a page in `docs/errors`, and every page has a code.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -13,7 +13,7 @@ fn pages() -> PathBuf {
 }
 
 #[test]
-fn pages_and_codes_are_the_same_set() {
+fn pages_match_error_codes() {
     let files = fs::read_dir(pages()).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let pages: BTreeSet<String> = names.filter(|name| name != "index.md").collect();
@@ -25,7 +25,7 @@ fn pages_and_codes_are_the_same_set() {
 }
 
 #[test]
-fn a_page_shows_its_code_and_the_hint_that_the_command_line_prints() {
+fn page_shows_code_and_hint() {
     for code in ErrorCode::ALL {
         let page = fs::read_to_string(pages().join(format!("{code}.md"))).unwrap();
         let lines: Vec<&str> = page.lines().collect();
@@ -44,7 +44,7 @@ fn a_page_shows_its_code_and_the_hint_that_the_command_line_prints() {
 }
 
 #[test]
-fn the_index_lists_every_code_with_what_to_do() {
+fn index_lists_every_code_with_its_hint() {
     let mut index = "| code | what to do |\n|---|---|\n".to_owned();
     for code in ErrorCode::ALL {
         let _ = writeln!(index, "| [`{code}`]({code}.md) | {} |", code.hint());

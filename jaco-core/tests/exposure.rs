@@ -15,7 +15,7 @@ use jaco_core::view::keys::exposed_files;
 use jaco_testkit::builders::{Cluster, new_node};
 
 #[test]
-fn unknown_key_needs_a_voucher_once_a_node_was_removed() {
+fn unknown_key_needs_a_voucher_after_a_removal() {
     let mut cluster = Cluster::of(3);
     assert_eq!(unknown_key(&cluster.state, 1, false), UnknownKey::Accept);
     cluster.must(Command::NodeRemove {
@@ -35,7 +35,7 @@ fn unknown_key_needs_a_voucher_once_a_node_was_removed() {
 }
 
 #[test]
-fn failed_logins_do_not_push_other_events_out() {
+fn failed_logins_do_not_evict_other_audit_events() {
     let mut state = Cluster::of(1).state;
     state.audit_retention = 100;
     let before = state.audit.len();
@@ -93,7 +93,7 @@ fn unused_cluster_secrets_count_as_exposed() {
 }
 
 #[test]
-fn public_store_without_tls_gets_a_warning() {
+fn public_bucket_without_tls_gets_a_warning() {
     let warns = |host| cleartext_warning(&format!("http://{host}")).is_some();
     for host in [
         "s3.example.com/a",

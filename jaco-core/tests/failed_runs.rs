@@ -1,4 +1,4 @@
-//! The last lines of failed containers outlive a rollback, and `jaco logs` finds them.
+//! The last log lines of failed containers survive a rollback, and `jaco logs` finds them.
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
@@ -11,7 +11,7 @@ fn shop(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments["shop"]
 }
 
-/// The replicas that do not run yet exit, and leave a line each.
+/// Reports every replica that is not running yet as exited, with one log line.
 fn fail(cluster: &mut Cluster, text: &str) {
     let replicas: Vec<_> = cluster.state.replicas().cloned().collect();
     for replica in replicas.iter().filter(|replica| !replica.is_serving()) {
@@ -32,7 +32,7 @@ fn apply(cluster: &mut Cluster, replicas: u32, hash: &str) {
     cluster.schedule();
 }
 
-/// Lets all containers run for some minutes.
+/// Runs all containers for a few minutes.
 fn run(cluster: &mut Cluster) {
     for _ in 0..20 {
         cluster.schedule();
@@ -49,13 +49,13 @@ fn lost(cluster: &Cluster, service: &str, revision: Option<u64>) -> Vec<(u64, St
 }
 
 #[test]
-fn last_lines_are_found_after_the_replica_is_gone() {
+fn last_lines_survive_replica_removal() {
     let mut cluster = Cluster::of(1);
     apply(&mut cluster, 1, "a");
     run(&mut cluster);
     apply(&mut cluster, 1, "b");
     fail(&mut cluster, "FATAL no database url");
-    // The container is still there with its whole log.
+    // The container still exists with its entire log.
     assert!(lost(&cluster, "web", None).is_empty());
     let failed = cluster.state.replicas().find(|it| !it.is_serving());
     let failed = failed.unwrap().id.clone();
@@ -72,7 +72,7 @@ fn last_lines_are_found_after_the_replica_is_gone() {
 
     let shown = status(&cluster.state, None, None).unwrap();
     assert!(!serde_json::to_string(&shown).unwrap().contains("FATAL"));
-    // Entries and states of versions without this field mean the same.
+    // States from versions without this field still deserialize.
     let mut older = serde_json::to_value(shop(&cluster)).unwrap();
     older
         .as_object_mut()
@@ -84,7 +84,7 @@ fn last_lines_are_found_after_the_replica_is_gone() {
 }
 
 #[test]
-fn few_runs_are_kept_of_a_service() {
+fn failed_runs_are_limited_per_service() {
     let mut cluster = Cluster::of(1);
     apply(&mut cluster, 7, "a");
     for text in ["first", "second"] {
@@ -96,7 +96,7 @@ fn few_runs_are_kept_of_a_service() {
 }
 
 #[test]
-fn a_target_is_a_deployment_a_service_or_a_replica() {
+fn log_target_is_deployment_service_or_replica() {
     let mut cluster = Cluster::of(1);
     let services = [("db", service(1, "a")), ("web", service(1, "b"))];
     cluster.deploy(deployment("shop", services)).unwrap();

@@ -1,4 +1,4 @@
-//! What is said of a deployment that does not run: the reason of the first replica that failed.
+//! The status of a failing deployment includes the reason of the first replica that failed.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Cause, Phase, ReplicaState};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, NodeName};
-use jaco_core::view::status::{Status, WaitOutcome, first_obstacle, status, verdict};
+use jaco_core::view::status::{Status, WaitOutcome, first_failure_reason, status, wait_outcome};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
-/// Time goes on while no container of any spec starts.
+/// Advances time while every container fails to start.
 fn fail(cluster: &mut Cluster) {
     let nodes: Vec<NodeName> = cluster.state.nodes.keys().cloned().collect();
     for _ in 0..100 {
@@ -37,7 +37,7 @@ fn fail(cluster: &mut Cluster) {
 }
 
 #[test]
-fn pulls_that_failed_for_an_older_revision_do_not_end_the_wait() {
+fn stale_pull_failure_does_not_end_the_wait() {
     let mut cluster = Cluster::of(1);
     let spec = deployment("d", [("web", service(1, "a"))]);
     cluster.deploy(spec).unwrap();
@@ -53,7 +53,7 @@ fn pulls_that_failed_for_an_older_revision_do_not_end_the_wait() {
     });
     let (node, observations) = (replica.node.clone(), vec![failed]);
     cluster.must(Command::Observe { node, observations });
-    let outcome = |cluster: &Cluster| verdict(&status(&cluster.state, None, None).unwrap());
+    let outcome = |cluster: &Cluster| wait_outcome(&status(&cluster.state, None, None).unwrap());
     assert!(matches!(outcome(&cluster), WaitOutcome::Stuck(_)));
 
     let services = [("web", service(1, "a")), ("worker", service(1, "b"))];
@@ -69,7 +69,7 @@ fn apply_broken(cluster: &mut Cluster, hash: &str) -> Status {
 }
 
 #[test]
-fn regression_a_failed_apply_is_told_by_the_first_replicas_reason() {
+fn regression_failed_apply_shows_first_reason() {
     let mut cluster = Cluster::of(2);
     let first = apply_broken(&mut cluster, "a");
     let why = &first.deployments[0].status_details["web"];
@@ -78,15 +78,19 @@ fn regression_a_failed_apply_is_told_by_the_first_replicas_reason() {
         "{why}"
     );
     assert!(why.ends_with("a is broken"), "{why}");
-    assert!(first_obstacle(&first).unwrap().ends_with("a is broken"));
-    let WaitOutcome::Stuck(reason) = verdict(&first) else {
+    assert!(
+        first_failure_reason(&first)
+            .unwrap()
+            .ends_with("a is broken")
+    );
+    let WaitOutcome::Stuck(reason) = wait_outcome(&first) else {
         panic!("{first:?}");
     };
     assert!(reason.ends_with("a is broken"), "{reason}");
 
-    // There is nothing to go back to that ever ran.
+    // No revision has ever been healthy, so there is no rollback.
     let second = apply_broken(&mut cluster, "b");
     assert_eq!(second.deployments[0].applied_revision, 2);
     let why = &second.deployments[0].status_details["web"];
-    assert!(why.contains("b is broken; no revision before"), "{why}");
+    assert!(why.contains("b is broken; no earlier revision"), "{why}");
 }

@@ -1,4 +1,4 @@
-//! The packet filter's table: rendering, reading back, telling differences apart.
+//! The nftables table: rendering it, reading it back and detecting differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,7 +16,7 @@ use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Nodes are known by name in these states; each has the address of its number.
+/// Resolves a node's hostname to an address derived from its number.
 fn resolve(host: &str) -> Option<IpAddr> {
     let number: u8 = host.strip_prefix('n')?.parse().ok()?;
     Some(IpAddr::from([10, 99, 0, number]))
@@ -52,7 +52,7 @@ struct Packet<'a> {
     is_new: bool,
 }
 
-/// What a chain does with a packet, by the rules as they are loaded.
+/// Evaluates a chain's rules for a packet and returns the verdict.
 fn verdict(ruleset: &Ruleset, chain: &str, packet: &Packet<'_>) -> String {
     let replacement = ruleset.replacement();
     let commands = replacement["nftables"].as_array().unwrap();
@@ -99,7 +99,7 @@ fn verdict(ruleset: &Ruleset, chain: &str, packet: &Packet<'_>) -> String {
             (_, Some("daddr")) if !packet.is_v6 => is_in(packet.to.1, &right[1..]),
             (_, Some("saddr" | "daddr")) => return false,
             _ if left["ct"]["key"] == "state" => (right == "new") == packet.is_new,
-            // Ports: the packet is to none that matters.
+            // The packet never targets a port that a rule matches.
             _ => return false,
         };
         holds == (expression["op"] != "!=")
@@ -116,7 +116,7 @@ fn verdict(ruleset: &Ruleset, chain: &str, packet: &Packet<'_>) -> String {
     "policy".to_owned()
 }
 
-/// What `nft` would list after a load: in its order, with handles.
+/// Returns what `nft` would list after a load, in its own order and with handles.
 fn listing(ruleset: &Ruleset) -> Value {
     let replacement = ruleset.replacement();
     let mut entries = vec![json!({"metainfo": {"version": "1.0.6"}})];
@@ -134,7 +134,7 @@ fn listing(ruleset: &Ruleset) -> Value {
     json!({"nftables": entries})
 }
 
-/// The sources that each accepting or dropping rule of a chain names, in order.
+/// Returns the comment and verdict of each rule of a chain, in order.
 fn verdicts(ruleset: &Ruleset, chain: &str) -> Vec<(String, String)> {
     let replacement = ruleset.replacement();
     let commands = replacement["nftables"].as_array().unwrap().clone();
@@ -151,9 +151,9 @@ fn verdicts(ruleset: &Ruleset, chain: &str) -> Vec<(String, String)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Whatever a packet says of itself, it goes no further than where it really comes from may.
+    /// Whatever source a packet claims, it gets no further than its real origin allows.
     #[test]
-    fn no_source_is_believed_by_its_address_alone(
+    fn spoofed_sources_are_dropped(
         came in 0..5usize, claims in 0..5usize, aims in 0..2usize, is_new: bool, is_v6: bool,
     ) {
         let state = cluster(2, &["blog".to_owned(), "shop".to_owned()]).state;
@@ -176,20 +176,21 @@ proptest! {
             is_new,
         };
         let got = verdict(&wanted, "forward", &packet);
-        // True: a container of the network itself, here or behind the mesh, or another node.
+        // The source is genuine for a container of the network, local or remote, and for another
+        // node.
         let is_true = match came {
             4 => false,
             2 => claims <= 2 && (claims == aims || claims == 2),
             _ => came == claims && came == aims,
         };
-        // Where the mesh ends its own allow-list of addresses was asked before (spec 07).
+        // On the mesh, WireGuard's allowed IPs have already verified the source.
         let is_answer = !is_new && (came == 2 || came == claims || came == 3 && claims > 2);
         if is_v6 || !(is_true || is_answer || came == 2 && claims > 2) {
             prop_assert_eq!(got, "drop", "{} {:?}", came_by, claimed[claims]);
         } else {
             prop_assert_ne!(got, "drop", "{} {:?}", came_by, claimed[claims]);
         }
-        // To the gateway: DNS answers its own bridge only.
+        // A gateway's DNS server is reachable only from its own bridge.
         let gateway = Ipv4Addr::from(u32::from(scopes[aims].1.base) + 1);
         let to_gateway = Packet { to: ("", gateway), ..packet };
         let got = verdict(&wanted, "input", &to_gateway);
@@ -201,7 +202,7 @@ proptest! {
     }
 
     #[test]
-    fn a_ruleset_survives_the_way_through_a_listing(
+    fn ruleset_round_trips_through_a_listing(
         nodes in 1..6usize,
         names in prop::collection::btree_set("[a-z]{1,12}", 0..6),
     ) {
@@ -215,7 +216,7 @@ proptest! {
     }
 
     #[test]
-    fn every_scope_accepts_itself_before_the_pool_is_dropped(
+    fn scope_rules_precede_the_pool_drop(
         names in prop::collection::btree_set("[a-z]{1,12}", 1..6),
     ) {
         let names: Vec<String> = names.into_iter().collect();
@@ -249,7 +250,7 @@ proptest! {
 }
 
 #[test]
-fn the_control_plane_is_dropped_before_anything_of_the_own_network_is_accepted() {
+fn control_plane_drop_precedes_scope_rules() {
     let wanted = desired(&cluster(3, &["shop".to_owned()]).state);
     let verdicts = verdicts(&wanted, "input");
     let at = |name: &str| {
@@ -262,7 +263,7 @@ fn the_control_plane_is_dropped_before_anything_of_the_own_network_is_accepted()
 }
 
 #[test]
-fn strangers_find_the_control_plane_closed() {
+fn control_plane_is_closed_to_untrusted_clients() {
     let mut state = cluster(2, &[]).state;
     let token = |address: &str, expires_at, used| JoinToken {
         node: None,
@@ -313,16 +314,16 @@ fn strangers_find_the_control_plane_closed() {
             "{inside}: {welcome_all}"
         );
     }
-    // The second node is in a private network already, which the kernel would call a conflict.
+    // The second node is inside a private network, and the kernel rejects overlapping intervals.
     for outside in ["198.51.100.2", "198.51.100.3", "10.99.0.2", "new.example"] {
         assert!(!welcome_all.contains(outside), "{outside}: {welcome_all}");
     }
-    // Who leads unheard of is let in.
+    // A leader that this node has not seen yet must be able to connect.
     assert_eq!(welcome(&local().without_known_leader()).1, 0);
 }
 
 #[test]
-fn without_a_known_leader_only_the_control_plane_is_open() {
+fn unknown_leader_opens_only_the_control_plane() {
     let open = local().without_known_leader();
     let expected = LocalFirewallInputs {
         control_ports: Vec::new(),
@@ -332,7 +333,7 @@ fn without_a_known_leader_only_the_control_plane_is_open() {
 }
 
 #[test]
-fn names_that_clean_to_the_same_set_are_kept_apart() {
+fn colliding_set_names_are_disambiguated() {
     let mut cluster = Cluster::of(1);
     let long = "a".repeat(40);
     for name in ["a-b", long.as_str()] {
@@ -356,7 +357,7 @@ fn names_that_clean_to_the_same_set_are_kept_apart() {
 }
 
 #[test]
-fn a_change_by_others_is_a_repair_and_a_change_of_the_state_is_not() {
+fn only_external_changes_count_as_repairs() {
     let cluster = cluster(2, &["shop".to_owned()]);
     let (before, empty) = (desired(&cluster.state), Ruleset::default());
     assert_eq!(firewall::step(&before, None, &empty), FirewallStep::Load);
@@ -388,7 +389,7 @@ fn a_change_by_others_is_a_repair_and_a_change_of_the_state_is_not() {
 }
 
 #[test]
-fn what_is_left_after_a_load_makes_the_node_unavailable() {
+fn failed_verification_makes_isolation_unavailable() {
     assert_eq!(firewall::isolation(&Ok(Vec::new())), Isolation::Verified);
     let code = |outcome| match firewall::isolation(&outcome) {
         Isolation::Unavailable { code, .. } => Some(code),
@@ -400,10 +401,10 @@ fn what_is_left_after_a_load_makes_the_node_unavailable() {
     assert_eq!(code(missing), Some(ErrorCode::IsolationUnavailable));
 }
 
-/// The golden file; `JACO_GOLDEN=write` writes it.
+/// Compares with the golden file, which `JACO_GOLDEN=write` regenerates.
 #[allow(clippy::disallowed_methods)] // the golden file is read from disk
 #[test]
-fn the_table_of_a_small_cluster_is_as_written_down() {
+fn small_cluster_matches_golden_table() {
     let state = cluster(2, &["blog".to_owned(), "shop".to_owned()]).state;
     let text = serde_json::to_string_pretty(&desired(&state).replacement()).unwrap() + "\n";
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/firewall.json");

@@ -1,4 +1,4 @@
-//! A forecast is what then happens.
+//! A forecast matches what actually happens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_forecast_of_a_loss_is_what_then_happens(
+    fn forecast_of_node_loss_matches_reality(
         counts in prop::array::uniform4(0..6u32),
         reserved in 100..1_200u64,
         number in 1..5u8,
@@ -54,15 +54,15 @@ proptest! {
         cluster.settle();
         let new = cluster.state.replicas().filter(|r| !before.contains(&r.id));
         let new: BTreeMap<_, _> = new.map(|r| (r.id.clone(), r.node.clone())).collect();
-        let told = loss.placed.into_iter().map(|placed| (placed.replica, placed.node));
-        prop_assert_eq!(told.collect::<BTreeMap<_, _>>(), new);
+        let reported = loss.placed.into_iter().map(|placed| (placed.replica, placed.node));
+        prop_assert_eq!(reported.collect::<BTreeMap<_, _>>(), new);
         let waiting = cluster.state.replicas().filter(|r| r.node == node);
         let waiting: Vec<_> = waiting.map(|r| r.id.clone()).collect();
         prop_assert_eq!(loss.waiting, waiting);
         let large = cluster.state.replicas().filter(|r| r.service.as_str() == "large");
         let is_short = large.count() < counts[2] as usize;
-        let told = loss.short.iter().any(|short| short.service.as_str() == "large");
-        prop_assert_eq!(told, is_short);
+        let reported = loss.short.iter().any(|short| short.service.as_str() == "large");
+        prop_assert_eq!(reported, is_short);
     }
 }
 
@@ -70,7 +70,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_forecast_of_an_apply_is_what_then_happens(
+    fn forecast_of_apply_matches_reality(
         counts in prop::array::uniform4(0..6u32),
         now_wanted in prop::array::uniform2(0..7u32),
         changed in any::<bool>(),
@@ -84,28 +84,28 @@ proptest! {
         let change = Some((Identity::new("tester"), command.clone()));
         let scenario = Scenario { change, loss: None };
         cluster.now.0 += 1;
-        let told = forecast::predict(&cluster.state, &scenario, cluster.now).unwrap();
+        let reported = forecast::predict(&cluster.state, &scenario, cluster.now).unwrap();
         let before: BTreeSet<_> = cluster.state.replicas().map(|r| r.id.clone()).collect();
         cluster.must(command);
         cluster.settle();
         let after: BTreeMap<_, _> =
             cluster.state.replicas().map(|r| (r.id.clone(), r.node.clone())).collect();
-        let placed = told.placed.into_iter().map(|placed| (placed.replica, placed.node));
+        let placed = reported.placed.into_iter().map(|placed| (placed.replica, placed.node));
         let mut new = after.clone();
         new.retain(|id, _| !before.contains(id));
         prop_assert_eq!(placed.collect::<BTreeMap<_, _>>(), new);
         let gone: Vec<_> = before.into_iter().filter(|id| !after.contains_key(id)).collect();
-        let told_gone: BTreeSet<_> = told.removed.into_iter().collect();
-        prop_assert_eq!(told_gone, gone.into_iter().collect());
+        let reported_removed: BTreeSet<_> = reported.removed.into_iter().collect();
+        prop_assert_eq!(reported_removed, gone.into_iter().collect());
         let large = cluster.state.replicas().filter(|r| r.service.as_str() == "large").count();
         let is_short = large < now_wanted[0] as usize;
-        prop_assert_eq!(told.short.iter().any(|s| s.service.as_str() == "large"), is_short);
-        prop_assert_eq!(told.revision, Some(cluster.state.deployments["b"].current));
+        prop_assert_eq!(reported.short.iter().any(|s| s.service.as_str() == "large"), is_short);
+        prop_assert_eq!(reported.revision, Some(cluster.state.deployments["b"].current));
     }
 }
 
 #[test]
-fn what_would_be_refused_is_refused() {
+fn forecast_rejects_an_invalid_apply() {
     let mut cluster = Cluster::of(1);
     let port = |name| {
         let mut web = service(1, "a");
@@ -133,7 +133,7 @@ fn what_would_be_refused_is_refused() {
 }
 
 #[test]
-fn the_loss_of_a_stranger_is_refused() {
+fn forecast_rejects_an_unknown_node() {
     let cluster = Cluster::of(1);
     let scenario = Scenario {
         loss: Some(NodeName::new("n9")),

@@ -1,4 +1,4 @@
-//! The forwarder's policy: whom to ask, in which order, and what an answer means.
+//! The DNS forwarder's policy: upstream selection, ordering and handling of answers.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::error::ErrorCode;
 use jaco_core::node::forward::{
-    ForwardOutcome, HELD_BACK, MAX_CACHE_TTL_SECONDS, Next, after, is_dead, kept_for, order,
-    upstreams,
+    FAILED_UPSTREAM_PENALTY, ForwardOutcome, MAX_CACHE_TTL_SECONDS, Next, after, kept_for, order,
+    should_deprioritise, upstreams,
 };
 use proptest::prelude::*;
 
@@ -29,7 +29,7 @@ fn refused(forwarders: &[&str]) -> String {
 }
 
 #[test]
-fn regression_docker_resolver_or_a_gateway_as_forwarder() {
+fn regression_looping_forwarder_is_rejected() {
     assert_eq!(
         refused(&["127.0.0.11"]),
         "dns.forwarders[0]: 127.0.0.11 is docker's embedded resolver; configuring it as an \
@@ -50,7 +50,7 @@ fn regression_docker_resolver_or_a_gateway_as_forwarder() {
 }
 
 #[test]
-fn configured_forwarders_are_taken_instead_of_the_hosts() {
+fn configured_forwarders_override_resolv_conf() {
     let forwarders = ["10.244.7.2".to_owned(), "::1".to_owned()];
     let upstreams = upstreams(&forwarders, "nameserver 9.9.9.9", pool()).unwrap();
     let expected: [IpAddr; 2] = ["10.244.7.2".parse().unwrap(), "::1".parse().unwrap()];
@@ -59,7 +59,7 @@ fn configured_forwarders_are_taken_instead_of_the_hosts() {
 }
 
 #[test]
-fn a_forwarder_may_have_a_port() {
+fn forwarder_can_have_a_port() {
     let forwarders = ["192.0.2.7:5353", "[::1]:54", "9.9.9.9"].map(str::to_owned);
     let upstreams = upstreams(&forwarders, "", pool()).unwrap();
     let servers = upstreams.servers.iter().map(ToString::to_string);
@@ -71,7 +71,7 @@ fn a_forwarder_may_have_a_port() {
 }
 
 #[test]
-fn every_usable_nameserver_of_the_host_is_taken_in_order() {
+fn host_nameservers_are_used_in_order() {
     let text = "# resolv\nsearch example.com\nnameserver 192.0.2.7\n\tnameserver ::1 # note\n\
                 nameserver 192.0.2.7\noptions ndots:2\nnameserver\nnameserver 127.0.0.53\n";
     let (addresses, warnings) = from_file(text);
@@ -80,7 +80,7 @@ fn every_usable_nameserver_of_the_host_is_taken_in_order() {
 }
 
 #[test]
-fn loop_sources_of_the_host_are_left_out_with_a_warning() {
+fn looping_nameservers_are_skipped_with_a_warning() {
     let (addresses, warnings) = from_file(
         "nameserver 127.0.0.11\nnameserver 10.244.3.1\nnameserver fe80::1%eth0\n\
                    nameserver 192.0.2.7\n",
@@ -96,7 +96,7 @@ fn loop_sources_of_the_host_are_left_out_with_a_warning() {
 }
 
 #[test]
-fn regression_no_upstream_resolvers_is_one_warning() {
+fn regression_no_upstreams_warns_once() {
     for text in ["", "search example.com\n", "# nameserver 192.0.2.7"] {
         let (addresses, warnings) = from_file(text);
         assert!(addresses.is_empty());
@@ -105,34 +105,34 @@ fn regression_no_upstream_resolvers_is_one_warning() {
 }
 
 #[test]
-fn only_a_final_answer_ends_the_search() {
+fn only_final_answer_ends_the_search() {
     for code in 0..24 {
         let expected = match code {
             0 | 3 => Next::Final,
             _ => Next::NextUpstream,
         };
         assert_eq!(after(ForwardOutcome::Answered(code)), expected, "{code}");
-        assert!(!is_dead(ForwardOutcome::Answered(code)));
+        assert!(!should_deprioritise(ForwardOutcome::Answered(code)));
     }
     assert_eq!(after(ForwardOutcome::Failed), Next::NextUpstream);
     assert_eq!(after(ForwardOutcome::Truncated), Next::OverTcp);
-    assert!(is_dead(ForwardOutcome::Failed));
+    assert!(should_deprioritise(ForwardOutcome::Failed));
 }
 
 proptest! {
     #[test]
-    fn those_that_failed_lately_are_asked_last_and_all_are_asked_once(
+    fn recently_failed_upstreams_are_tried_last(
         failed in prop::collection::vec(prop::option::of(0..10_000_u64), 0..6),
     ) {
         let failed: Vec<_> = failed.iter().map(|ago| ago.map(Duration::from_millis)).collect();
         let order = order(&failed);
-        let late = |at: usize| failed[at].is_some_and(|ago| ago < HELD_BACK);
+        let late = |at: usize| failed[at].is_some_and(|ago| ago < FAILED_UPSTREAM_PENALTY);
         let (first, last): (Vec<_>, Vec<_>) = (0..failed.len()).partition(|&at| !late(at));
         prop_assert_eq!(order, [first, last].concat());
     }
 
     #[test]
-    fn an_answer_is_kept_for_its_shortest_ttl_but_not_for_long(
+    fn answer_is_cached_for_shortest_ttl_up_to_a_cap(
         answers in prop::collection::vec(0..1_000_u32, 0..5),
         denial in prop::option::of(0..1_000_u32),
     ) {
@@ -144,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn no_file_makes_it_panic(text in "(nameserver|search|[0-9.:%a-f \n#]){0,30}") {
+    fn parsing_resolv_conf_never_panics(text in "(nameserver|search|[0-9.:%a-f \n#]){0,30}") {
         let found = upstreams(&[], &text, pool()).unwrap();
         prop_assert!(!found.addresses.is_empty() || !found.warnings.is_empty());
     }

@@ -1,5 +1,5 @@
-//! What services ask of their hosts: no known escape passes for harmless, nothing harmless for an
-//! escape. Each line of the two lists is a service, and after `||` what its file declares.
+//! Classification of host access: every known escape is detected, and no harmless service is
+//! flagged. Each line of the two lists is a service, followed by `||` and its file's declarations.
 
 use jaco_core::manifest::host_access::{self, Allowed, Class, Granted, class, demands};
 use jaco_core::manifest::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
@@ -40,7 +40,7 @@ fn no_known_escape_is_baseline() {
 }
 
 #[test]
-fn everything_harmless_is_baseline() {
+fn harmless_services_are_baseline() {
     assert!(HARMLESS.lines().count() >= 100);
     for line in HARMLESS.lines() {
         let spec = spec(line);
@@ -50,7 +50,7 @@ fn everything_harmless_is_baseline() {
 }
 
 #[test]
-fn a_node_allows_what_its_lists_say_and_never_its_own_paths() {
+fn allow_lists_never_cover_reserved_paths() {
     let allowed = Allowed {
         allow_binds: vec!["/srv".to_owned(), "/".to_owned()],
         allow_devices: vec!["/dev/kvm".to_owned()],
@@ -90,7 +90,7 @@ fn a_node_allows_what_its_lists_say_and_never_its_own_paths() {
 }
 
 #[test]
-fn a_link_that_leads_out_is_found_on_the_node() {
+fn node_detects_escaping_symlink() {
     let spec = spec("volumes: [\"/srv/link:/x\"]");
     let allowed = Allowed {
         allow_binds: vec!["/srv".to_owned()],
@@ -122,11 +122,14 @@ fn a_link_that_leads_out_is_found_on_the_node() {
     );
     assert!(!judge(host, "/var"), "a directory above it");
     let old = Granted::default();
-    assert!(judge(old, "/var/lib/x"), "let in before rights were noted");
+    assert!(
+        judge(old, "/var/lib/x"),
+        "admitted before rights were recorded"
+    );
 }
 
 #[test]
-fn a_path_with_dots_is_followed_as_the_engine_follows_it() {
+fn dot_segments_are_resolved_like_docker() {
     let allowed = Allowed {
         allow_binds: vec!["/srv".to_owned()],
         ..Allowed::default()
@@ -135,7 +138,7 @@ fn a_path_with_dots_is_followed_as_the_engine_follows_it() {
         host: false,
         privileged: false,
     };
-    // `/srv/d` leads to `/srv/sub/d`, `/srv/link` to `/etc`; what is missing is not resolved.
+    // `/srv/d` links to `/srv/sub/d`, and `/srv/link` to `/etc`. Missing paths are not resolved.
     let resolve = |path: &str| match path {
         "/srv/d/../link" => "/srv/sub/link".to_owned(),
         "/srv/link" => "/etc".to_owned(),
@@ -171,7 +174,7 @@ fn with_options(options: &str) -> String {
 }
 
 #[test]
-fn options_of_a_volume_reach_no_further_than_a_bind() {
+fn volume_options_are_checked_like_binds() {
     for options in BINDS {
         let line = with_options(options);
         assert_eq!(
@@ -185,7 +188,7 @@ fn options_of_a_volume_reach_no_further_than_a_bind() {
 }
 
 #[test]
-fn privilege_through_a_volume_needs_the_label() {
+fn privileged_volume_requires_the_label() {
     let errors = |options: &str, labels: &str| {
         let bundle = Bundle {
             jaco: "deployment: x\n".to_owned(),
@@ -209,7 +212,7 @@ fn privilege_through_a_volume_needs_the_label() {
 }
 
 #[test]
-fn the_node_judges_the_volumes_too() {
+fn node_checks_volume_options() {
     let judge = |host, device: &str, leads_to: &str| {
         let spec = spec(&with_options(&format!(
             "{{type: none, o: bind, device: {device}}}"
@@ -234,7 +237,7 @@ fn the_node_judges_the_volumes_too() {
         )
         .is_ok()
     };
-    assert!(!judge(false, "/srv", ""), "nobody granted it");
+    assert!(!judge(false, "/srv", ""), "not granted");
     assert!(judge(true, "/srv/link", "/srv/www"));
     assert!(
         !judge(true, "/srv/link", "/var/lib/x/raft"),
@@ -244,9 +247,9 @@ fn the_node_judges_the_volumes_too() {
 }
 
 proptest! {
-    /// However a path is written, it is judged by where it leads.
+    /// A path is classified by its normalized form, however it is written.
     #[test]
-    fn spellings_of_a_path_do_not_matter(
+    fn path_spelling_does_not_affect_the_class(
         names in proptest::collection::vec("(\\.|\\.\\.|srv|etc|a)", 1..8),
     ) {
         let mut real: Vec<&str> = Vec::new();
@@ -265,13 +268,13 @@ proptest! {
 }
 
 #[test]
-fn host_networking_is_host_access_with_one_replica_a_node() {
+fn host_network_needs_host_right_and_own_node() {
     let spec = spec("network_mode: host");
     let web = only(&spec);
     assert_eq!(web.network_mode, NetworkMode::Host);
     assert_eq!(web.max_replicas_per_node, Some(1));
     assert!(web.networks.is_empty());
-    // The node looks again, whoever let it in.
+    // The node checks again, even after the revision was admitted.
     let asked = (&web.container, &spec.volumes);
     let judged = |host| {
         let privileged = false;

@@ -1,4 +1,4 @@
-//! Routes and the choice of a replica, for any table, load and failure.
+//! Routing and load balancing, for any table, load and failure.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use jaco_core::node::balance::{
     AttemptFailure, RETRIES, RETRY_WINDOW, RetryDecision, UpstreamLoad, after, is_idempotent,
     least_connections, power_of_two,
 };
-use jaco_core::node::blocks::{Block, apart};
+use jaco_core::node::blocks::{Block, without_covered};
 use jaco_core::node::health::probed_ports;
 use jaco_core::node::ingress::{
     Route, RouteTable, Upstream, covers, is_cut_off, matched_path, table,
@@ -59,7 +59,7 @@ fn route(path: &str) -> Route {
     }
 }
 
-/// What either rule chooses.
+/// Returns the choice of each balancing algorithm.
 fn choices(all: &[(Upstream, UpstreamLoad)], tried: &[usize], random: u64) -> [Option<usize>; 2] {
     let (upstreams, loads): (Vec<_>, Vec<_>) = all.iter().cloned().unzip();
     let load = |upstream: &Upstream| loads[usize::from(upstream.address.port())];
@@ -71,7 +71,7 @@ fn choices(all: &[(Upstream, UpstreamLoad)], tried: &[usize], random: u64) -> [O
 
 proptest! {
     #[test]
-    fn a_replica_that_was_tried_is_never_chosen_again(
+    fn tried_replica_is_never_chosen_again(
         all in upstreams(),
         tried in proptest::collection::vec(0..8_usize, 0..8),
         random in any::<u64>(),
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn an_ejected_replica_is_chosen_only_when_nothing_else_is_left(
+    fn ejected_replica_is_the_last_resort(
         all in upstreams(),
         tried in proptest::collection::vec(0..8_usize, 0..3),
         random in any::<u64>(),
@@ -96,7 +96,7 @@ proptest! {
     }
 
     #[test]
-    fn the_least_busy_of_all_is_taken_and_a_local_one_when_equal(all in upstreams()) {
+    fn least_connections_prefers_local_on_a_tie(all in upstreams()) {
         let [_, least] = choices(&all, &[], 0);
         if let Some(at) = least {
             let rank = |(upstream, load): &(Upstream, UpstreamLoad)| {
@@ -107,7 +107,7 @@ proptest! {
     }
 
     #[test]
-    fn the_less_busy_of_the_two_that_were_drawn_is_taken(
+    fn power_of_two_choices_picks_less_loaded(
         all in upstreams(),
         random in any::<u64>(),
     ) {
@@ -144,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_is_done_twice_that_could_do_harm(
+    fn non_idempotent_requests_are_not_retried(
         retries in 0..5_u8,
         seconds in 0..20_u64,
         idempotent in any::<bool>(),
@@ -161,7 +161,7 @@ proptest! {
     }
 
     #[test]
-    fn the_longest_path_on_a_segment_boundary_wins(
+    fn longest_path_on_segment_boundary_wins(
         paths in proptest::collection::btree_set("(/[ab]{1,2}){0,3}", 0..6),
         asked in "(/[ab]{1,2}){0,4}/?",
         host in "[aA]\\.[tT]est",
@@ -181,7 +181,7 @@ proptest! {
     }
 
     #[test]
-    fn only_a_visitor_of_http_2_is_forwarded_over_it_and_only_for_cause(
+    fn h2c_is_used_only_for_http2_clients_if_needed(
         known in prop::sample::select(vec![
             KnownProtocol::Unknown,
             KnownProtocol::Http1,
@@ -198,13 +198,13 @@ proptest! {
     }
 
     #[test]
-    fn no_answer_of_http_1_looks_like_http_2(status in "HTTP/1\\.[01] [0-9]{3}") {
+    fn http1_response_never_looks_like_http2(status in "HTTP/1\\.[01] [0-9]{3}") {
         let head: [u8; 9] = status.as_bytes()[..9].try_into().unwrap();
         prop_assert!(!begins_http2(head));
     }
 
     #[test]
-    fn an_address_is_trusted_by_its_leading_bits(
+    fn address_is_trusted_by_prefix(
         base in any::<u32>(),
         length in 0..=32_u32,
         differs in any::<u32>(),
@@ -214,12 +214,12 @@ proptest! {
         let address = Ipv4Addr::from_bits(base ^ differs);
         let inside = length == 0 || differs >> (32 - length) == 0;
         prop_assert_eq!(trusted.contains(address.into()), inside);
-        // Sockets for both families show it so.
+        // Dual-stack sockets report IPv4 peers as mapped addresses.
         prop_assert_eq!(trusted.contains(address.to_ipv6_mapped().into()), inside);
     }
 
     #[test]
-    fn blocks_apart_have_the_same_addresses_and_share_none(
+    fn disjoint_blocks_cover_the_same_addresses(
         blocks in proptest::collection::vec((0..16_u32, 24..=32_u32), 0..12),
         asked in 0..16_u32,
     ) {
@@ -227,14 +227,14 @@ proptest! {
             Block::read(&format!("{}/{length}", Ipv4Addr::from_bits(base << 6))).unwrap()
         };
         let blocks: Vec<Block> = blocks.iter().map(block).collect();
-        let apart = apart(blocks.clone());
+        let apart = without_covered(blocks.clone());
         let asked = Ipv4Addr::from_bits(asked << 6 | 5).into();
         let among = |blocks: &[Block]| blocks.iter().filter(|it| it.contains(asked)).count();
         prop_assert_eq!(among(&apart), among(&blocks).min(1));
     }
 
     #[test]
-    fn a_prefix_covers_itself_and_what_is_below(
+    fn prefix_covers_itself_and_subpaths(
         prefix in "(/[a-z]{1,3}){1,3}",
         tail in "[a-z/]{0,5}",
     ) {
@@ -245,7 +245,7 @@ proptest! {
 }
 
 #[test]
-fn grpc_is_known_by_its_content_type() {
+fn grpc_is_detected_by_content_type() {
     for kind in [
         "application/grpc",
         "application/grpc+proto",
@@ -264,7 +264,7 @@ fn grpc_is_known_by_its_content_type() {
 }
 
 #[test]
-fn trusted_peers_are_addresses_or_blocks_and_what_is_neither_is_named() {
+fn invalid_trusted_proxy_is_rejected() {
     let read = |list: &[&str]| {
         let list: Vec<TrustedProxy> = list.iter().map(|text| (*text).into()).collect();
         TrustedPeers::read(&list)
@@ -296,7 +296,7 @@ fn trusted_peers_are_addresses_or_blocks_and_what_is_neither_is_named() {
 }
 
 #[test]
-fn the_smallest_block_says_how_a_balancer_introduces_its_connections() {
+fn most_specific_block_sets_proxy_header_policy() {
     let entry = |from: &str, proxy| TrustedProxy {
         proxy,
         ..from.into()
@@ -323,7 +323,7 @@ fn the_smallest_block_says_how_a_balancer_introduces_its_connections() {
 }
 
 #[test]
-fn the_idempotent_methods_are_those_of_the_standard() {
+fn idempotent_methods_match_the_rfc() {
     for method in ["GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"] {
         assert!(is_idempotent(method));
     }
@@ -333,7 +333,7 @@ fn the_idempotent_methods_are_those_of_the_standard() {
 }
 
 #[test]
-fn a_path_is_matched_where_its_dots_lead() {
+fn dot_segments_are_resolved_before_matching() {
     let resolved = |path: &str| matched_path(path).map(|path| path.into_owned());
     for (path, expected) in [
         ("/", "/"),
@@ -356,9 +356,9 @@ fn a_path_is_matched_where_its_dots_lead() {
 }
 
 proptest! {
-    /// What a prefix covers is really below it, whatever the path looks like.
+    /// A path that a prefix covers is really below it, however it is written.
     #[test]
-    fn no_path_gets_out_of_a_prefix(
+    fn no_path_escapes_its_prefix(
         segments in proptest::collection::vec("(a|\\.|\\.\\.|%2e|%2E%2e|)", 0..8),
     ) {
         let path = format!("/{}", segments.join("/"));
@@ -371,7 +371,7 @@ proptest! {
 }
 
 #[test]
-fn a_member_without_a_majority_for_a_day_serves_no_tls() {
+fn member_cut_off_for_a_day_serves_no_tls() {
     let mut cluster = Cluster::of(1);
     let last = cluster.state.clock;
     let at = |hours: u64| last + Duration::from_secs(hours * 3600);
@@ -382,7 +382,10 @@ fn a_member_without_a_majority_for_a_day_serves_no_tls() {
         "a clock that is wrong"
     );
     cluster.state.cluster = None;
-    assert!(!is_cut_off(&cluster.state, false, at(48)), "no member yet");
+    assert!(
+        !is_cut_off(&cluster.state, false, at(48)),
+        "not a member yet"
+    );
     let with = |tls| Route {
         tls,
         upstreams: Arc::new(vec![upstream(1, true)]),
@@ -400,7 +403,7 @@ fn a_member_without_a_majority_for_a_day_serves_no_tls() {
     assert_eq!((upstreams("a.example"), upstreams("b.example")), (0, 1));
 }
 
-/// A service whose program listens on `port`, behind the domain `a.test` and the host port 80.
+/// Returns a service that listens on `port`, behind the domain `a.test` and host port 80.
 fn routed(name: &'static str, port: u16) -> DeploymentSpec {
     let mut program = service(2, &format!("{name}:{port}"));
     program.ports = vec![PublishedPort {
@@ -427,7 +430,7 @@ fn deployed(cluster: &Cluster) -> &Arc<Deployment> {
     &cluster.state.deployments[&DeploymentName::new("d")]
 }
 
-/// The replicas that clients reach, with their ports: by the route, and by the published port.
+/// Returns the replicas and ports that clients reach, through the route and the published port.
 fn dialled(cluster: &Cluster) -> [BTreeSet<(ReplicaId, u16)>; 2] {
     let table = table(&cluster.state, &NodeName::new("n1"));
     let route = &table.find("a.test", "/").unwrap().upstreams;
@@ -467,7 +470,7 @@ proptest! {
     }
 
     #[test]
-    fn a_renamed_service_keeps_its_clients_until_its_rollout_ends(
+    fn renamed_service_keeps_clients_during_rollout(
         ports in (1..5_u16, 1..5_u16),
         status in prop::sample::select(vec![
             RolloutStatus::InProgress,

@@ -1,5 +1,5 @@
-//! Jobs: done once for each spec hash, whatever becomes of their containers and nodes; tried again
-//! within their budget; awaited in the revision that awaits them.
+//! Jobs run once per spec hash regardless of what happens to their containers and nodes, are
+//! retried within their budget, and are awaited per revision.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn report(cluster: &mut Cluster, replica: &Replica, state: ReplicaState) {
     cluster.must(Command::Observe { node, observations });
 }
 
-/// A cluster of three whose job is done, and that job.
+/// Returns a three-node cluster with a completed job, and that job's replica.
 fn done() -> (Cluster, Replica) {
     let mut cluster = Cluster::of(3);
     cluster
@@ -50,7 +50,7 @@ fn done() -> (Cluster, Replica) {
     (cluster, replica)
 }
 
-/// Plans until there is nothing left; no step may do the job again.
+/// Plans until convergence, and checks that no step runs the job again.
 fn stays_done(cluster: &mut Cluster, replica: &Replica) {
     while cluster.schedule() {}
     let kept = only(cluster, "job");
@@ -61,7 +61,7 @@ fn stays_done(cluster: &mut Cluster, replica: &Replica) {
 }
 
 #[test]
-fn a_job_that_is_done_stays_so_without_its_node() {
+fn completed_job_survives_loss_of_its_node() {
     let (mut cluster, replica) = done();
     let node = replica.node.clone();
     cluster.must(Command::NodeDrain {
@@ -82,7 +82,7 @@ fn a_job_that_is_done_stays_so_without_its_node() {
         is_compromised: false,
     });
     stays_done(&mut cluster, &replica);
-    // Not even the next host of that name does it again.
+    // A new host with the same name does not rerun it either.
     cluster.join(node.as_str());
     cluster.report(node.as_str(), jaco_testkit::builders::capacity());
     assert_eq!(cluster.state.nodes[&node].status(), NodeStatus::Ready);
@@ -90,7 +90,7 @@ fn a_job_that_is_done_stays_so_without_its_node() {
     let desired = containers::desired(&cluster.state, &node);
     assert_eq!(containers::diff(&desired, &[]), []);
 
-    // Another spec is another job.
+    // A changed spec is a new job.
     cluster
         .deploy(deployment("d", [("job", job("b"))]))
         .unwrap();
@@ -116,7 +116,7 @@ fn a_job_that_is_done_stays_so_without_its_node() {
 }
 
 #[test]
-fn a_job_that_is_done_stays_so_without_its_container() {
+fn completed_job_survives_loss_of_its_container() {
     let (cluster, replica) = done();
     let desired = containers::desired(&cluster.state, &replica.node);
     assert_eq!(containers::diff(&desired, &[]), []);
@@ -127,7 +127,7 @@ fn a_job_that_is_done_stays_so_without_its_container() {
 }
 
 #[test]
-fn a_job_that_fails_after_a_long_run_is_tried_within_its_budget() {
+fn long_failing_job_is_retried_within_its_budget() {
     let mut cluster = Cluster::of(1);
     cluster
         .deploy(deployment("d", [("job", job("a"))]))
@@ -153,12 +153,12 @@ fn a_job_that_fails_after_a_long_run_is_tried_within_its_budget() {
     }
     assert_eq!(tries, 3, "max_attempts");
     let replica = only(&cluster, "job");
-    let told = row(&cluster.state, &cluster.state.deployments["d"], &replica);
-    assert_eq!(told.code.unwrap().as_str(), "restart_exhausted");
+    let reported = row(&cluster.state, &cluster.state.deployments["d"], &replica);
+    assert_eq!(reported.code.unwrap().as_str(), "restart_exhausted");
 }
 
 #[test]
-fn what_awaits_a_job_awaits_that_of_its_own_revision() {
+fn dependent_waits_for_job_of_its_own_revision() {
     let chain = |extract: &str| {
         let done = Dependency {
             condition: Condition::ServiceCompletedSuccessfully,
@@ -179,7 +179,7 @@ fn what_awaits_a_job_awaits_that_of_its_own_revision() {
         actions.iter().any(|action| *action.replica() == id)
     };
     assert!(starts(&cluster, "extract") && !starts(&cluster, "load"));
-    // The first one is done just as another is asked for.
+    // The first job completes just as a new revision is applied.
     let extract = only(&cluster, "extract");
     cluster.deploy(chain("b")).unwrap();
     report(&mut cluster, &extract, ReplicaState::Completed);
@@ -194,7 +194,7 @@ fn what_awaits_a_job_awaits_that_of_its_own_revision() {
 }
 
 #[test]
-fn what_awaits_a_job_of_two_replicas_awaits_both() {
+fn dependent_waits_for_all_job_replicas() {
     let done = Dependency {
         condition: Condition::ServiceCompletedSuccessfully,
         required: true,
@@ -227,12 +227,12 @@ fn what_awaits_a_job_of_two_replicas_awaits_both() {
 }
 
 #[test]
-fn a_job_is_not_done_again_when_another_kind_of_it_is_called_off() {
+fn cancelling_a_kind_change_does_not_rerun_the_job() {
     let (mut cluster, replica) = done();
     let mut two = job("b");
     two.replicas = 2;
     cluster.deploy(deployment("d", [("job", two)])).unwrap();
-    // The first of the new kind begins while what was done is still kept.
+    // The first replica of the new kind starts while the completed job is still recorded.
     let mut steps = plan(&cluster.state, cluster.now);
     steps.retain(|step| matches!(step, Step::Place { .. }));
     cluster.execute(steps);
@@ -252,7 +252,7 @@ fn a_job_is_not_done_again_when_another_kind_of_it_is_called_off() {
     stays_done(&mut cluster, &replica);
 }
 
-/// Deploys `count` of the service that the job was, or is again.
+/// Deploys `count` replicas of the job's service with the given kind.
 fn deploy(cluster: &mut Cluster, kind: ServiceKind, count: u32) {
     let spec = ServiceSpec {
         kind,
@@ -262,7 +262,7 @@ fn deploy(cluster: &mut Cluster, kind: ServiceKind, count: u32) {
 }
 
 #[test]
-fn what_was_done_as_a_job_runs_once_it_is_a_service() {
+fn completed_job_runs_again_as_a_service() {
     let (mut cluster, replica) = done();
     deploy(&mut cluster, ServiceKind::Service, 1);
     cluster.schedule();
@@ -274,7 +274,7 @@ fn what_was_done_as_a_job_runs_once_it_is_a_service() {
     cluster.obey();
     cluster.settle();
     assert!(only(&cluster, "job").is_serving());
-    // Without its node it runs elsewhere, like any service.
+    // If its node is lost it runs elsewhere, like any service.
     let (mut cluster, replica) = done();
     let (node, condition) = (replica.node.clone(), NodeCondition::Unreachable);
     cluster.must(Command::NodeCondition { node, condition });
@@ -285,7 +285,7 @@ fn what_was_done_as_a_job_runs_once_it_is_a_service() {
 }
 
 #[test]
-fn a_job_whose_spec_changed_does_not_wait_for_the_node_that_did_it() {
+fn changed_job_does_not_wait_for_its_old_node() {
     let (mut cluster, replica) = done();
     let (node, condition) = (replica.node.clone(), NodeCondition::Unreachable);
     cluster.must(Command::NodeCondition { node, condition });
@@ -297,7 +297,7 @@ fn a_job_whose_spec_changed_does_not_wait_for_the_node_that_did_it() {
 }
 
 #[test]
-fn what_is_too_many_and_done_on_a_lost_node_goes_in_one_plan() {
+fn surplus_jobs_on_lost_node_go_in_one_plan() {
     let (mut cluster, replica) = done();
     let (node, condition) = (replica.node.clone(), NodeCondition::Unreachable);
     cluster.must(Command::NodeCondition { node, condition });

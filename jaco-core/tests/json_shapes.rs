@@ -1,7 +1,7 @@
-//! The JSON that users see (spec 09), each shape beside its file in `golden/`.
+//! The JSON output that users see, compared with the files in `golden/`.
 //!
-//! `JACO_GOLDEN=write cargo test -p jaco-core json_shapes` writes the files anew; what
-//! changed is then in the diff: a new field is fine, a renamed one is not.
+//! `JACO_GOLDEN=write cargo test -p jaco-core json_shapes` regenerates the files. Review the diff:
+//! a new field is fine, but a renamed one is not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,7 @@ use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName};
 use jaco_core::manifest::output::ValidateOutput;
 use jaco_core::manifest::spec::NetworkMode;
 use jaco_core::node::checks::{self, Check, CheckOutcome};
-use jaco_core::notify::{BEGINS_AFTER, Watch, due};
+use jaco_core::notify::{OPEN_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::forecast::{self, Scenario};
 use jaco_core::time::Timestamp;
@@ -41,7 +41,7 @@ const COMPOSE: &str = "services:\n  web:\n    image: web:1\n    depends_on: {api
     service_healthy}}\n  api:\n    image: api:1\n    ports: ['9000:90']\n    deploy: {resources: \
     {reservations: {cpus: '0.5', memory: 64M}}}\n";
 
-/// A shop on three nodes: one replica failed, one node is lost.
+/// Returns a shop on three nodes, with one failed replica and one lost node.
 fn shop() -> Cluster {
     let mut cluster = Cluster::of(3);
     let spec = Project::default().spec(JACO, COMPOSE);
@@ -69,7 +69,7 @@ fn shop() -> Cluster {
     cluster
 }
 
-/// The shop's domain has a certificate, and the last try to renew it failed.
+/// Issues a certificate for the shop's domain, followed by a failed renewal.
 fn certify(cluster: &mut Cluster) {
     let account = AccountKey {
         directory: "https://ca.example/dir".to_owned(),
@@ -106,7 +106,7 @@ fn certify(cluster: &mut Cluster) {
     }
 }
 
-/// Compares with the file, or writes it when asked to.
+/// Compares with the golden file, or regenerates it if `JACO_GOLDEN=write` is set.
 fn check(name: &str, shape: &impl Serialize) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let path = directory.join(format!("{name}.json"));
@@ -124,7 +124,7 @@ fn status_keeps_its_shape() {
     check("status", &status(&shop().state, None, None).unwrap());
 }
 
-/// What `n1`, which leads, or another member sees.
+/// Returns the raft status as seen by the member `me`. The leader is `n1`.
 fn raft(cluster: &Cluster, me: &str) -> ConsensusStatus {
     let member = |name: &str| cluster.state.nodes[name].member;
     ConsensusStatus {
@@ -145,9 +145,9 @@ fn regression_suffrage_is_unknown_to_a_follower() {
     assert!(nodes.iter().all(|node| node.suffrage == Suffrage::Unknown));
 }
 
-/// What a webhook gets.
+/// Checks the body that a webhook receives.
 #[test]
-fn a_notification_keeps_its_shape() {
+fn notification_keeps_its_shape() {
     let mut cluster = shop();
     let name = ReceiverName::new("ops");
     cluster.must(Command::ReceiverSet {
@@ -156,9 +156,9 @@ fn a_notification_keeps_its_shape() {
         address_sealed: String::new(),
     });
     let (raft, mut watch) = (raft(&cluster, "n1"), Watch::default());
-    assert_eq!(watch.look(&cluster.state, &raft, cluster.now), None);
-    cluster.now = cluster.now + BEGINS_AFTER;
-    let begun = watch.look(&cluster.state, &raft, cluster.now);
+    assert_eq!(watch.check(&cluster.state, &raft, cluster.now), None);
+    cluster.now = cluster.now + OPEN_AFTER;
+    let begun = watch.check(&cluster.state, &raft, cluster.now);
     cluster.must(begun.unwrap());
     let messages = due(&cluster.state, &BTreeSet::new(), cluster.now);
     let message: serde_json::Value = serde_json::from_str(&messages[0].body).unwrap();
@@ -170,7 +170,7 @@ fn a_notification_keeps_its_shape() {
 fn cluster_status_keeps_its_shape() {
     let cluster = shop();
     let mut shape = cluster::status(&cluster.state, &raft(&cluster, "n1"));
-    // Any new field of the state changes it, which is no change of shape.
+    // The hash changes with any new state field, which is not a change of shape.
     shape.state_hash = Some("0".repeat(64));
     check("cluster_status", &shape);
 }
@@ -232,7 +232,7 @@ fn net_check_keeps_its_shape() {
         }
         _ => checks::row(&node, check, &CheckOutcome::Fine),
     });
-    let silent = checks::silent(&NodeName::new("n2"), "it does not answer");
+    let silent = checks::unreachable_row(&NodeName::new("n2"), "it does not answer");
     check(
         "net_check",
         &NetworkCheck::of(rows.chain([silent]).collect()),
@@ -290,14 +290,14 @@ fn apply_keeps_its_shape() {
 }
 
 #[test]
-fn an_error_keeps_its_shape() {
+fn error_keeps_its_shape() {
     let error = Error::new(ErrorCode::PortConflict, "host port 9000/tcp is taken")
         .with("owner", "other/web");
     check("error", &error.document());
 }
 
 #[test]
-fn regression_a_service_beside_one_that_is_about_to_be_placed_is_not_stuck() {
+fn regression_network_follower_is_not_stuck() {
     let mut cluster = Cluster::of(1);
     let mut beside = service(1, "b");
     beside.network_mode = NetworkMode::Service("base".into());

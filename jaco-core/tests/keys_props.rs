@@ -1,15 +1,15 @@
-//! Rotations of the CA and the state key, whatever members are down and whoever leads.
+//! Rotation of the CA and the state key, with arbitrary outages and leader changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Rhythm};
+use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::keys::{
-    CERTIFICATE_LIFETIME, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, ca_name, duties, renew_at,
-    resealed, sealed_values, tasks,
+    CERTIFICATE_LIFETIME, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, ca_name,
+    pending_key_actions, renew_at, resealed, sealed_values, tasks,
 };
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::state::Cluster as Formed;
@@ -20,12 +20,12 @@ use jaco_core::view::keys::rotations;
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 use proptest::prelude::*;
 
-/// One member's keys. A CA's certificate is its name on a line, its signature on a successor
-/// `<signer>><successor>`; a sealed value is `<state key>:<name>`.
+/// A model of one member's keys. A CA certificate is its name on a line, a cross-signature is
+/// `<signer>><successor>`, and an encrypted value is `<state key>:<name>`.
 #[derive(Clone, Debug)]
 struct Member {
     trusted: Vec<String>,
-    /// What follows its own certificate, which the last one signed.
+    /// The chain after the member's own certificate, whose last CA signed that certificate.
     chain: String,
     state_keys: Vec<String>,
     sealed_with: Option<String>,
@@ -53,7 +53,7 @@ impl Member {
         }
     }
 
-    /// Whether this one accepts what the other shows.
+    /// Returns true if this member accepts the other's certificate chain.
     fn accepts(&self, other: &Member) -> bool {
         let mut ca = other.chain.lines().last().unwrap_or_default();
         loop {
@@ -103,7 +103,7 @@ impl World {
                 access_key: "user".to_owned(),
                 secret_key_sealed: format!("key-0:{SECRET_KEY}"),
             }),
-            rhythm: Rhythm::Every(86_400),
+            rhythm: Recurrence::Every(86_400),
             keep: 7,
         })));
         let member = Member {
@@ -150,12 +150,12 @@ impl World {
             .must(Command::NodeCondition { node, condition });
     }
 
-    /// Lets a member do what it has to. True when there was anything.
+    /// Performs a member's pending key actions. Returns true if there were any.
     fn act(&mut self, name: &str) -> bool {
         let own = self.members[name].own(&self.cluster);
         let now = self.cluster.now;
         let (chain, trusted) = (self.formed().chain(), self.formed().trusted_cas());
-        let duties = duties(self.formed(), &own, now);
+        let duties = pending_key_actions(self.formed(), &own, now);
         for duty in &duties {
             let others = self.members.values().filter(|other| other.is_up);
             let gives = |key: &String| others.clone().any(|it| it.state_keys.contains(key));
@@ -229,7 +229,7 @@ impl World {
         for (name, member) in &self.members {
             for (other, shown) in &self.members {
                 let accepts = member.accepts(shown);
-                prop_assert!(accepts, "{name} refuses {other}: {member:?} {shown:?}");
+                prop_assert!(accepts, "{name} rejects {other}: {member:?} {shown:?}");
             }
         }
         Ok(())
@@ -258,7 +258,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 proptest! {
     #[test]
-    fn members_accept_each_other_all_along_and_no_old_key_stays(
+    fn rotation_keeps_trust_and_retires_old_keys(
         nodes in 1..5usize,
         events in prop::collection::vec(event(), 0..60),
     ) {
@@ -304,7 +304,7 @@ proptest! {
 }
 
 #[test]
-fn a_certificate_is_replaced_at_two_thirds_of_its_life_and_after_sixty_days_at_the_latest() {
+fn certificate_renews_at_two_thirds_or_sixty_days() {
     let day = Duration::from_secs(86_400);
     let at = |life: u32| renew_at((Timestamp(0), Timestamp(0) + day * life));
     assert_eq!(at(90), Timestamp(0) + day * 60);
@@ -313,7 +313,7 @@ fn a_certificate_is_replaced_at_two_thirds_of_its_life_and_after_sixty_days_at_t
 }
 
 #[test]
-fn a_removed_node_that_strangers_may_have_takes_every_key_with_it() {
+fn removing_compromised_node_rotates_every_key() {
     let mut world = World::of(3);
     let node = NodeName::new("n3");
     world.cluster.must(Command::NodeRemove {
@@ -331,7 +331,7 @@ fn a_removed_node_that_strangers_may_have_takes_every_key_with_it() {
         assert!(!member.accepts(&stolen), "its CA is not trusted any more");
         assert!(
             !stolen.accepts(member),
-            "nothing leads from the old CA to the new one"
+            "no chain links the old CA to the new one"
         );
         assert!(
             member

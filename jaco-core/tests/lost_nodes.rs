@@ -1,4 +1,4 @@
-//! Replicas and nodes that do not answer, as users see them.
+//! The user-facing status of lost nodes and their replicas.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ fn lose(cluster: &mut Cluster, node: &str) {
 }
 
 #[test]
-fn a_replica_with_data_is_shown_waiting_for_its_lost_node() {
+fn stateful_replica_is_shown_waiting_for_its_node() {
     let mut cluster = Cluster::of(3);
     let mut db = service(1, "a");
     db.container.mounts.push(data_mount());
@@ -48,9 +48,9 @@ fn a_replica_with_data_is_shown_waiting_for_its_lost_node() {
     let row = seen.replicas.iter().find(|row| row.id == db.id).unwrap();
     assert_eq!((row.state, row.started_at), (ReplicaState::Pending, None));
     let why = row.message.as_ref().unwrap();
-    let expected = format!("waits for {home}, which has its data");
+    let expected = format!("waiting for {home}, which has its data");
     assert!(
-        why.starts_with(&format!("node {home} has not answered since ")),
+        why.starts_with(&format!("node {home} has been unreachable since ")),
         "{why}"
     );
     assert!(why.ends_with(&expected), "{why}");
@@ -77,7 +77,7 @@ fn a_replica_with_data_is_shown_waiting_for_its_lost_node() {
 }
 
 #[test]
-fn without_a_leader_the_nodes_out_of_reach_are_marked() {
+fn unreachable_nodes_are_marked_without_a_leader() {
     let state = Cluster::of(3).state;
     let shown = cluster::status(&state, &ConsensusStatus::default());
     let shown = shown.without(&BTreeSet::from(["n2".into()]));

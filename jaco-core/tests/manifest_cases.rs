@@ -20,14 +20,15 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     paths.flat_map(below).collect()
 }
 
-/// The document that `jaco validate --print` shows; nothing is left to say about it.
+/// Returns the output of `jaco validate --print`, asserting that there are no findings.
 fn printed(resolved: Resolved) -> String {
     assert_eq!(lines(&resolved.report), "");
     assert_eq!(resolved.notices, []);
     serde_saphyr::to_string(&resolved.document.unwrap().printed()).unwrap()
 }
 
-/// A case is valid, prints as `printed.yaml`, and that prints as itself and means the same.
+/// Checks that a case is valid and prints as `printed.yaml`, which in turn prints as itself and has
+/// the same spec.
 fn check(case: &str) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/cases")
@@ -55,47 +56,47 @@ fn regression_print_doubles_literal_dollars() {
 }
 
 #[test]
-fn regression_print_keeps_the_digits_of_numbers() {
+fn regression_print_preserves_number_formatting() {
     check("print-number-spelling");
 }
 
 #[test]
-fn regression_lone_dollars_of_compose_files_stay() {
+fn regression_lone_dollar_in_compose_file_is_kept() {
     check("lone-dollar");
 }
 
 #[test]
-fn regression_defaults_may_be_json() {
+fn regression_default_value_can_be_json() {
     check("json-default");
 }
 
 #[test]
-fn regression_lone_dollars_of_env_files_stay() {
+fn regression_lone_dollar_in_env_file_is_kept() {
     check("env-file-lone-dollar");
 }
 
 #[test]
-fn regression_a_secret_comes_from_the_environment_file() {
+fn regression_secret_is_read_from_environment_file() {
     check("secret-from-env-file");
 }
 
 #[test]
-fn regression_two_includes_of_one_file_are_one() {
+fn regression_file_included_twice_is_merged_once() {
     check("include-diamond");
 }
 
 #[test]
-fn regression_a_null_over_a_value_keeps_it() {
+fn regression_null_override_keeps_the_value() {
     check("extends-null-keeps-base");
 }
 
 #[test]
-fn regression_a_list_of_hosts_merges_with_a_mapping() {
+fn regression_host_list_merges_with_mapping() {
     check("extends-extra-hosts-mixed");
 }
 
 #[test]
-fn regression_a_protocol_may_have_any_case() {
+fn regression_protocol_is_case_insensitive() {
     check("ports-protocol-case");
 }
 
@@ -105,11 +106,11 @@ fn regression_print_shows_configs_but_no_secrets() {
 }
 
 #[test]
-fn regression_print_is_a_compose_file() {
+fn regression_print_emits_a_valid_compose_file() {
     check("print-is-a-compose-file");
 }
 
 #[test]
-fn regression_an_empty_host_address_is_every_one() {
+fn regression_empty_host_ip_means_all_addresses() {
     check("ports-empty-address");
 }

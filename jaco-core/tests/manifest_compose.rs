@@ -1,4 +1,4 @@
-//! What the honoured keys become.
+//! How supported compose keys map to the spec.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn web(keys: &str) -> ServiceSpec {
 }
 
 #[test]
-fn defaults_and_precedence() {
+fn jaco_yaml_overrides_compose_and_defaults() {
     let spec = Project::default().spec(
         "deployment: shop\nacme: off\nacme_email: ops@shop.example\nroutes:\n\
          - {domain: Shop.Example., service: web, port: 80, path: /api/, strip_path: yes}\n\
@@ -42,7 +42,7 @@ fn defaults_and_precedence() {
 }
 
 #[test]
-fn deploy_is_read_in_full() {
+fn all_deploy_keys_are_decoded() {
     let web = web("\
 deploy:
   mode: replicated
@@ -128,7 +128,7 @@ fn jobs_are_recognised() {
 }
 
 #[test]
-fn regression_volumes_are_named_for_their_deployment() {
+fn regression_volumes_are_named_after_deployment() {
     let spec = Project::default().spec(
         JACO,
         "services:\n  web: {image: w, volumes: ['a:/a', 'b:/b', 'c:/c:nocopy', 'd:/d']}\n\
@@ -160,7 +160,7 @@ fn privileged_services_are_listed() {
 }
 
 #[test]
-fn the_switches_of_jaco_yaml_have_both_spellings() {
+fn jaco_yaml_switches_accept_both_spellings() {
     for (text, on) in [
         ("on", true),
         ("true", true),
@@ -186,13 +186,13 @@ fn the_switches_of_jaco_yaml_have_both_spellings() {
 }
 
 #[test]
-fn proxy_protocol_is_asked_for_on_a_long_port() {
+fn long_port_syntax_enables_proxy_protocol() {
     let web = web("ports: [{target: 1, published: 9, x-jaco-proxy-protocol: v2}]");
     assert!(web.ports[0].proxy_protocol);
 }
 
 #[test]
-fn every_container_key_arrives() {
+fn all_container_keys_are_decoded() {
     let container = web("\
 user: '1000:1000'
 group_add: [audio, 44]
@@ -334,7 +334,7 @@ pre_stop: [{command: [c]}]")
 }
 
 #[test]
-fn the_example_of_the_contract_resolves() {
+fn reference_example_resolves() {
     let project = Project::default().file(".env", "TAG=1\n");
     let jaco = "\
 deployment: shop

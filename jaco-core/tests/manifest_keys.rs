@@ -1,4 +1,4 @@
-//! The class of each key, as `jaco validate` prints it, and the tables in step with the decoders.
+//! The key classes that `jaco validate` prints, and their consistency with the decoders.
 
 use jaco_core::manifest::KeyClass;
 use jaco_core::manifest::classify::{
@@ -54,7 +54,7 @@ fn validate_lists_each_key_with_its_class() {
 }
 
 #[test]
-fn no_decoder_refuses_an_honoured_or_ignored_key() {
+fn decoders_accept_honoured_and_ignored_keys() {
     let known = HONOURED_SERVICE_KEYS.iter().chain(IGNORED_SERVICE_KEYS);
     for (key, _) in known.filter(|(key, _)| *key != "image") {
         let refused = Project::default().refused(JACO, &service(&format!("{key}: ~")));
@@ -63,7 +63,7 @@ fn no_decoder_refuses_an_honoured_or_ignored_key() {
 }
 
 #[test]
-fn every_ignored_key_gives_a_notice_and_no_violation() {
+fn ignored_keys_produce_only_a_notice() {
     for (key, note) in IGNORED_SERVICE_KEYS {
         let resolved = Project::default().resolve(JACO, &service(&format!("{key}: {{a: b}}")));
         assert!(resolved.report.is_empty(), "{key}");
@@ -76,7 +76,7 @@ fn every_ignored_key_gives_a_notice_and_no_violation() {
 }
 
 #[test]
-fn keys_of_old_compose_files_are_legacy() {
+fn old_compose_keys_are_legacy() {
     for (key, _) in LEGACY_SERVICE_KEYS {
         let resolved = Project::default().resolve(JACO, &service(&format!("{key}: x")));
         let class = resolved
@@ -90,7 +90,7 @@ fn keys_of_old_compose_files_are_legacy() {
 }
 
 #[test]
-fn regression_keys_that_say_nothing_here_are_passed_over_with_a_notice() {
+fn regression_irrelevant_keys_produce_a_notice() {
     let plain = Project::default().web(JACO, &service(""));
     for keys in [
         "deploy: {labels: {a: b}}",

@@ -1,10 +1,10 @@
-//! How files merge, and what values that say nothing mean (spec 02).
+//! Merging of compose files, and the meaning of null and empty values.
 
 use jaco_core::manifest::spec::{Protocol, ServiceSpec};
 
 use crate::support::{JACO, Project, service};
 
-/// The service that `over` makes of `base`.
+/// Returns the service that results from merging `over` onto `base`.
 fn merged(base: &str, over: &str) -> ServiceSpec {
     let base = format!("services:\n  base:\n    image: w\n    {base}\n");
     let over = format!("extends: {{file: base.yaml, service: base}}\n    {over}");
@@ -15,7 +15,7 @@ fn merged(base: &str, over: &str) -> ServiceSpec {
 }
 
 #[test]
-fn regression_every_key_with_two_spellings_merges_them() {
+fn regression_list_and_mapping_forms_merge() {
     for (base, over, whole) in [
         (
             "environment: {A: 1, B: 1}",
@@ -77,7 +77,7 @@ fn regression_every_key_with_two_spellings_merges_them() {
 }
 
 #[test]
-fn regression_a_null_says_nothing_wherever_it_merges() {
+fn regression_null_is_ignored_when_merging() {
     for keys in [
         "command: [a]",
         "environment: {A: 1}",
@@ -100,7 +100,7 @@ fn regression_a_null_says_nothing_wherever_it_merges() {
 }
 
 #[test]
-fn regression_empty_values_are_as_if_absent() {
+fn regression_empty_values_count_as_absent() {
     let absent = Project::default().web(JACO, &service(""));
     for key in [
         "platform",
@@ -137,7 +137,7 @@ fn regression_empty_values_are_as_if_absent() {
 }
 
 #[test]
-fn regression_ports_of_every_address_open_on_every_node() {
+fn regression_wildcard_ports_open_on_every_node() {
     for entry in [
         "':9000:80/udp'",
         "'0.0.0.0:9000:80/Udp'",
@@ -159,7 +159,7 @@ fn regression_ports_of_every_address_open_on_every_node() {
 }
 
 #[test]
-fn regression_a_path_ends_with_or_without_a_slash_or_a_star() {
+fn regression_trailing_slash_or_star_is_ignored() {
     for (path, expect) in [
         ("/api", "/api"),
         ("/api/", "/api"),
@@ -177,7 +177,7 @@ fn regression_a_path_ends_with_or_without_a_slash_or_a_star() {
 }
 
 #[test]
-fn later_compose_files_are_merged_over_earlier_ones() {
+fn later_compose_files_override_earlier_ones() {
     let base = "services:\n  web: {image: a, environment: {A: 1, B: 1}, ports: ['9000:80'],\n    \
                 command: [x], user: '5'}\n  gone: {image: g}\n";
     let project = Project::default()
@@ -199,7 +199,7 @@ fn later_compose_files_are_merged_over_earlier_ones() {
 }
 
 #[test]
-fn a_mistake_is_told_with_the_file_that_it_stands_in() {
+fn error_names_the_file_that_contains_it() {
     let project = Project::default()
         .merge_over("one.yaml", "services:\n  web: {imag: b}\n")
         .merge_over("two.yaml", "services: {web: {image: [}}\n");
@@ -211,7 +211,7 @@ fn a_mistake_is_told_with_the_file_that_it_stands_in() {
 }
 
 #[test]
-fn ports_of_jaco_yaml_replace_those_of_the_compose_file() {
+fn jaco_yaml_ports_replace_compose_ports() {
     let compose = "services: {web: {image: a, ports: ['80:80', '443:443']}}\n";
     let jaco = |ports: &str| format!("{JACO}services: [{{name: web, ports: {ports}}}]\n");
     let project = Project::default();
@@ -224,7 +224,7 @@ fn ports_of_jaco_yaml_replace_those_of_the_compose_file() {
 }
 
 #[test]
-fn a_loopback_address_keeps_a_port_on_each_node() {
+fn loopback_address_keeps_port_local_to_each_node() {
     let port = |text: &str| {
         Project::default()
             .web(JACO, &service(&format!("ports: [{text}]")))

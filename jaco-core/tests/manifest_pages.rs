@@ -1,4 +1,4 @@
-//! The reference of both manifests says what the decoders do.
+//! The reference pages of both manifests match the decoders.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ use jaco_testkit::docs::assert_page_ends_with;
 
 use crate::support::{JACO, Project, service};
 
-/// The YAML blocks of a page.
+/// Returns the YAML blocks of a page.
 fn blocks(page: &str) -> Vec<&str> {
     let blocks = page.split("```").skip(1).step_by(2);
     blocks
@@ -20,7 +20,7 @@ fn blocks(page: &str) -> Vec<&str> {
 }
 
 #[test]
-fn the_page_of_jaco_yaml_has_every_key() {
+fn jaco_yaml_page_lists_every_key() {
     let page = include_str!("../../docs/reference/jaco.yaml.md");
     let [jaco] = blocks(page)[..] else {
         panic!("the page has another example");
@@ -53,7 +53,7 @@ fn the_page_of_jaco_yaml_has_every_key() {
 
 type Notes = [(&'static str, &'static str)];
 
-/// Keys with what is to be said of them; those that speak for themselves share a line.
+/// Appends a table of keys with their notes. Keys without a note share one line.
 fn keys(page: &mut String, title: &str, column: &str, notes: &Notes) {
     let _ = write!(page, "\n{title}\n");
     let (plain, noted): (Vec<_>, Vec<_>) = notes.iter().partition(|(_, note)| note.is_empty());
@@ -70,7 +70,7 @@ fn keys(page: &mut String, title: &str, column: &str, notes: &Notes) {
 }
 
 #[test]
-fn the_page_of_compose_keys_is_that_of_the_tables() {
+fn compose_page_matches_the_key_tables() {
     let mut page = "## Keys of a service\n".to_owned();
     keys(&mut page, "### Honoured", "note", HONOURED_SERVICE_KEYS);
     keys(&mut page, "### Ignored", "why", IGNORED_SERVICE_KEYS);
@@ -107,7 +107,7 @@ fn the_page_of_compose_keys_is_that_of_the_tables() {
 }
 
 #[test]
-fn the_page_of_compose_keys_tells_the_defaults_of_deploy() {
+fn compose_page_shows_the_deploy_defaults() {
     let page = include_str!("../../docs/reference/compose.md");
     let [defaults, others] = blocks(page)[..] else {
         panic!("the page has other examples");

@@ -1,4 +1,4 @@
-//! Property: a printed document is a compose file that means what it was printed from (spec 02).
+//! Property: a printed document is a compose file with the same meaning as its source.
 
 use proptest::prelude::*;
 use proptest::sample::subsequence;
@@ -7,7 +7,7 @@ use crate::support::{Project, lines, service};
 
 const JACO: &str = "deployment: shop\nenvironment: .env\nservices: [{name: debug, replicas: 2}]\n";
 
-/// Keys of one service, any of which may stand beside any other.
+/// Service keys that can be combined freely.
 const KEYS: &[&str] = &[
     "annotations: {digits: 1.50}",
     "command: ['$$HOME', 'costs 5$', '${SET}', ' a', \"a\\n\", '# b', 'c: d', '- e']",
@@ -59,7 +59,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn regression_what_is_printed_means_the_same(
+    fn regression_printed_document_has_the_same_spec(
         keys in subsequence(KEYS, 0..=KEYS.len()),
         values in prop::collection::vec(prop_oneof![any::<String>(), "[ -~\n]{0,120}"], 0..4),
     ) {

@@ -1,4 +1,5 @@
-//! Properties: no input panics, both sides agree, and only meaning moves a spec hash.
+//! Properties: no input panics, client and daemon agree, and only semantic changes affect a spec
+//! hash.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +11,10 @@ use proptest::sample::select;
 
 use crate::support::{JACO, Project};
 
-/// Text made of what YAML and compose find special, which goes deeper than random text.
+/// Generates text from tokens that are special to YAML and compose, which gets further than random
+/// text.
 fn yaml_like() -> impl Strategy<Value = String> {
-    let pieces = select(vec![
+    let fragments = select(vec![
         "services:",
         "web:",
         "image: w",
@@ -72,7 +74,7 @@ fn yaml_like() -> impl Strategy<Value = String> {
         "deployment: shop",
         "profiles: ",
     ]);
-    prop::collection::vec(pieces, 0..60).prop_map(|pieces| pieces.concat())
+    prop::collection::vec(fragments, 0..60).prop_map(|fragments| fragments.concat())
 }
 
 fn any_text() -> impl Strategy<Value = String> {
@@ -110,13 +112,17 @@ proptest! {
     }
 
     #[test]
-    fn an_escaped_text_interpolates_to_itself(text in any::<String>()) {
+    fn escaped_text_interpolates_to_itself(text in any::<String>()) {
         let filled = interpolate(&text.replace('$', "$$"), |_| None).unwrap();
         prop_assert_eq!(filled.text, text);
     }
 
     #[test]
-    fn a_variable_becomes_its_value(before in "[^$]*", value in any::<String>(), after in "[^$]*") {
+    fn variable_interpolates_to_its_value(
+        before in "[^$]*",
+        value in any::<String>(),
+        after in "[^$]*",
+    ) {
         for form in ["${V}", "${V:-d}", "${V-d}", "${V?e}", "${N:-${V}}", "${N-${V}}"] {
             let text = format!("{before}{form}{after}");
             let lookup = |name: &str| (name == "V").then_some(&*value);
@@ -129,7 +135,7 @@ proptest! {
     }
 
     #[test]
-    fn a_double_quoted_env_value_reads_back(value in any::<String>()) {
+    fn double_quoted_env_value_round_trips(value in any::<String>()) {
         let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "\\$");
         let variables = dotenv::parse(&format!("A=\"{escaped}\"\nB=1"), &Variables::new()).unwrap();
         prop_assert_eq!(&variables["A"], &value);
@@ -137,7 +143,7 @@ proptest! {
     }
 }
 
-/// A small compose model: what is meant, without a spelling.
+/// A small compose file as abstract data, independent of its syntax.
 #[derive(Clone, Debug)]
 struct Model {
     services: BTreeMap<String, ServiceModel>,
@@ -177,7 +183,7 @@ fn model() -> impl Strategy<Value = Model> {
     prop::collection::btree_map("[a-z]{1,6}", service, 1..4).prop_map(|services| Model { services })
 }
 
-/// Spells a model, following a tape of choices.
+/// Renders a model as YAML, following a sequence of syntax choices.
 struct Speller<'a> {
     choices: std::iter::Cycle<std::slice::Iter<'a, bool>>,
     out: String,
@@ -250,7 +256,7 @@ impl Speller<'_> {
         }
     }
 
-    /// In single quotes where the text allows it, else in double quotes, all of it escaped.
+    /// Quotes text with single quotes where possible, otherwise with fully escaped double quotes.
     fn quote(&mut self, text: &str) -> String {
         let text = text.replace('$', "$$");
         let simple = text.chars().all(|c| (' '..='~').contains(&c));
@@ -311,7 +317,7 @@ proptest! {
 
     #[test]
     fn spelling_never_changes_a_hash(model in model(), one in choices(), two in choices()) {
-        // `spec` also holds the daemon's parse equal to the client's spec.
+        // `spec` also checks that the daemon's parse equals the client's.
         let one = Project::default().spec(JACO, &spell(&model, &one));
         let two = Project::default().spec(JACO, &spell(&model, &two));
         prop_assert_eq!(&one, &two);
@@ -323,7 +329,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_value_changes_exactly_its_service(
+    fn changed_value_changes_only_its_service_hash(
         model in model(), pick in any::<prop::sample::Index>(), value in any::<String>(),
         tape in choices(),
     ) {
@@ -341,7 +347,11 @@ proptest! {
     }
 
     #[test]
-    fn replicas_never_change_a_hash(model in model(), replicas in 0..9_u8, tape in choices()) {
+    fn replica_count_never_changes_a_hash(
+        model in model(),
+        replicas in 0..9_u8,
+        tape in choices(),
+    ) {
         let before = Project::default().spec(JACO, &spell(&model, &tape));
         let mut changed = model.clone();
         changed.services.values_mut().for_each(|service| service.replicas = replicas);

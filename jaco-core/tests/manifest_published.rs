@@ -1,4 +1,4 @@
-//! Habits of published compose files, each with the result that its author expects.
+//! Idioms of published compose files, each with the result that its author expects.
 
 use jaco_core::manifest::host_access::{Allowed, demands};
 use jaco_core::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, ServiceSpec};
@@ -47,7 +47,7 @@ fn check_notice(sample: &Sample, expected: &str) {
 }
 
 #[test]
-fn compose_variables_of_the_env_file_take_effect() {
+fn compose_variables_in_env_file_take_effect() {
     let services = spec("profiles-of-the-variables").services;
     assert!(services.keys().map(|it| it.as_str()).eq(["web", "worker"]));
     assert_eq!(web("files-with-a-separator").container.image, "b");
@@ -76,7 +76,7 @@ fn profile_flag_replaces_compose_profiles() {
 }
 
 #[test]
-fn env_file_that_jaco_yaml_lacks_is_pointed_out() {
+fn unloaded_env_file_produces_a_hint() {
     let unnamed = |name| sample(name).with("jaco.yaml", JACO);
     let advice = "add `environment: .env`";
     check_refusal(&unnamed(r#"user: "${SET:?e}|${SET?e}|${EMPTY?e}""#), advice);
@@ -88,7 +88,7 @@ fn env_file_that_jaco_yaml_lacks_is_pointed_out() {
 }
 
 #[test]
-fn variables_have_the_values_of_docker_compose() {
+fn variables_resolve_like_docker_compose() {
     for (name, expected) in [
         ("env_file: [a.env, b.env]", "A=one,B=one value"),
         (
@@ -120,7 +120,7 @@ fn included_services_can_be_changed_and_extended() {
 }
 
 #[test]
-fn ports_are_published_once_or_not_at_all() {
+fn duplicate_and_bare_ports_are_not_republished() {
     for (name, expected) in [
         (
             r#"ports: ["127.0.0.1:993:993", "[::1]:993:993"]"#,
@@ -164,7 +164,7 @@ fn imprecise_mounts_are_accepted() {
 }
 
 #[test]
-fn other_spellings_mean_the_same() {
+fn alternative_spellings_are_equivalent() {
     assert_eq!(web("merge-tag").container.image, "a");
     assert_eq!(web("scale: 3").replicas, 3);
     check_refusal(&sample("scale: 2, deploy: {replicas: 3}"), "keep one");
@@ -184,7 +184,7 @@ fn merged_dependencies_are_printed_with_a_condition() {
 }
 
 #[test]
-fn refusals_name_the_way_out() {
+fn rejections_suggest_an_alternative() {
     let script = Sample::new("", service("command: |\n  A=(1)\n  run \"${ARGS[@]}\""));
     check_refusal(
         &script,
@@ -204,7 +204,7 @@ fn refusals_name_the_way_out() {
 }
 
 #[test]
-fn fixed_address_is_refused_only_if_it_is_used() {
+fn fixed_address_is_rejected_only_if_used() {
     check_refusal(&sample("fixed-address-in-use"), r#"use the name "dns""#);
     let keys = "networks: {default: {ipv4_address: 172.20.0.2}}\ndns: 172.20.0.22";
     check_notice(&Sample::new("", service(keys)), "ipv4_address is ignored");
@@ -243,7 +243,7 @@ fn home_and_absolute_binds_follow_jaco_yaml() {
 }
 
 #[test]
-fn settings_that_outrank_the_host_need_a_right() {
+fn host_priority_settings_require_a_right() {
     for (keys, count) in [
         (
             "oom_score_adj: 500\ncpu_quota: 5000\nstorage_opt: {size: 1G}",
@@ -259,7 +259,7 @@ fn settings_that_outrank_the_host_need_a_right() {
 }
 
 #[test]
-fn utf16_is_read_with_or_without_a_byte_order_mark() {
+fn utf16_is_read_with_or_without_bom() {
     for text in ["\u{feff}A=é😀\r\n", "A=é😀\r\n"] {
         for order in [u16::to_le_bytes, u16::to_be_bytes] {
             let bytes = text.encode_utf16().flat_map(order).collect();
@@ -275,7 +275,7 @@ fn utf16_is_read_with_or_without_a_byte_order_mark() {
 }
 
 #[test]
-fn env_file_may_end_its_lines_with_cr() {
+fn env_file_accepts_cr_line_endings() {
     let project = Project::default().file("a.env", "A=1\rB=2\r");
     let web = project.web(JACO, &service("env_file: a.env"));
     assert_eq!(environment(&web), "A=1,B=2");

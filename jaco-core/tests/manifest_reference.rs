@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::support::lines;
 
 #[test]
-fn corpus_means_the_same_printed_and_in_a_daemon() {
+fn corpus_has_same_spec_when_printed_or_bundled() {
     for sample in corpus() {
         let resolved = sample.resolve();
         if let (Some(bundle), Some(document)) = (resolved.bundle, resolved.document) {
@@ -80,7 +80,7 @@ fn every_key_of_the_schema_is_classified() {
 #[test]
 #[ignore = "needs docker compose 5: make parity"]
 fn every_difference_is_documented() {
-    let page = fs::read_to_string("../docs/reference/parity.md").unwrap();
+    let page = fs::read_to_string("../docs/reference/compose-differences.md").unwrap();
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for sample in corpus() {
         let is_listed = page.contains(&format!("\n- `{}`:", sample.name));
@@ -101,7 +101,7 @@ fn every_difference_is_documented() {
     assert_eq!(counts.get("unexpected"), None);
 }
 
-/// Each program must read the other one's output as it reads the original files.
+/// Checks that each program reads the other's output the same as the original files.
 fn compare(sample: &Sample) -> Result<&'static str, String> {
     let ours = sample.resolve();
     let refusal = lines(&ours.report);
@@ -120,7 +120,7 @@ fn compare(sample: &Sample) -> Result<&'static str, String> {
     Ok("equal")
 }
 
-/// Returns the project with one document in the place of its compose files.
+/// Returns the project with its compose files replaced by one document.
 fn replaced(sample: &Sample, document: &Value) -> Sample {
     let variables = format!("{}\nCOMPOSE_FILE={COMPOSE}\n", sample.text(".env"));
     sample
@@ -154,7 +154,7 @@ fn config(sample: &Sample) -> Result<Value, String> {
     let text = keys.fold(text, |text, key| text.replace(key, &key.to_lowercase()));
     let mut document: Value = serde_json::from_str(&text).unwrap();
     for service in document["services"].as_object_mut().unwrap().values_mut() {
-        // They have had their effect.
+        // These keys have already been applied.
         service
             .as_object_mut()
             .unwrap()
@@ -173,7 +173,7 @@ fn same(path: &str, theirs: &Value, ours: &Value) -> Result<(), String> {
     }
 }
 
-/// Returns the paths of the keys in `docs/reference/compose.md`, with true for honoured ones.
+/// Returns the key paths in `docs/reference/compose.md`, each mapped to true if it is supported.
 fn known_keys() -> BTreeMap<String, bool> {
     let mut keys = BTreeMap::new();
     for (below, table, is_honoured) in [

@@ -1,4 +1,4 @@
-//! Every refusal of spec 02 with its code, message, line and column.
+//! Tests the code, message and position of every manifest validation error.
 
 use jaco_core::manifest::output::ValidateOutput;
 
@@ -6,7 +6,7 @@ use crate::support;
 use crate::support::{JACO, Project, TWO_SERVICES, check_compose, check_jaco, check_service};
 
 #[test]
-fn seven_mistakes_are_seven_violations() {
+fn all_violations_are_reported_together() {
     let jaco = "\
 deployment: Shop
 colour: blue
@@ -44,7 +44,7 @@ services:
 }
 
 #[test]
-fn the_schema_of_jaco_yaml_is_closed() {
+fn jaco_yaml_rejects_unknown_keys_and_wrong_types() {
     check_jaco(
         "deployment: shop\nroutes:\n- domain: a.b\n  service: web\n  port: 1\n  tsl: off\n",
         &[
@@ -86,7 +86,7 @@ fn the_schema_of_jaco_yaml_is_closed() {
 }
 
 #[test]
-fn names_and_domains_have_a_grammar() {
+fn invalid_names_and_domains_are_rejected() {
     for name in ["Shop", "-shop", "shop-", "a_b", &"a".repeat(41), " "] {
         let got = Project::default().refused(&format!("deployment: \"{name}\"\n"), TWO_SERVICES);
         let expect = format!(
@@ -119,7 +119,7 @@ fn names_and_domains_have_a_grammar() {
 }
 
 #[test]
-fn routes_are_checked() {
+fn invalid_routes_are_rejected() {
     let route = |rest: &str| format!("deployment: shop\nroutes:\n- {{domain: a.b, {rest}}}\n");
     check_jaco(
         &route("service: api, port: 80"),
@@ -142,7 +142,7 @@ fn routes_are_checked() {
     check_jaco(
         &route("service: web, port: 80, path: api"),
         &["jaco.yaml:3:47 validation_failed routes[0].path: \
-           path \"api\" must be empty, or start with / and have no query or blanks"],
+           path \"api\" must be empty, or start with / and contain no query or whitespace"],
     );
     check_jaco(
         "deployment: shop\nroutes:\n- {domain: a.b, service: web, port: 1, path: /x}\n\
@@ -170,7 +170,7 @@ fn routes_are_checked() {
     for (port, expected) in [
         (
             443,
-            "reserved_port {}; 80 and 443 belong to JACO's HTTP/S ingress",
+            "reserved_port {}; 80 and 443 are used by JACO's HTTP/S ingress",
         ),
         (9000, "port_conflict {}; service \"db\" publishes it"),
     ] {
@@ -189,7 +189,7 @@ fn routes_are_checked() {
 }
 
 #[test]
-fn overrides_are_checked() {
+fn invalid_service_overrides_are_rejected() {
     let entry = |rest: &str| format!("deployment: shop\nservices:\n- {{name: web, {rest}}}\n");
     check_jaco(
         "deployment: shop\nservices: [{name: api}]\n",
@@ -258,7 +258,7 @@ fn overrides_are_checked() {
 }
 
 #[test]
-fn regression_pinned_replicas_beyond_hosts() {
+fn regression_replicas_cannot_exceed_pinned_hosts() {
     let jaco = "deployment: shop\nservices: [{name: web, placement: hosts, hosts: [a]}]\n";
     let compose = "services:\n  web: {image: w, deploy: {replicas: 2}}\n";
     assert_eq!(
@@ -269,7 +269,7 @@ fn regression_pinned_replicas_beyond_hosts() {
 }
 
 #[test]
-fn global_mode_of_compose_has_no_replicas_either() {
+fn global_mode_rejects_replicas() {
     check_service(
         "deploy: {mode: global, replicas: 2}",
         &[
@@ -280,7 +280,7 @@ fn global_mode_of_compose_has_no_replicas_either() {
 }
 
 #[test]
-fn compose_documents_are_closed_too() {
+fn compose_file_rejects_unknown_and_missing_keys() {
     check_compose(
         "services:\n  web: {image: w}\nvolume: {}\n",
         &[
@@ -330,7 +330,7 @@ fn compose_documents_are_closed_too() {
 }
 
 #[test]
-fn legacy_spellings_name_their_successor() {
+fn legacy_keys_name_their_replacement() {
     let table = [
         ("log_driver", "logging.driver"),
         ("log_opt", "logging.options"),

@@ -1,4 +1,4 @@
-//! The client's side: variables, env files, extends, include, contents, profiles.
+//! Tests client-side resolution: variables, env files, `extends`, `include`, blobs and profiles.
 
 use jaco_core::error::ErrorCode;
 use jaco_core::manifest::spec::{Content, FileKind, MountSource};
@@ -18,7 +18,7 @@ fn environment(project: &Project, jaco: &str, compose: &str) -> String {
 }
 
 #[test]
-fn variables_come_from_the_environment_file_only() {
+fn variables_come_only_from_the_environment_file() {
     let project = Project::default()
         .file(".env", "TAG=1.2\nN=3\n")
         .variable("HOST", "leaked");
@@ -40,7 +40,7 @@ fn variables_come_from_the_environment_file_only() {
 }
 
 #[test]
-fn what_a_variable_brings_is_text() {
+fn interpolated_values_are_not_parsed_as_yaml() {
     let project = Project::default().file(".env", "NULL=~\nEMPTY=\nLIST=[a]\n");
     let keys = "environment: {A: $NULL, B: $EMPTY, C: $LIST, D: '${X:-no}'}\ntty: ${TTY:-yes}";
     assert_eq!(
@@ -50,7 +50,7 @@ fn what_a_variable_brings_is_text() {
 }
 
 #[test]
-fn regression_interpolation_errors_name_line_and_column_of_the_original_file() {
+fn regression_interpolation_errors_have_source_positions() {
     let compose = "services:\n  web:\n    image: \"nginx:${TAG:?set it}\"\n    command: >\n      \
     one\n      \
                    two $$ ${A\n    user: ${U?}\n    cpus: ${C:?c}\n";
@@ -68,7 +68,7 @@ fn regression_interpolation_errors_name_line_and_column_of_the_original_file() {
 }
 
 #[test]
-fn regression_missing_env_file() {
+fn regression_missing_env_file_is_reported() {
     let compose = service("cpus: ${CPUS}\nfoo: 1\nenv_file: web.env");
     assert_eq!(
         Project::default().refused(WITH_ENV, &compose),
@@ -88,7 +88,7 @@ fn regression_missing_env_file() {
 }
 
 #[test]
-fn env_files_have_an_order() {
+fn later_env_files_take_precedence() {
     let project = Project::default()
         .file(".env", "X=x\n")
         .file("one.env", "A=1\nB=1\nC=1\nD=$X\n")
@@ -106,7 +106,7 @@ fn env_files_have_an_order() {
 }
 
 #[test]
-fn regression_an_old_client_sends_env_file() {
+fn regression_daemon_rejects_unresolved_env_file() {
     let bundle = Bundle {
         jaco: JACO.to_owned(),
         compose: service("env_file: web.env"),
@@ -122,7 +122,7 @@ fn regression_an_old_client_sends_env_file() {
 }
 
 #[test]
-fn a_daemon_reads_nothing_that_the_bundle_does_not_carry() {
+fn daemon_reads_no_files_outside_the_bundle() {
     let refused = |compose: &str, expect: &str| {
         let mut bundle = Bundle {
             jaco: JACO.to_owned(),
@@ -152,14 +152,14 @@ fn a_daemon_reads_nothing_that_the_bundle_does_not_carry() {
 }
 
 #[test]
-fn a_tampered_bundle_is_refused() {
+fn tampered_bundle_is_rejected() {
     let project = Project::default().file("s.txt", "hunter2");
     let compose = "services: {web: {image: w, secrets: [s]}}\nsecrets: {s: {file: s.txt}}\n";
     let bundle = project.resolve(JACO, compose).bundle.unwrap();
 
     let mut other = bundle.clone();
     *other.contents.values_mut().next().unwrap() = Content::of(b"other".to_vec());
-    assert!(lines(&parse(&other).unwrap_err()).contains("does not have that hash"));
+    assert!(lines(&parse(&other).unwrap_err()).contains("does not match its hash"));
 
     let mut other = bundle.clone();
     other.contents.clear();
@@ -167,13 +167,13 @@ fn a_tampered_bundle_is_refused() {
 
     let mut other = bundle;
     other.files.get_mut("s.txt").unwrap()[0].path = "../../etc/cron.d/x".to_owned();
-    assert!(lines(&parse(&other).unwrap_err()).contains("it is not one file"));
+    assert!(lines(&parse(&other).unwrap_err()).contains("expected a single file"));
     other.compose = service("volumes: [{type: bind, source: s.txt, target: /s}]");
-    assert!(lines(&parse(&other).unwrap_err()).contains("leaves its directory"));
+    assert!(lines(&parse(&other).unwrap_err()).contains("escapes its directory"));
 }
 
 #[test]
-fn secrets_and_configs_travel_and_are_hashed() {
+fn secrets_and_configs_are_bundled_and_hashed() {
     let project = Project::default()
         .file("deploy/s.txt", "hunter2")
         .file("deploy/c.conf", "conf")
@@ -236,7 +236,7 @@ fn secrets_and_configs_travel_and_are_hashed() {
 }
 
 #[test]
-fn small_read_only_trees_travel_with_their_modes() {
+fn small_read_only_binds_are_bundled_with_modes() {
     let project = Project::default()
         .file("conf/a.conf", "a")
         .file_with_mode("conf/run/b.sh", 0o755, b"b".to_vec())
@@ -272,7 +272,7 @@ fn small_read_only_trees_travel_with_their_modes() {
 }
 
 #[test]
-fn profiles_switch_services_on() {
+fn profiles_enable_services() {
     let compose = "services:\n  web: {image: w, depends_on: {debug: {condition: service_started, \
                    required: false}}}\n  debug: {image: d, profiles: [dev], env_file: none.env}\n";
     let jaco = "deployment: shop\nservices: [{name: debug, replicas: 2}]\n";
@@ -319,7 +319,7 @@ fn standard_input_has_no_base_directory() {
 }
 
 #[test]
-fn extends_lays_a_service_over_its_base() {
+fn extends_merges_a_service_over_its_base() {
     let project = Project::default()
         .file(".env", "TAG=7\n")
         .file("base/app.env", "FROM=file\n")
@@ -359,7 +359,7 @@ fn extends_lays_a_service_over_its_base() {
 }
 
 #[test]
-fn extends_can_be_wrong() {
+fn invalid_extends_is_rejected() {
     let project = Project::default().file(
         "other.yaml",
         "services: {a: {extends: {file: \
@@ -371,20 +371,20 @@ fn extends_can_be_wrong() {
     assert_eq!(
         project.refused(JACO, compose),
         "compose.yaml:2:28 validation_failed services.one.extends: \
-         extends: service \"two\" extends itself in a circle\n\
+         extends: service \"two\" extends itself (cycle)\n\
          compose.yaml:3:28 validation_failed services.two.extends: \
-         extends: service \"one\" extends itself in a circle\n\
+         extends: service \"one\" extends itself (cycle)\n\
          compose.yaml:4:30 validation_failed services.three.extends: \
          extends: service \"none\" is not in compose.yaml\n\
          compose.yaml:5:29 validation_failed services.four.extends: \
          load compose file none.yaml: no such file or directory\n\
          other.yaml:1:25 validation_failed services.a.extends: \
-         extends: service \"a\" extends itself in a circle"
+         extends: service \"a\" extends itself (cycle)"
     );
 }
 
 #[test]
-fn include_brings_sections_and_moves_paths() {
+fn include_merges_sections_and_rebases_paths() {
     let project = Project::default()
         .file(".env", "TAG=1\n")
         .file("top/sub/own.env", "TAG=2\nONLY=o\n")
@@ -416,7 +416,7 @@ fn include_brings_sections_and_moves_paths() {
 }
 
 #[test]
-fn an_included_folder_brings_its_variables() {
+fn included_directory_supplies_its_variables() {
     let project = Project::default()
         .file(".env", "TAG=1\n")
         .file("sub/.env", "TAG=2\nONLY=o\n")
@@ -428,12 +428,12 @@ fn an_included_folder_brings_its_variables() {
         ["db", "b"].map(|service| spec.services[service].container.image.clone())
     };
     assert_eq!(images(WITH_ENV), ["db:1-o", "b:1"]);
-    // Whether the folder of `jaco.yaml` has one is for `environment:` to say.
+    // The `.env` next to `jaco.yaml` is only read if `environment:` names it.
     assert_eq!(images("deployment: shop\n"), ["db:2-o", "b:none"]);
 }
 
 #[test]
-fn include_can_be_wrong() {
+fn invalid_include_is_rejected() {
     let project = Project::default()
         .file("self.yaml", "include: [self.yaml]\n")
         .file("same.yaml", "services:\n  web: {image: other}\n")
@@ -444,8 +444,7 @@ fn include_can_be_wrong() {
         project.refused(JACO, compose),
         "compose.yaml:1:43 validation_failed include[3]: \
          load compose file none.yaml: no such file or directory\n\
-         self.yaml:1:11 validation_failed include[0]: include: self.yaml includes itself in a \
-         circle\n\
+         self.yaml:1:11 validation_failed include[0]: include: self.yaml includes itself (cycle)\n\
          bad.yaml:2:19 validation_failed services.bad.foo: \
          unknown key \"foo\" at services.bad.foo"
     );

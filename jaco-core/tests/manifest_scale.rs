@@ -1,9 +1,9 @@
-//! A compose file of a thousand services resolves, and stays within every bound.
+//! Tests that a compose file with a thousand services resolves within all limits.
 
 use crate::support::{JACO, Project};
 
 #[test]
-fn a_thousand_services_that_share_an_anchor_resolve() {
+fn thousand_services_sharing_an_anchor_resolve() {
     let mut compose = String::from(
         "x-base: &base\n  image: registry.example/app:1\n  environment: &env {A: '1', B: '2', C: \
         '3'}\n  \

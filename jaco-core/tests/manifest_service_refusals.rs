@@ -1,27 +1,28 @@
-//! Every refusal inside a service (spec 02) with its code, message, line and column.
+//! Tests the code, message and position of every validation error inside a service.
 
 use crate::support;
 use crate::support::{JACO, Project, check_compose, check_service};
 
 #[test]
-fn ports_are_checked() {
+fn invalid_ports_are_rejected() {
     check_service(
         "ports:\n- \"80:80\"\n- \"8443:443\"\n- 443:8443/udp\n- {target: 8080, published: 80}",
         &[
             "compose.yaml:5:7 reserved_port services.web.ports[0]: service \"web\" publishes \
-             reserved host port 80 (entry \"80:80\"); 80 and 443 belong to JACO's HTTP/S ingress",
+             reserved host port 80 (entry \"80:80\"); 80 and 443 are used by JACO's HTTP/S ingress",
             "compose.yaml:7:7 reserved_port services.web.ports[2]: service \"web\" publishes \
-             reserved host port 443 (entry \"443:8443/udp\"); 80 and 443 belong to JACO's HTTP/S \
+             reserved host port 443 (entry \"443:8443/udp\"); 80 and 443 are used by JACO's HTTP/S \
              ingress",
             "compose.yaml:8:7 reserved_port services.web.ports[3]: service \"web\" publishes \
-             reserved host port 80 (entry \"80:8080\"); 80 and 443 belong to JACO's HTTP/S ingress",
+             reserved host port 80 (entry \"80:8080\"); 80 and 443 are used by JACO's HTTP/S \
+             ingress",
         ],
     );
     check_service(
         "ports: ['79-81:79-81']",
         &[
             "compose.yaml:4:13 reserved_port services.web.ports[0]: service \"web\" publishes \
-           reserved host port 80 (entry \"79-81:79-81\"); 80 and 443 belong to JACO's HTTP/S \
+           reserved host port 80 (entry \"79-81:79-81\"); 80 and 443 are used by JACO's HTTP/S \
            ingress",
         ],
     );
@@ -29,7 +30,7 @@ fn ports_are_checked() {
         "ports: ['10.0.0.1:8080:80']",
         &[
             "compose.yaml:4:13 validation_failed services.web.ports[0]: \"10.0.0.1\" is an \
-           address of one host, but JACO opens a published port on every node; leave it out, or \
+           address of one host, but JACO publishes a port on every node; omit it, or \
            use 127.0.0.1 for the loopback of each node",
         ],
     );
@@ -54,7 +55,7 @@ fn ports_are_checked() {
         "ports: [{target: 80, host_ip: 10.0.0.1}, {published: 8080}]",
         &[
             "compose.yaml:4:35 validation_failed services.web.ports[0].host_ip: \"10.0.0.1\" is an \
-           address of one host, but JACO opens a published port on every node; leave it out, or \
+           address of one host, but JACO publishes a port on every node; omit it, or \
            use 127.0.0.1 for the loopback of each node",
             "compose.yaml:4:46 validation_failed services.web.ports[1].target: \
              services.web.ports[1].target is missing",
@@ -63,7 +64,7 @@ fn ports_are_checked() {
 }
 
 #[test]
-fn the_proxy_protocol_is_version_2_and_for_tcp() {
+fn proxy_protocol_requires_v2_and_tcp() {
     check_service(
         "ports: [{target: 1, published: 9, x-jaco-proxy-protocol: v1}, \
          {target: 1, published: 8, protocol: udp, x-jaco-proxy-protocol: v2}]",
@@ -71,13 +72,13 @@ fn the_proxy_protocol_is_version_2_and_for_tcp() {
             "compose.yaml:4:62 validation_failed services.web.ports[0].x-jaco-proxy-protocol: \
              services.web.ports[0].x-jaco-proxy-protocol must be one of v2, not \"v1\"",
             "compose.yaml:4:131 validation_failed services.web.ports[1].x-jaco-proxy-protocol: \
-             the PROXY protocol is for TCP ports",
+             the PROXY protocol is supported only for TCP ports",
         ],
     );
 }
 
 #[test]
-fn regression_one_host_port_has_one_owner() {
+fn regression_duplicate_host_port_is_rejected() {
     check_compose(
         "services:\n  a: {image: w, ports: ['54:53/udp', '9000:1']}\n  \
          b: {image: w, ports: ['54:53', '9000-9001:1-2']}\n",
@@ -90,7 +91,7 @@ fn regression_one_host_port_has_one_owner() {
 }
 
 #[test]
-fn networks_and_modes_are_checked() {
+fn invalid_networks_and_network_modes_are_rejected() {
     check_compose(
         "services:\n  web: {image: w, networks: [front, {}]}\nnetworks: {back: }\n",
         &[
@@ -103,7 +104,7 @@ fn networks_and_modes_are_checked() {
     for mode in ["wifi", "container:x", "service:", "other"] {
         let expect = format!(
             "compose.yaml:4:19 validation_failed services.web.network_mode: network_mode {mode:?} \
-             is not supported; leave it out, or use none, host or service:<name>"
+             is not supported; omit it, or use none, host or service:<name>"
         );
         check_service(&format!("network_mode: {mode:?}"), &[&expect]);
     }
@@ -129,13 +130,13 @@ fn networks_and_modes_are_checked() {
          networks: {n: {external: true, name: 'a/b'}}\n",
         &[
             "compose.yaml:3:38 validation_failed networks.n.name: networks.n.name must be the \
-             name of a network that `jaco network create` made",
+             name of a network created with `jaco network create`",
         ],
     );
 }
 
 #[test]
-fn dependencies_are_checked() {
+fn invalid_dependencies_are_rejected() {
     check_compose(
         "services:\n  a: {image: w, depends_on: [b, a, c]}\n  \
          b: {image: w, depends_on: {a: {condition: service_healthy}}}\n",
@@ -169,7 +170,7 @@ fn dependencies_are_checked() {
 }
 
 #[test]
-fn volumes_are_checked() {
+fn invalid_volumes_are_rejected() {
     check_service(
         "volumes:\n- data:/data\n- data:/src\n- data:relative\n- ~u/x:/x:ro\n- a:/b:c:d\n\
          - {type: npipe, target: /p}\n- /h:/one\ntmpfs: /one/",
@@ -181,13 +182,13 @@ fn volumes_are_checked() {
             "compose.yaml:7:7 validation_failed services.web.volumes[2]: \
              service \"web\" uses volume \"data\", which is not declared; declared volumes: none",
             "compose.yaml:8:7 validation_failed services.web.volumes[3]: \
-             bind \"~u/x\": write ~/ or an absolute path",
+             bind \"~u/x\": use ~/ or an absolute path",
             "compose.yaml:9:7 validation_failed services.web.volumes[4]: \
              volume \"a:/b:c:d\" has too many colons",
             "compose.yaml:10:14 validation_failed services.web.volumes[5].type: \
              services.web.volumes[5].type must be one of volume, bind, tmpfs, not \"npipe\"",
             "compose.yaml:12:12 validation_failed services.web.tmpfs: \
-             service \"web\" mounts two things at \"/one\"",
+             service \"web\" has more than one mount at \"/one\"",
         ],
     );
     check_service(
@@ -200,14 +201,14 @@ fn volumes_are_checked() {
 }
 
 #[test]
-fn relative_binds_have_a_limit() {
+fn oversized_relative_bind_is_rejected() {
     let project = Project::default()
         .file_with_mode("big/a", 0o644, vec![0; 600 * 1024])
         .file_with_mode("big/b", 0o644, vec![0; 600 * 1024]);
     let compose = support::service("volumes: ['./big:/big:ro']");
     assert_eq!(
         project.refused(JACO, &compose),
-        "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./big\": it holds \
+        "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./big\": it contains \
          1228800 bytes, over the limit of 1 MiB; set `binds: {./big: config}` for this service in \
          jaco.yaml (data: a volume, filled by `jaco volume import`; config: a fresh copy at each \
          restart)"
@@ -215,7 +216,7 @@ fn relative_binds_have_a_limit() {
 }
 
 #[test]
-fn secrets_and_configs_are_checked() {
+fn invalid_secrets_and_configs_are_rejected() {
     check_compose(
         "services:\n  web: {image: w, secrets: [a, b, {source: c, mode: 99999}], configs: [d]}\n\
          secrets:\n  a: {file: a.txt}\n  b: {external: true, file: b.txt}\n  \
@@ -236,7 +237,7 @@ fn secrets_and_configs_are_checked() {
 }
 
 #[test]
-fn regression_privileges_need_their_label() {
+fn regression_privileges_require_the_label() {
     let message = |key: &str| {
         format!(
             "service \"web\" sets {key}, which needs the label jaco.io/allow-privileged: \"true\""
@@ -264,7 +265,7 @@ fn regression_privileges_need_their_label() {
 }
 
 #[test]
-fn values_have_types() {
+fn values_of_the_wrong_type_are_rejected() {
     let check = |keys: &str, place: &str, message: &str| {
         let path = keys.split(':').next().unwrap();
         let expect =

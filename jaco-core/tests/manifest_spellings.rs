@@ -1,4 +1,4 @@
-//! Which changes of a file change a spec hash, and which do not.
+//! Tests which changes to a compose file change the spec hash.
 
 use jaco_core::manifest::spec::ServiceSpec;
 
@@ -8,7 +8,7 @@ fn web(keys: &str) -> ServiceSpec {
     Project::default().web(JACO, &service(keys))
 }
 
-/// All spellings give the same service, hash included.
+/// Asserts that all spellings resolve to the same service, including its hash.
 fn same(spellings: &[&str]) {
     let first = web(spellings[0]);
     for spelling in &spellings[1..] {
@@ -16,7 +16,7 @@ fn same(spellings: &[&str]) {
     }
 }
 
-/// Each change gives another hash.
+/// Asserts that all spellings resolve to different hashes.
 fn differ(spellings: &[&str]) {
     let hashes: std::collections::BTreeSet<_> =
         spellings.iter().map(|keys| web(keys).spec_hash).collect();
@@ -24,7 +24,7 @@ fn differ(spellings: &[&str]) {
 }
 
 #[test]
-fn spellings_of_one_meaning_are_one_service() {
+fn equivalent_spellings_resolve_identically() {
     same(&[
         "command: echo 'a b'",
         "command: [echo, a b]",
@@ -119,7 +119,7 @@ fn spellings_of_one_meaning_are_one_service() {
 }
 
 #[test]
-fn whatever_changes_the_container_changes_the_hash() {
+fn container_changes_change_the_hash() {
     differ(&[
         "",
         "command: []",
@@ -160,7 +160,7 @@ fn whatever_changes_the_container_changes_the_hash() {
 }
 
 #[test]
-fn what_does_not_change_the_container_keeps_the_hash() {
+fn changes_outside_the_container_keep_the_hash() {
     let plain = web("").spec_hash;
     for keys in [
         "deploy: {replicas: 5}",
@@ -179,9 +179,9 @@ fn what_does_not_change_the_container_keeps_the_hash() {
 }
 
 #[test]
-fn a_spec_hash_is_stable_across_versions() {
-    // A changed hash restarts every container of every cluster at its next apply: never let
-    // this change by accident.
+fn spec_hash_is_stable_across_versions() {
+    // This must never change by accident: a new hash restarts every container of every cluster on
+    // its next apply.
     let hash = web("command: [a]\nenvironment: {A: b}\nports: ['9:9']").spec_hash;
     assert_eq!(
         hash.as_str(),

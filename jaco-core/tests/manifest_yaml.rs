@@ -1,9 +1,9 @@
-//! YAML as far as manifests go: anchors, merge keys, bounds, syntax errors.
+//! Tests YAML parsing of manifests: anchors, merge keys, limits and syntax errors.
 
 use crate::support::{JACO, Project, check_compose, service};
 
 #[test]
-fn anchors_aliases_and_merge_keys_work() {
+fn anchors_aliases_and_merge_keys_are_expanded() {
     let web = Project::default().web(
         JACO,
         "x-base: &base\n  image: base\n  environment: &env {A: '1', B: '2'}\n  tty: yes\n\
@@ -36,7 +36,7 @@ fn scalars_keep_their_spelling() {
 }
 
 #[test]
-fn syntax_errors_have_a_place() {
+fn syntax_errors_have_positions() {
     let got = Project::default().refused("deployment: [\n", "services:\n  web: {image: 'w\n");
     assert_eq!(
         got,
@@ -55,7 +55,7 @@ fn syntax_errors_have_a_place() {
 }
 
 #[test]
-fn documents_must_be_one_and_keys_unique() {
+fn multiple_documents_and_duplicate_keys_are_rejected() {
     check_compose(
         "services:\n  web: {image: a, image: b}\n  web: {image: c}\n",
         &[
@@ -68,7 +68,7 @@ fn documents_must_be_one_and_keys_unique() {
     check_compose(
         "services: {web: {image: w}}\n---\nservices: {}\n",
         &["compose.yaml:2:1 validation_failed : \
-           the file holds more than one YAML document; keep one"],
+           the file contains more than one YAML document; keep one"],
     );
     check_compose(
         "services: {web: {image: w, command: !ruby/object x}}\n",
@@ -84,7 +84,7 @@ fn documents_must_be_one_and_keys_unique() {
 }
 
 #[test]
-fn bombs_and_pits_are_refused() {
+fn yaml_bombs_and_deep_nesting_are_rejected() {
     let mut bomb = String::from("x0: &x0 [a, a, a, a, a, a, a, a, a, a]\n");
     for level in 1..9 {
         let prior = format!("*x{}", level - 1);
@@ -101,10 +101,7 @@ fn bombs_and_pits_are_refused() {
     assert!(got.contains("validation_failed"), "{got}");
 
     let got = Project::default().refused(JACO, "services: &a\n  web: *a\n");
-    assert!(
-        got.contains("an alias stands inside its own anchor"),
-        "{got}"
-    );
+    assert!(got.contains("alias refers to its own anchor"), "{got}");
 
     let mut chain = String::from("x-0: &x0 {image: w}\n");
     for level in 1..200 {
@@ -118,7 +115,7 @@ fn bombs_and_pits_are_refused() {
 }
 
 #[test]
-fn a_mistake_in_an_anchor_is_told_once() {
+fn error_in_an_anchor_is_reported_once() {
     check_compose(
         "x-base: &base\n  image: w\n  tty: maybe\n  foo: 1\nservices:\n  a: *base\n  b: *base\n",
         &[

@@ -1,4 +1,5 @@
-//! Group membership: one change at a time, and nobody leaves before hearing of it.
+//! Tests raft membership: changes happen one at a time, and a node leaves only after it has seen
+//! its removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use proptest::prelude::*;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 const NOW: Timestamp = Timestamp(100_000);
 
-/// A group that the leader, member 1, sees like this.
+/// A raft group as seen by its leader, member 1.
 #[derive(Clone, Debug)]
 struct Group {
     status: ConsensusStatus,
@@ -92,7 +93,7 @@ fn remove(cluster: &mut Cluster, name: &str) {
 
 proptest! {
     #[test]
-    fn the_group_changes_once_at_a_time_and_never_has_two_voters(
+    fn group_changes_one_step_at_a_time_without_two_voters(
         nodes in 1..10usize,
         silent in prop::collection::btree_map(2..10u64, (0..10_000u64, 0..40u64), 0..5),
         removed in prop::collection::btree_set(2..10usize, 0..4),
@@ -123,7 +124,7 @@ proptest! {
 }
 
 #[test]
-fn a_new_member_becomes_a_learner_then_a_voter() {
+fn new_member_becomes_learner_then_voter() {
     let cluster = Cluster::of(3);
     let mut group = Group::of(&[1], &[2]);
     let mut voters = Vec::new();
@@ -137,7 +138,7 @@ fn a_new_member_becomes_a_learner_then_a_voter() {
 }
 
 #[test]
-fn a_removed_node_leaves_the_group_once_it_knows() {
+fn removed_node_leaves_after_seeing_its_removal() {
     let mut cluster = Cluster::of(4);
     let mut group = Group::of(&[1, 2, 3], &[4]);
     remove(&mut cluster, "n4");
@@ -153,7 +154,7 @@ fn a_removed_node_leaves_the_group_once_it_knows() {
 }
 
 #[test]
-fn regression_removing_one_of_three_voters_does_not_leave_two() {
+fn regression_removing_one_of_three_voters_leaves_one() {
     let mut cluster = Cluster::of(3);
     let group = Group::of(&[1, 2, 3], &[]);
     remove(&mut cluster, "n2");
@@ -165,7 +166,7 @@ fn regression_removing_one_of_three_voters_does_not_leave_two() {
 }
 
 #[test]
-fn a_silent_node_is_unreachable_and_comes_back_with_a_margin() {
+fn silent_node_becomes_unreachable_with_hysteresis() {
     let mut cluster = Cluster::of(3);
     let mut group = Group::of(&[1, 2, 3], &[]);
     let mut seen = BTreeMap::new();
@@ -183,8 +184,9 @@ fn a_silent_node_is_unreachable_and_comes_back_with_a_margin() {
 }
 
 #[test]
-fn a_leader_hands_over_to_the_voter_that_answers_and_lags_least() {
-    // Members 2 and 3 vote, member 4 does not: each with its lag and the milliseconds of silence.
+fn leader_transfers_to_responsive_voter_with_least_lag() {
+    // Members 2 and 3 are voters and member 4 is a learner. Each pair holds the lag and the
+    // milliseconds since the last response.
     let check = |followers: [(u64, u64); 3], expect: Option<MemberId>| {
         let mut status = Group::of(&[1, 2, 3], &[4]).status;
         for (follower, (lag, millis)) in status.followers.values_mut().zip(followers) {

@@ -1,4 +1,4 @@
-//! The mesh: who is reached through whom, and what to change.
+//! Tests the desired mesh peers and routes, and the diff that applies them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
@@ -18,7 +18,7 @@ fn resolve(host: &str) -> Option<IpAddr> {
 }
 
 #[test]
-fn the_mtu_is_that_of_the_narrowest_way() {
+fn mtu_follows_the_smallest_path_mtu() {
     let (v4, v6) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([0x20; 16]));
     let mtu = |ways: &[(IpAddr, u32)]| mesh::mtu(ways.iter().copied());
     assert_eq!(mtu(&[]), mesh::MTU);
@@ -43,14 +43,14 @@ fn running(nodes: usize, counts: &[u32]) -> Cluster {
     cluster
 }
 
-/// Carries out actions on what a host would have.
+/// Applies the diff to a model of the host's peers and routes.
 fn act(wanted: &DesiredMesh, peers: &mut BTreeMap<MeshKey, Peer>, routes: &mut BTreeSet<Ipv4Addr>) {
     let seen: Vec<Peer> = peers.values().cloned().collect();
     for action in mesh::diff_peers(wanted, &seen) {
         match action {
             PeerAction::Set(peer) => {
                 for other in peers.values_mut().filter(|other| other.key != peer.key) {
-                    // As WireGuard does: an address belongs to the peer that got it last.
+                    // As in WireGuard, an address belongs to the last peer it was assigned to.
                     other
                         .allowed
                         .retain(|address| !peer.allowed.contains(address));
@@ -74,7 +74,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn every_remote_replica_is_behind_its_own_node_and_no_local_one_is_routed(
+    fn only_remote_replicas_are_routed_via_their_nodes(
         nodes in 1..6usize,
         counts in prop::collection::vec(0..7u32, 0..4),
     ) {
@@ -97,7 +97,7 @@ proptest! {
     }
 
     #[test]
-    fn carrying_out_a_diff_leaves_nothing_to_do(
+    fn applying_a_mesh_diff_converges(
         before in (1..5usize, prop::collection::vec(0..6u32, 0..3)),
         after in (1..5usize, prop::collection::vec(0..6u32, 0..3)),
     ) {
@@ -112,7 +112,7 @@ proptest! {
     }
 
     #[test]
-    fn no_two_members_share_a_mesh_address(nodes in 1..40usize) {
+    fn mesh_addresses_are_unique(nodes in 1..40usize) {
         let cluster = Cluster::of(nodes);
         let addresses: BTreeSet<Ipv4Addr> =
             cluster.state.nodes.values().map(|node| node.mesh_address).collect();
@@ -121,7 +121,7 @@ proptest! {
 }
 
 #[test]
-fn ingress_dials_replicas_everywhere_but_on_nodes_that_are_not_heard_from() {
+fn ingress_skips_replicas_on_unreachable_nodes() {
     let mut cluster = Cluster::of(3);
     let mut web = service(3, "a");
     web.ports = vec![PublishedPort {
@@ -151,7 +151,7 @@ fn ingress_dials_replicas_everywhere_but_on_nodes_that_are_not_heard_from() {
 }
 
 #[test]
-fn a_replica_on_its_hosts_network_is_dialled_at_the_nodes_mesh_address() {
+fn host_network_replica_is_dialled_at_the_mesh_address() {
     let mut cluster = Cluster::of(2);
     let mut agent = service(2, "a");
     agent.network_mode = NetworkMode::Host;
@@ -182,7 +182,7 @@ fn a_replica_on_its_hosts_network_is_dialled_at_the_nodes_mesh_address() {
         (address, node.name.as_str() == "n1")
     });
     assert_eq!(dialled(&cluster), expected.collect());
-    // Without a mesh interface the address would lead out of the host.
+    // Without a mesh interface, traffic to that address would leave the host.
     let mut report = Box::new(node_report("n1", capacity()));
     report.mesh = None;
     let node = NodeName::new("n1");

@@ -1,4 +1,4 @@
-//! Moving from the Go version: unlabelled volumes, and the report of `jaco migrate check`.
+//! Tests migration from the Go version: unlabelled volumes and the report of `jaco migrate check`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use jaco_testkit::builders::Cluster;
 use crate::support::{JACO, Project};
 
 #[test]
-fn unlabelled_volume_of_another_name_needs_the_right_host() {
+fn foreign_unlabelled_volume_requires_the_host_right() {
     for (name, host, expected) in [
         ("jaco_shop_data", false, true),
         ("jaco_shop-2_data", false, false),
@@ -37,7 +37,7 @@ fn unlabelled_volume_of_another_name_needs_the_right_host() {
 }
 
 #[test]
-fn unlabelled_volume_is_listed_under_the_deployment_in_its_name() {
+fn unlabelled_volume_is_attributed_by_its_name() {
     let state = Cluster::of(1).state;
     let owner = |name| adopted(&state, &"n1".into(), name);
     let volume = owner("jaco_shop_pg_data").unwrap();
@@ -49,7 +49,7 @@ fn unlabelled_volume_is_listed_under_the_deployment_in_its_name() {
 }
 
 #[test]
-fn check_requires_action_where_a_service_would_start_empty() {
+fn check_requires_action_if_a_service_would_start_empty() {
     let compose = "services: {web: {image: w, restart: 'no', volumes: ['a:/a', 'b:/b']}}\n\
                    volumes: {a: {name: shared}, b: {driver: local}}\n";
     let resolved = Project::default().resolve(JACO, compose);
@@ -73,7 +73,7 @@ fn check_requires_action_where_a_service_would_start_empty() {
             "volume b would start empty: its data is in jaco_v2_0f",
         ),
         (false, "web is no longer restarted after exit code 0"),
-        (false, "volumes.b.driver has an effect now"),
+        (false, "volumes.b.driver now takes effect"),
     ];
     assert_eq!(changes, expected);
     assert!(!migration.is_ready());

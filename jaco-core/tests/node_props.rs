@@ -1,4 +1,4 @@
-//! One node: its diffs converge, leave alone what is right, and its health rules hold.
+//! Tests node reconciliation: diffs converge and keep correct containers, and health rules hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use jaco_core::manifest::spec::{
     Condition, Dependency, Healthcheck, NetworkAttachment, NetworkMode, ServiceKind,
 };
 use jaco_core::node::bridges::{self, ObservedBridge};
-use jaco_core::node::containers::{self, ContainerAction, Desired};
-use jaco_core::node::health::{self, ProbeHistory, Probes, SETTLED_AFTER};
+use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
+use jaco_core::node::health::{self, ASSUMED_HEALTHY_AFTER, ProbeHistory, Probes};
 use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
@@ -55,7 +55,8 @@ fn only_node() -> NodeName {
     NodeName::new("n1")
 }
 
-/// A node with so many replicas of `web`, every third on its way out.
+/// Creates a single-node cluster with `replicas` replicas of `web`, of which every third is
+/// stopping.
 fn node(replicas: u32) -> Cluster {
     let mut cluster = Cluster::of(1);
     cluster
@@ -74,7 +75,7 @@ fn node(replicas: u32) -> Cluster {
 
 fn execute(
     engine: &mut Vec<ObservedContainer>,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     action: &ContainerAction,
 ) {
     match action {
@@ -87,8 +88,9 @@ fn execute(
     }
 }
 
-/// `side` shares the network of `web`, both on one node; the containers as they run.
-fn pair() -> (BTreeMap<ReplicaId, Desired>, Vec<ObservedContainer>) {
+/// Returns the desired replicas and running containers of a node on which `side` shares the network
+/// of `web`.
+fn pair() -> (BTreeMap<ReplicaId, DesiredReplica>, Vec<ObservedContainer>) {
     let mut side = service(1, "s");
     side.network_mode = NetworkMode::Service("web".into());
     side.networks.clear();
@@ -107,7 +109,7 @@ fn pair() -> (BTreeMap<ReplicaId, Desired>, Vec<ObservedContainer>) {
 }
 
 #[test]
-fn what_shares_a_network_is_made_anew_when_its_peer_was_started_again() {
+fn sidecar_is_recreated_after_its_peer_restarts() {
     let (desired, mut engine) = pair();
     assert_eq!(containers::diff(&desired, &engine), vec![]);
     engine[1].started_at = Some(Timestamp(3_000));
@@ -123,7 +125,7 @@ fn what_shares_a_network_is_made_anew_when_its_peer_was_started_again() {
 }
 
 #[test]
-fn what_shares_a_network_waits_for_a_peer_that_is_down_and_stays_when_it_has_ended() {
+fn sidecar_waits_for_its_peer_unless_it_has_ended() {
     let (desired, mut engine) = pair();
     engine[1].started_at = Some(Timestamp(3_000));
     engine[1].status = ContainerStatus::Exited;
@@ -135,16 +137,17 @@ fn what_shares_a_network_waits_for_a_peer_that_is_down_and_stays_when_it_has_end
 
 proptest! {
     #[test]
-    fn a_node_has_swept_when_nothing_is_left_to_remove(count in 0..8u32, engine in containers()) {
+    fn cleanup_is_reported_once_nothing_stale_runs(count in 0..8u32, engine in containers()) {
         let mut cluster = node(count);
         let observed = |cluster: &Cluster| {
             let desired = containers::desired(&cluster.state, &only_node());
             let removes =
                 |action: &ContainerAction| matches!(action, ContainerAction::Remove { .. });
             let left = containers::diff(&desired, &engine).iter().any(removes);
-            (left, containers::swept(&cluster.state, &only_node(), &desired, &engine))
+            let node = only_node();
+            (left, containers::cleanup_report_index(&cluster.state, &node, &desired, &engine))
         };
-        prop_assert_eq!(observed(&cluster).1, None, "nobody asks");
+        prop_assert_eq!(observed(&cluster).1, None, "no cleanup report was requested");
         for condition in [NodeCondition::Unreachable, NodeCondition::Reachable] {
             cluster.must(Command::NodeCondition { node: only_node(), condition });
         }
@@ -153,7 +156,7 @@ proptest! {
     }
 
     #[test]
-    fn carrying_out_a_diff_ends_with_nothing_to_do(count in 0..8u32, engine in containers()) {
+    fn applying_a_container_diff_converges(count in 0..8u32, engine in containers()) {
         let desired = containers::desired(&node(count).state, &only_node());
         let mut engine = engine;
         for _ in 0..20 {
@@ -162,7 +165,7 @@ proptest! {
             }
         }
         prop_assert_eq!(containers::diff(&desired, &engine), vec![]);
-        let is_active = |wanted: &&containers::Desired| {
+        let is_active = |wanted: &&containers::DesiredReplica| {
             let there = engine.iter().any(|c| c.replica == wanted.replica.id);
             match wanted.replica.phase {
                 Phase::Active => true,
@@ -175,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_wanted_is_never_touched(count in 0..8u32, engine in containers()) {
+    fn up_to_date_containers_are_untouched(count in 0..8u32, engine in containers()) {
         let desired = containers::desired(&node(count).state, &only_node());
         let wanted = |c: &ObservedContainer| desired.get(&c.replica).is_some_and(|d| {
             d.replica.phase != Phase::Stopping
@@ -192,7 +195,7 @@ proptest! {
     }
 
     #[test]
-    fn a_replica_has_one_action_at_most(count in 0..8u32, engine in containers()) {
+    fn replica_has_at_most_one_action(count in 0..8u32, engine in containers()) {
         let desired = containers::desired(&node(count).state, &only_node());
         let actions = containers::diff(&desired, &engine);
         let replicas: BTreeSet<_> = actions.iter().map(ContainerAction::replica).collect();
@@ -200,7 +203,7 @@ proptest! {
     }
 
     #[test]
-    fn bridges_converge_under_short_unique_names(
+    fn bridges_converge_with_short_unique_names(
         networks in prop::collection::btree_set("[a-z][a-z0-9-]{0,30}", 1..40),
         observed in prop::collection::vec((0..40usize, any::<bool>()), 0..10),
     ) {
@@ -247,7 +250,7 @@ proptest! {
 }
 
 #[test]
-fn regression_a_bridge_with_another_subnet_is_made_anew() {
+fn regression_bridge_with_wrong_subnet_is_recreated() {
     let desired = bridges::desired(&node(1).state, &only_node());
     let bridge = desired.values().next().unwrap();
     let seen = ObservedBridge {
@@ -286,8 +289,8 @@ fn state_at(
 }
 
 #[test]
-fn regression_the_running_count_survives_redispatch_and_disabled_checks_count_as_none() {
-    let settled = u64::try_from(SETTLED_AFTER.as_millis()).unwrap();
+fn regression_running_count_survives_redispatch() {
+    let settled = u64::try_from(ASSUMED_HEALTHY_AFTER.as_millis()).unwrap();
     let one = container("d-web-1", "a", 1);
     let fresh = Probes::new();
     assert_eq!(
@@ -296,7 +299,8 @@ fn regression_the_running_count_survives_redispatch_and_disabled_checks_count_as
     );
     assert_eq!(state_at(settled, &one, &[], &fresh), ReplicaState::Running);
 
-    // A daemon that has just started knows no probes; the same container is running all the same.
+    // A daemon that has just started has no probe results, but the container still counts as
+    // running.
     let mut cluster = Cluster::of(1);
     let mut web = service(1, "a");
     web.container.healthcheck = Some(Healthcheck::Disabled);
@@ -312,7 +316,7 @@ fn regression_the_running_count_survives_redispatch_and_disabled_checks_count_as
 }
 
 #[test]
-fn what_serves_goes_on_serving_when_its_daemon_starts_again() {
+fn running_replicas_survive_daemon_restart() {
     let mut cluster = node(1);
     let one = container("d-web-1", "a", 1);
     let mut running = seen(&replica(&cluster, "d-web-1"), ReplicaState::Running);
@@ -320,7 +324,7 @@ fn what_serves_goes_on_serving_when_its_daemon_starts_again() {
     let (node, observations) = (only_node(), vec![running]);
     cluster.must(Command::Observe { node, observations });
     let desired = containers::desired(&cluster.state, &only_node());
-    // No port was asked yet, and the container has not run for long. Or it was paused.
+    // No port has been probed yet, and the container started recently or was paused.
     for health in [None, Some(HealthStatus::Unchecked)] {
         let same = ObservedContainer {
             health,
@@ -330,7 +334,7 @@ fn what_serves_goes_on_serving_when_its_daemon_starts_again() {
             containers: BTreeMap::from([(one.replica.clone(), same)]),
             ..LocalReportInputs::default()
         };
-        assert_eq!(told(&desired, &local), None);
+        assert_eq!(reported_state(&desired, &local), None);
     }
     let another = ObservedContainer {
         id: "another".to_owned(),
@@ -340,19 +344,25 @@ fn what_serves_goes_on_serving_when_its_daemon_starts_again() {
         containers: BTreeMap::from([(another.replica.clone(), another)]),
         ..LocalReportInputs::default()
     };
-    assert_eq!(told(&desired, &restarted), Some(ReplicaState::Starting));
+    assert_eq!(
+        reported_state(&desired, &restarted),
+        Some(ReplicaState::Starting)
+    );
 }
 
-/// The state that a node tells of its one replica a second after its container started, when it is
-/// another than is known.
-fn told(desired: &BTreeMap<ReplicaId, Desired>, local: &LocalReportInputs) -> Option<ReplicaState> {
+/// Returns the state that the node reports for its only replica one second after the container
+/// started, if it differs from the stored state.
+fn reported_state(
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    local: &LocalReportInputs,
+) -> Option<ReplicaState> {
     let changes = report::changes(desired, local, Timestamp(1_000));
     let state = changes.first().map(|change| change.observation.state);
     state.filter(|state| *state != ReplicaState::Running)
 }
 
 #[test]
-fn the_engine_s_health_check_decides_where_there_is_one() {
+fn engine_health_check_takes_precedence() {
     let late = 1_000_000;
     for (health, expect) in [
         (HealthStatus::Starting, ReplicaState::Starting),
@@ -367,7 +377,7 @@ fn the_engine_s_health_check_decides_where_there_is_one() {
 }
 
 #[test]
-fn a_port_that_answers_twice_in_a_row_shortens_the_wait() {
+fn two_successful_port_probes_shorten_the_wait() {
     let one = container("d-web-1", "a", 1);
     let mut probe = ProbeHistory::default();
     for (answered, expect) in [
@@ -383,7 +393,7 @@ fn a_port_that_answers_twice_in_a_row_shortens_the_wait() {
 }
 
 #[test]
-fn a_job_that_ends_well_is_completed_and_any_other_end_is_a_failure() {
+fn only_successful_jobs_count_as_completed() {
     let cluster = node(1);
     let replica = replica(&cluster, "d-web-1");
     let assess = |kind, exit_code| {
@@ -402,7 +412,7 @@ fn a_job_that_ends_well_is_completed_and_any_other_end_is_a_failure() {
 }
 
 #[test]
-fn a_replica_waits_for_what_it_depends_on() {
+fn replica_waits_for_its_dependencies() {
     let mut cluster = Cluster::of(1);
     let mut web = service(1, "a");
     let condition = Condition::ServiceHealthy;
@@ -430,7 +440,7 @@ fn a_replica_waits_for_what_it_depends_on() {
 }
 
 #[test]
-fn regression_a_failed_pull_is_told_and_holds_the_start_until_it_is_due() {
+fn regression_failed_pull_is_reported_and_backs_off() {
     let mut cluster = Cluster::of(1);
     cluster
         .deploy(deployment("d", [("web", service(1, "a"))]))
@@ -452,7 +462,7 @@ fn regression_a_failed_pull_is_told_and_holds_the_start_until_it_is_due() {
 }
 
 #[test]
-fn a_container_asks_the_gateway_of_its_first_network() {
+fn container_uses_its_first_gateway_for_dns() {
     let mut cluster = Cluster::of(1);
     let mut both = service(1, "a");
     both.networks = ["back", "front"]
@@ -480,13 +490,13 @@ fn a_container_asks_the_gateway_of_its_first_network() {
     };
     for (name, expected) in [
         ("both", gateway("back")),
-        // The resolver there forwards to the servers of `dns`.
+        // The gateway's resolver forwards to the servers listed in `dns`.
         ("own", gateway("_default")),
-        // The engine refuses it for a container that has no network of its own.
+        // Docker rejects DNS settings for a container without its own network.
         ("beside", vec![]),
         ("alone", vec![]),
     ] {
-        let of_service = |wanted: &&Desired| wanted.replica.service.as_str() == name;
+        let of_service = |wanted: &&DesiredReplica| wanted.replica.service.as_str() == name;
         let wanted = desired.values().find(of_service).unwrap();
         let request = containers::request(
             &"cluster".into(),

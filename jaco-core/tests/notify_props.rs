@@ -1,4 +1,4 @@
-//! Who is told of incidents: everything that lasts, once at its beginning and once at its end.
+//! Tests notifications: each lasting incident is sent once when it opens and once when it resolves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,32 +10,32 @@ use jaco_core::cluster::incidents::{MAX_RECEIVERS, ReceiverKind, Topic};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
 use jaco_core::id::{DeploymentName, NodeName, ReceiverName, ReplicaId, ServiceName};
-use jaco_core::notify::{BEGINS_AFTER, ENDS_AFTER, Watch, due};
+use jaco_core::notify::{OPEN_AFTER, RESOLVE_AFTER, Watch, due};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::time::Timestamp;
 use jaco_testkit::builders::{Cluster, capacity, deployment, node_report, service};
 use proptest::prelude::*;
 use serde_json::Value;
 
-/// How often the leader looks.
-const LOOK: Duration = Duration::from_secs(2);
+/// The interval between the leader's checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A cluster, its leader, and what its receivers were sent.
+/// A cluster, its leader and the messages sent to its receivers.
 struct World {
     cluster: Cluster,
     watch: Watch,
-    /// By receiver: the bodies that arrived.
+    /// The message bodies that each receiver got.
     sent: BTreeMap<ReceiverName, Vec<Value>>,
-    /// Everything that has ever begun, by number.
+    /// All incidents opened so far, by number.
     incidents: BTreeMap<u64, Topic>,
 }
 
-/// What becomes of a message on its way.
+/// The outcome of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum DeliveryFate {
     Taken,
     Refused,
-    /// It arrives, and the leader is lost before it says so.
+    /// The message arrives, but the leader fails before recording the delivery.
     Unrecorded,
 }
 
@@ -61,15 +61,15 @@ impl World {
         });
     }
 
-    /// One look of the leader, and the messages that follow from it.
-    fn look(&mut self, way: Way) {
-        self.look_after(LOOK, way);
+    /// Runs one check of the leader and delivers the resulting messages.
+    fn check(&mut self, fate: DeliveryFate) {
+        self.check_after(CHECK_INTERVAL, fate);
     }
 
-    fn look_after(&mut self, pause: Duration, way: Way) {
+    fn check_after(&mut self, pause: Duration, fate: DeliveryFate) {
         self.cluster.now = self.cluster.now + pause;
         let now = self.cluster.now;
-        // Something is written all the time.
+        // Simulate the unrelated writes of a live cluster.
         self.cluster.must(Command::Published {
             node: NodeName::new("n1"),
             index: 1,
@@ -80,32 +80,32 @@ impl World {
             voters: (1..=5).collect(),
             ..ConsensusStatus::default()
         };
-        if let Some(news) = self.watch.look(&self.cluster.state, &consensus, now) {
+        if let Some(news) = self.watch.check(&self.cluster.state, &consensus, now) {
             self.cluster.must(news);
         }
         for (id, incident) in &self.cluster.state.notifications.incidents {
             self.incidents.insert(*id, incident.topic.clone());
         }
         for delivery in due(&self.cluster.state, &BTreeSet::new(), now) {
-            if way != Way::Refused {
+            if fate != DeliveryFate::Refused {
                 let body = serde_json::from_str(&delivery.body).unwrap();
                 let sent = self.sent.entry(delivery.receiver.clone());
                 sent.or_default().push(body);
             }
-            match way {
-                Way::Taken => self.cluster.must(delivery.outcome(Ok(()))),
-                Way::Refused => {
-                    let outcome = delivery.outcome(Err("it is silent".to_owned()));
+            match fate {
+                DeliveryFate::Taken => self.cluster.must(delivery.outcome(Ok(()))),
+                DeliveryFate::Refused => {
+                    let outcome = delivery.outcome(Err("timed out".to_owned()));
                     self.cluster.must(outcome);
                 }
-                Way::Unrecorded => self.watch = Watch::default(),
+                DeliveryFate::Unrecorded => self.watch = Watch::default(),
             }
         }
     }
 
     fn pass(&mut self, time: Duration) {
-        for _ in 0..time.as_secs().div_ceil(LOOK.as_secs()) {
-            self.look(Way::Taken);
+        for _ in 0..time.as_secs().div_ceil(CHECK_INTERVAL.as_secs()) {
+            self.check(DeliveryFate::Taken);
         }
     }
 
@@ -130,7 +130,7 @@ impl World {
         self.cluster.must(Command::NodeReport { node, report });
     }
 
-    /// The incidents in the messages that a receiver got.
+    /// Returns the incidents in the messages sent to `receiver`.
     fn rows(&self, receiver: &str) -> Vec<&Value> {
         let sent = self.sent.get(&ReceiverName::new(receiver));
         let sent = sent.into_iter().flatten();
@@ -138,8 +138,8 @@ impl World {
             .collect()
     }
 
-    /// The same as `begun node_lost n2`, ….
-    fn told(&self, receiver: &str) -> Vec<String> {
+    /// Returns the incidents sent to `receiver` as strings such as `begun node_lost n2`.
+    fn notified(&self, receiver: &str) -> Vec<String> {
         let word = |row: &Value, key: &str| row[key].as_str().unwrap_or("").to_owned();
         let rows = self.rows(receiver).into_iter();
         rows.map(|row| {
@@ -154,41 +154,41 @@ impl World {
 enum Step {
     Turn(usize, bool),
     NewLeader,
-    Pass(u64, Way),
+    Pass(u64, DeliveryFate),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let way = prop_oneof![
-        4 => Just(Way::Taken),
-        2 => Just(Way::Refused),
-        1 => Just(Way::Unrecorded),
+    let fate = prop_oneof![
+        4 => Just(DeliveryFate::Taken),
+        2 => Just(DeliveryFate::Refused),
+        1 => Just(DeliveryFate::Unrecorded),
     ];
     let step = prop_oneof![
         4 => (2..=5usize, any::<bool>()).prop_map(|(node, is_up)| Step::Turn(node, is_up)),
         1 => Just(Step::NewLeader),
-        4 => (1..25u64, way).prop_map(|(looks, way)| Step::Pass(looks, way)),
+        4 => (1..25u64, fate).prop_map(|(looks, fate)| Step::Pass(looks, fate)),
     ];
     proptest::collection::vec(step, 1..20)
 }
 
 proptest! {
     #[test]
-    fn every_receiver_learns_of_each_beginning_and_each_end(steps in steps()) {
+    fn every_receiver_is_notified_of_opening_and_resolution(steps in steps()) {
         let mut world = World::new();
         let mut is_repeated = false;
         for step in steps {
             match step {
                 Step::Turn(node, is_up) => world.turn(node, is_up),
                 Step::NewLeader => world.watch = Watch::default(),
-                Step::Pass(looks, way) => {
-                    (0..looks).for_each(|_| world.look(way));
-                    is_repeated |= way == Way::Unrecorded;
+                Step::Pass(looks, fate) => {
+                    (0..looks).for_each(|_| world.check(fate));
+                    is_repeated |= fate == DeliveryFate::Unrecorded;
                 }
             }
         }
         (2..=5).for_each(|node| world.turn(node, true));
         for _ in 0..120 {
-            world.look_after(Duration::from_secs(60), Way::Taken);
+            world.check_after(Duration::from_secs(60), DeliveryFate::Taken);
         }
         prop_assert!(world.cluster.state.notifications.incidents.is_empty());
         for receiver in ["chat", "pager"] {
@@ -201,34 +201,34 @@ proptest! {
                     states.dedup();
                 }
                 let is_own = topic.subject == receiver;
-                let is_whole = match states.as_slice() {
+                let is_complete = match states.as_slice() {
                     [] => is_own,
-                    // It was over before the first message arrived.
+                    // The incident was resolved before the first message arrived.
                     ["over"] | ["begun", "over"] => !is_own,
                     _ => false,
                 };
-                prop_assert!(is_whole, "{} was told of {:?}: {:?}", receiver, topic, states);
+                prop_assert!(is_complete, "{} was notified of {:?}: {:?}", receiver, topic, states);
             }
         }
     }
 
     #[test]
-    fn a_problem_is_an_incident_once_it_has_lasted_and_until_it_stays_away(
+    fn incidents_open_and_resolve_after_their_delays(
         looks in proptest::collection::vec((1..30u32, 1..12u32), 1..8),
     ) {
         let mut world = World::new();
         let (mut begun, mut is_open) = (0, false);
-        // The first look begins to count.
-        let has_lasted = |looks: u32, time| looks > 0 && LOOK * (looks - 1) >= time;
+        // The delay is measured from the first check.
+        let has_lasted = |looks: u32, time| looks > 0 && CHECK_INTERVAL * (looks - 1) >= time;
         for (down, up) in looks {
             world.turn(2, false);
-            (0..down).for_each(|_| world.look(Way::Taken));
-            if !is_open && has_lasted(down, BEGINS_AFTER) {
+            (0..down).for_each(|_| world.check(DeliveryFate::Taken));
+            if !is_open && has_lasted(down, OPEN_AFTER) {
                 (begun, is_open) = (begun + 1, true);
             }
             world.turn(2, true);
-            (0..up).for_each(|_| world.look(Way::Taken));
-            is_open &= !has_lasted(up, ENDS_AFTER);
+            (0..up).for_each(|_| world.check(DeliveryFate::Taken));
+            is_open &= !has_lasted(up, RESOLVE_AFTER);
             let incidents = world.incidents.len();
             let mut known = world.cluster.state.notifications.incidents.values();
             prop_assert_eq!((incidents, known.any(|it| it.over_at.is_none())), (begun, is_open));
@@ -237,52 +237,52 @@ proptest! {
 }
 
 #[test]
-fn a_restart_and_a_change_of_leader_wake_nobody() {
+fn short_outages_open_no_incident() {
     let mut world = World::new();
     for _ in 0..3 {
         world.turn(2, false);
-        world.pass(BEGINS_AFTER - LOOK * 2);
+        world.pass(OPEN_AFTER - CHECK_INTERVAL * 2);
         world.turn(2, true);
-        world.pass(ENDS_AFTER);
+        world.pass(RESOLVE_AFTER);
     }
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     world.turn(2, false);
-    world.pass(BEGINS_AFTER + LOOK);
-    assert_eq!(world.told("chat"), ["begun node_lost n2"]);
-    // One that comes and goes stays one incident.
+    world.pass(OPEN_AFTER + CHECK_INTERVAL);
+    assert_eq!(world.notified("chat"), ["begun node_lost n2"]);
+    // A flapping node remains a single incident.
     for _ in 0..10 {
         world.turn(2, true);
-        world.pass(ENDS_AFTER - LOOK * 2);
+        world.pass(RESOLVE_AFTER - CHECK_INTERVAL * 2);
         world.turn(2, false);
-        world.pass(BEGINS_AFTER);
+        world.pass(OPEN_AFTER);
     }
     world.watch = Watch::default();
-    world.pass(BEGINS_AFTER * 2);
-    assert_eq!(world.told("chat").len(), 1);
+    world.pass(OPEN_AFTER * 2);
+    assert_eq!(world.notified("chat").len(), 1);
 }
 
 #[test]
-fn what_begins_together_makes_one_message_and_who_comes_later_learns_of_it() {
+fn simultaneous_incidents_share_a_message() {
     let mut world = World::new();
     world.turn(2, false);
     world.turn(3, false);
-    world.pass(BEGINS_AFTER + LOOK);
+    world.pass(OPEN_AFTER + CHECK_INTERVAL);
     let messages = &world.sent[&ReceiverName::new("chat")];
     assert_eq!(messages.len(), 1, "{messages:?}");
-    // With two of five lost there is no vote to spare.
-    let told = [
+    // With two of five voters lost, one more failure would break the quorum.
+    let notified = [
         "begun no_spare_vote ",
         "begun node_lost n2",
         "begun node_lost n3",
     ];
-    assert_eq!(world.told("chat"), told);
+    assert_eq!(world.notified("chat"), notified);
     let text = messages[0]["text"].as_str().unwrap();
     assert_eq!(text.lines().count(), 4, "{text}");
 
     world.add("late");
     world.turn(2, true);
-    world.pass(ENDS_AFTER + LOOK);
-    assert_eq!(world.told("late")[..3], told);
+    world.pass(RESOLVE_AFTER + CHECK_INTERVAL);
+    assert_eq!(world.notified("late")[..3], notified);
     world.cluster.must(Command::ReceiverRemove {
         name: ReceiverName::new("late"),
     });
@@ -294,43 +294,49 @@ fn what_begins_together_makes_one_message_and_who_comes_later_learns_of_it() {
 }
 
 #[test]
-fn a_receiver_that_is_silent_is_told_later_and_the_others_learn_of_it() {
+fn failed_delivery_is_retried_and_reported_to_others() {
     let mut world = World::new();
     world.fill_disk("n2", true);
     for _ in 0..30 {
-        world.look(Way::Refused);
+        world.check(DeliveryFate::Refused);
     }
     world.fill_disk("n2", false);
     for _ in 0..30 {
-        world.look(Way::Refused);
+        world.check(DeliveryFate::Refused);
     }
     world.pass(Duration::from_secs(3_600));
-    let about = |told: Vec<String>, word: &str| -> Vec<String> {
-        told.into_iter().filter(|it| it.contains(word)).collect()
+    let about = |notified: Vec<String>, word: &str| -> Vec<String> {
+        notified
+            .into_iter()
+            .filter(|it| it.contains(word))
+            .collect()
     };
-    let told = world.told("chat");
-    assert_eq!(about(told.clone(), "disk"), ["over disk_full n2data_disk"]);
-    let others = about(told, "receiver");
+    let notified = world.notified("chat");
+    assert_eq!(
+        about(notified.clone(), "disk"),
+        ["over disk_full n2data_disk"]
+    );
+    let others = about(notified, "receiver");
     assert!(others.iter().all(|it| it.ends_with("pager")), "{others:?}");
     assert!(!others.is_empty());
 }
 
 #[test]
-fn a_lost_node_clears_nothing_that_it_had() {
+fn losing_a_node_keeps_its_incidents_open() {
     let mut world = World::new();
     world.fill_disk("n2", true);
-    world.pass(BEGINS_AFTER + LOOK);
+    world.pass(OPEN_AFTER + CHECK_INTERVAL);
     world.turn(2, false);
-    world.pass(BEGINS_AFTER * 2);
-    let told = ["begun disk_full n2data_disk", "begun node_lost n2"];
-    assert_eq!(world.told("chat"), told);
+    world.pass(OPEN_AFTER * 2);
+    let notified = ["begun disk_full n2data_disk", "begun node_lost n2"];
+    assert_eq!(world.notified("chat"), notified);
     world.turn(2, true);
-    world.pass(ENDS_AFTER * 2);
-    assert_eq!(world.told("chat")[2..], ["over node_lost n2"]);
+    world.pass(RESOLVE_AFTER * 2);
+    assert_eq!(world.notified("chat")[2..], ["over node_lost n2"]);
 }
 
 #[test]
-fn a_failed_rollout_and_a_replica_that_is_given_up_are_told() {
+fn failed_rollout_and_exhausted_replica_are_notified() {
     let mut world = World::new();
     let spec = |hash| deployment("shop", [("web", service(1, hash))]);
     world.cluster.deploy(spec("1")).unwrap();
@@ -352,14 +358,14 @@ fn a_failed_rollout_and_a_replica_that_is_given_up_are_told() {
     let web = ServiceName::new("web");
     for (status, at) in [
         (RolloutStatus::RolledBack, 1),
-        // Nobody knows yet whether this one works.
+        // The outcome of this rollout is not known yet.
         (RolloutStatus::InProgress, 2),
         (RolloutStatus::Paused, 2),
     ] {
         let held = world.cluster.state.deployments.get_mut(&shop).unwrap();
         let rollouts = &mut Arc::make_mut(held).rollouts;
         rollouts.insert(web.clone(), rollout(status, at));
-        world.pass(BEGINS_AFTER + LOOK * 2);
+        world.pass(OPEN_AFTER + CHECK_INTERVAL * 2);
     }
     let held = world.cluster.state.deployments.get_mut(&shop).unwrap();
     let held = Arc::make_mut(held);
@@ -369,24 +375,24 @@ fn a_failed_rollout_and_a_replica_that_is_given_up_are_told() {
     replica.observed.state = ReplicaState::Failed;
     replica.restarts.consecutive = 3;
     replica.fled_from = Some(NodeName::new("n5"));
-    world.pass(BEGINS_AFTER + LOOK * 2);
-    let told = [
+    world.pass(OPEN_AFTER + CHECK_INTERVAL * 2);
+    let notified = [
         "begun rollout_failed shop",
         "over rollout_failed shop",
         "begun rollout_failed shop",
         "over rollout_failed shop",
         "begun replica_given_up shop/web",
     ];
-    assert_eq!(world.told("chat"), told);
+    assert_eq!(world.notified("chat"), notified);
     let text = world.sent[&ReceiverName::new("chat")].last().unwrap()["text"].to_string();
     assert!(
-        text.contains("shop-web-1: given up after 3 restarts"),
+        text.contains("shop-web-1: gave up after 3 restarts"),
         "{text}"
     );
 }
 
 #[test]
-fn there_are_only_so_many_receivers() {
+fn receiver_count_is_limited() {
     let mut cluster = Cluster::of(1);
     let set = |number| Command::ReceiverSet {
         name: ReceiverName::new(format!("r{number}")),

@@ -1,4 +1,5 @@
-//! One-off containers of a service: placed once, counted nowhere, and gone with their caller.
+//! Tests one-off containers: they are placed once, do not count as replicas, and end with their
+//! caller.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{DeploymentSpec, Placement, ServiceKind, VolumeSpec};
 use jaco_core::node::{containers, gates, workloads::Workloads};
 use jaco_core::view::one_off::has_started;
-use jaco_core::view::status::{progress, status, verdict};
+use jaco_core::view::status::{progress, status, wait_outcome};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -65,7 +66,7 @@ fn deployed(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments[&name()]
 }
 
-/// Replicas of the services themselves.
+/// Returns the IDs of all replicas that are not one-offs.
 fn lasting(cluster: &Cluster) -> BTreeSet<ReplicaId> {
     let replicas = cluster.state.replicas();
     let lasting = replicas.filter(|replica| !replica.service.is_one_off());
@@ -73,7 +74,7 @@ fn lasting(cluster: &Cluster) -> BTreeSet<ReplicaId> {
 }
 
 #[test]
-fn a_one_off_runs_beside_its_service_and_leaves_nothing() {
+fn one_off_runs_next_to_its_service_and_is_cleaned_up() {
     let mut cluster = Cluster::of(3);
     cluster.deploy(shop(2, "1")).unwrap();
     cluster.settle();
@@ -85,7 +86,11 @@ fn a_one_off_runs_beside_its_service_and_leaves_nothing() {
     cluster.settle();
     assert!(has_started(&cluster.state, &name(), &id).unwrap());
     let home = |id: &str| found(&cluster, &ReplicaId::new(id)).node.clone();
-    assert_eq!(home("shop-db-run1"), home("shop-db-1"), "it has the data");
+    assert_eq!(
+        home("shop-db-run1"),
+        home("shop-db-1"),
+        "the one-off must run where the data is"
+    );
     assert_eq!(lasting(&cluster), before);
 
     let wanted = containers::desired(&cluster.state, &home("shop-db-run1"));
@@ -104,7 +109,7 @@ fn a_one_off_runs_beside_its_service_and_leaves_nothing() {
 }
 
 #[test]
-fn a_failed_one_off_does_not_count_against_its_deployment() {
+fn failed_one_off_does_not_degrade_its_deployment() {
     let mut cluster = Cluster::of(2);
     cluster.deploy(shop(1, "1")).unwrap();
     cluster.settle();
@@ -118,11 +123,14 @@ fn a_failed_one_off_does_not_count_against_its_deployment() {
     let seen = status(&cluster.state, Some(&name()), None).unwrap();
     let row = seen.replicas.iter().find(|row| row.id == id).unwrap();
     assert!(row.one_off && row.service.as_str() == "web");
-    assert!(row.code.is_none(), "nobody tries it again: {row:?}");
-    assert_eq!(verdict(&seen), jaco_core::view::status::WaitOutcome::Steady);
+    assert!(row.code.is_none(), "a one-off is never retried: {row:?}");
+    assert_eq!(
+        wait_outcome(&seen),
+        jaco_core::view::status::WaitOutcome::Steady
+    );
     let progress = progress(&cluster.state, deployed(&cluster));
     assert!(progress.iter().all(|service| service.failed == 0));
-    // Nobody says that it is over: it goes by itself, and is not started again.
+    // If the caller never ends the one-off, it expires and is not restarted.
     assert!(!cluster.schedule());
     cluster.now = cluster.now + Duration::from_secs(601);
     assert!(cluster.schedule());
@@ -132,7 +140,7 @@ fn a_failed_one_off_does_not_count_against_its_deployment() {
 }
 
 #[test]
-fn a_one_off_waits_for_no_service_and_publishes_nothing() {
+fn one_off_ignores_dependencies_and_publishes_no_ports() {
     let mut web = service(3, "1");
     web.placement = Placement::Global;
     web.max_replicas_per_node = Some(1);
@@ -150,7 +158,7 @@ fn a_one_off_waits_for_no_service_and_publishes_nothing() {
 }
 
 #[test]
-fn one_that_no_node_takes_says_why() {
+fn unplaceable_one_off_reports_the_reason() {
     let mut cluster = Cluster::of(1);
     let mut spec = shop(1, "1");
     let web = spec.services.get_mut(&ServiceName::new("web")).unwrap();
@@ -168,7 +176,7 @@ fn one_that_no_node_takes_says_why() {
     assert_eq!(gone.code, ErrorCode::ReplicaNotFound);
 }
 
-/// Applies a command as the holder of a token with these rights.
+/// Applies a command with a token that has `rights`.
 fn attempt(cluster: &mut Cluster, rights: Rights, command: Command) -> Result<Outcome, Error> {
     let hash = format!("token-{}", cluster.state.index);
     cluster.must(Command::TokenIssue {
@@ -188,7 +196,7 @@ fn attempt(cluster: &mut Cluster, rights: Rights, command: Command) -> Result<Ou
 }
 
 #[test]
-fn whoever_may_not_deploy_a_service_may_not_run_it() {
+fn run_requires_the_rights_to_deploy_the_service() {
     let mut cluster = Cluster::of(1);
     let mut spec = shop(1, "1");
     let web = spec.services.get_mut(&ServiceName::new("web")).unwrap();
@@ -201,7 +209,7 @@ fn whoever_may_not_deploy_a_service_may_not_run_it() {
         assert_eq!(refused.code, ErrorCode::PermissionDenied, "{refused}");
     }
     attempt(&mut cluster, deploys(), run("db")).unwrap();
-    // Who is in a container that somebody else began can do all that it can.
+    // Entering a one-off that another caller started grants all of its privileges.
     attempt(&mut cluster, Rights::every(), run("web")).unwrap();
     cluster.settle();
     let inside = Command::Exec {
@@ -213,7 +221,7 @@ fn whoever_may_not_deploy_a_service_may_not_run_it() {
     assert_eq!(refused.code, ErrorCode::PermissionDenied, "{refused}");
 }
 
-/// One thing that happens while there are one-off containers.
+/// An event that occurs while one-off containers exist.
 #[derive(Clone, Debug)]
 enum Event {
     Begin { service: bool, node: u8 },
@@ -236,10 +244,10 @@ fn event() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// Whatever else happens: none is placed twice, services have what they would have without
-    /// them, and nothing is left once all are over.
+    /// Checks that no one-off is placed twice, that services are unaffected, and that nothing
+    /// remains after all one-offs have ended.
     #[test]
-    fn one_offs_come_and_go_without_a_trace(events in prop::collection::vec(event(), 1..24)) {
+    fn one_offs_do_not_affect_services(events in prop::collection::vec(event(), 1..24)) {
         let mut cluster = Cluster::of(3);
         cluster.deploy(shop(2, "0")).unwrap();
         let (mut wanted, mut ids) = (2, Vec::new());

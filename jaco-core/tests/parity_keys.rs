@@ -1,5 +1,5 @@
-//! Every honoured compose key is in a file of `benches/parity`, or on the list of those that
-//! cannot be compared with docker-compose.
+//! Tests that every honoured compose key either appears in `benches/parity` or is listed as not
+//! comparable with docker-compose.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,11 +11,13 @@ use jaco_core::manifest::classify::honoured_keys;
 use crate::support::{JACO, Project};
 
 #[test]
-fn every_honoured_key_is_compared_or_on_the_list() {
+fn every_honoured_key_is_compared_or_listed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut seen = BTreeSet::new();
-    for topic in fs::read_dir(root.join("benches/parity")).unwrap() {
-        let file = topic.unwrap().path().join("compose.yaml");
+    let entries = fs::read_dir(root.join("benches/parity")).unwrap();
+    let entries = entries.map(|entry| entry.unwrap().path());
+    for topic in entries.filter(|path| path.is_dir()) {
+        let file = topic.join("compose.yaml");
         let resolved = Project::default().resolve(JACO, &fs::read_to_string(&file).unwrap());
         assert!(!resolved.keys.is_empty(), "{}", file.display());
         for used in resolved.keys {
@@ -27,7 +29,7 @@ fn every_honoured_key_is_compared_or_on_the_list() {
             });
         }
     }
-    let page = fs::read_to_string(root.join("docs/reference/parity.md")).unwrap();
+    let page = fs::read_to_string(root.join("benches/parity/allowed.md")).unwrap();
     for key in honoured_keys() {
         let listed = page.contains(&format!("\n| `{key}` |"));
         assert!(seen.contains(&key) != listed, "{key}: listed {listed}");

@@ -1,4 +1,4 @@
-//! Placement: who is chosen, who is refused and why.
+//! Tests placement: which nodes are chosen, which are rejected, and why.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ fn replicas<'a>(cluster: &'a Cluster, service: &'a str) -> impl Iterator<Item = 
     all.filter(move |replica| replica.service.as_str() == service)
 }
 
-/// Replicas of `web` per node, for all nodes.
+/// Returns the number of `web` replicas on each node, including empty nodes.
 fn counts(cluster: &Cluster) -> BTreeMap<&str, usize> {
     let mut counts: BTreeMap<&str, usize> = cluster
         .state
@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn spread_keeps_the_counts_within_one(nodes in 1..9usize, first in 0..30u32, more in 0..30u32) {
+    fn spread_keeps_counts_within_one(nodes in 1..9usize, first in 0..30u32, more in 0..30u32) {
         let mut cluster = Cluster::of(nodes);
         web(&mut cluster, service(first, "a"));
         web(&mut cluster, service(first + more, "a"));
@@ -72,7 +72,7 @@ proptest! {
     }
 
     #[test]
-    fn few_and_many_replicas_are_placed_alike(
+    fn small_and_large_batches_place_identically(
         nodes in 1..30usize,
         before in 0..40u32,
         pack in any::<bool>(),
@@ -132,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn no_node_holds_more_than_its_share(nodes in 1..5usize, count in 0..20u32, max in 1..4u32) {
+    fn max_replicas_per_node_is_respected(nodes in 1..5usize, count in 0..20u32, max in 1..4u32) {
         let mut cluster = Cluster::of(nodes);
         let spec = with(count, |spec| spec.max_replicas_per_node = Some(max));
         web(&mut cluster, spec);
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn equal_states_give_equal_plans(nodes in 1..6usize, count in 0..20u32) {
+    fn planning_is_deterministic(nodes in 1..6usize, count in 0..20u32) {
         let mut cluster = Cluster::of(nodes);
         cluster.deploy(deployment("d", [("web", service(count, "a"))])).unwrap();
         let text = serde_json::to_string(&cluster.state).unwrap();
@@ -152,7 +152,7 @@ proptest! {
 }
 
 #[test]
-fn a_node_that_comes_up_again_or_lost_its_isolation_keeps_what_runs_and_gets_nothing_new() {
+fn unready_node_keeps_replicas_but_gets_no_new_ones() {
     for isolation in [
         Isolation::Pending,
         Isolation::Unavailable {
@@ -195,7 +195,7 @@ fn pack_fills_one_node_before_the_next() {
 }
 
 #[test]
-fn hosts_are_taken_all_or_none() {
+fn pinned_hosts_are_placed_all_or_nothing() {
     let mut cluster = Cluster::of(3);
     lose(&mut cluster, "n3");
     let hosts = || Placement::Hosts(vec!["n2".into(), "n3".into()]);
@@ -215,7 +215,7 @@ fn hosts_are_taken_all_or_none() {
 }
 
 #[test]
-fn nothing_is_told_of_free_hosts_that_the_next_plan_will_take() {
+fn no_pending_reason_for_hosts_about_to_be_used() {
     let mut cluster = Cluster::of(3);
     let hosts = Placement::Hosts(vec!["n2".into(), "n3".into()]);
     let pinned = with(2, |spec| spec.placement = hosts.clone());
@@ -227,7 +227,7 @@ fn nothing_is_told_of_free_hosts_that_the_next_plan_will_take() {
 }
 
 #[test]
-fn global_puts_one_on_every_ready_node_and_names_it_after_the_host() {
+fn global_places_one_named_replica_per_ready_node() {
     let mut cluster = Cluster::of(3);
     lose(&mut cluster, "n2");
     web(
@@ -243,7 +243,7 @@ fn global_puts_one_on_every_ready_node_and_names_it_after_the_host() {
 }
 
 #[test]
-fn labels_that_the_operator_sets_win_and_move_what_they_no_longer_suit() {
+fn operator_labels_take_precedence_and_move_replicas() {
     let label = |cluster: &mut Cluster, node: &str, set: &[(&str, &str)], remove: &[&str]| {
         let pairs = set
             .iter()
@@ -281,7 +281,7 @@ fn labels_that_the_operator_sets_win_and_move_what_they_no_longer_suit() {
     cluster.settle();
     assert_eq!(held(&cluster), [0, 2, 0]);
 
-    // What the configuration says can be called otherwise, and then be called that again.
+    // A label from the configuration can be overridden, and returns when the override is removed.
     let name = |cluster: &Cluster| cluster.state.nodes["n1"].label("name").unwrap().to_owned();
     label(&mut cluster, "n1", &[("name", "first")], &[]).unwrap();
     assert_eq!(name(&cluster), "first");
@@ -293,23 +293,23 @@ fn labels_that_the_operator_sets_win_and_move_what_they_no_longer_suit() {
         label(&mut cluster, "n1", &[(odd, "x")], &[]).unwrap_err();
     }
     label(&mut cluster, "n9", &[], &[]).unwrap_err();
-    // Each change is one event, and no change is none.
+    // Each change is audited once; a no-op is not audited.
     label(&mut cluster, "n1", &[("zone", "south")], &[]).unwrap();
     let events = cluster.state.audit.iter();
     let events = events.filter(|event| event.kind == EventType::NodeLabel);
-    let told: Vec<&str> = events.map(|event| &*event.payload["labels"]).collect();
+    let reported: Vec<&str> = events.map(|event| &*event.payload["labels"]).collect();
     let words = [
         "zone=north",
         "zone=north",
         "zone=south",
         "disk=ssd zone=north",
     ];
-    assert_eq!(told[..4], words);
-    assert_eq!(told[4..], ["disk- zone-", "name=first", "name-"]);
+    assert_eq!(reported[..4], words);
+    assert_eq!(reported[4..], ["disk- zone-", "name=first", "name-"]);
 }
 
 #[test]
-fn constraints_choose_and_exclude_and_say_why() {
+fn constraints_filter_nodes_and_report_the_reason() {
     let constraint = |attribute, equal, value: &str| Constraint {
         attribute,
         equal,
@@ -340,7 +340,7 @@ fn constraints_choose_and_exclude_and_say_why() {
 }
 
 #[test]
-fn a_new_node_moves_nothing_while_the_spread_is_within_one() {
+fn new_node_causes_no_move_when_spread_is_even() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(2, "a"));
     cluster.settle();
@@ -353,7 +353,7 @@ fn a_new_node_moves_nothing_while_the_spread_is_within_one() {
 }
 
 #[test]
-fn a_service_that_shares_a_network_follows_its_peer() {
+fn sidecar_follows_its_network_peer() {
     let mut cluster = Cluster::of(4);
     let sidecar = with(2, |spec| {
         spec.network_mode = NetworkMode::Service("web".into());
@@ -368,7 +368,7 @@ fn a_service_that_shares_a_network_follows_its_peer() {
     };
     assert_eq!(replicas(&cluster, "side").count(), 2);
     assert!(beside(&cluster));
-    // The peer is replaced, and may come back on another node.
+    // The peer's replacement may be placed on another node.
     for hash in ["b", "c", "d"] {
         cluster.deploy(both(hash)).unwrap();
         cluster.settle();
@@ -377,7 +377,7 @@ fn a_service_that_shares_a_network_follows_its_peer() {
 }
 
 #[test]
-fn replicas_spread_over_the_values_of_a_label_first() {
+fn replicas_spread_over_label_values_first() {
     let mut cluster = Cluster::of(4);
     for (node, zone) in [("n1", "a"), ("n2", "b"), ("n3", "b"), ("n4", "b")] {
         cluster.must(Command::NodeLabel {

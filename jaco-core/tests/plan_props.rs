@@ -1,4 +1,5 @@
-//! `plan`: repeatable, one step at a time, and never away from the data.
+//! Tests that `plan` is idempotent, proceeds in small steps and never separates a replica from its
+//! data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use jaco_core::scheduler::{floor, plan, restart};
 use jaco_testkit::builders::{Cluster, capacity, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
-/// One thing that happens to a cluster of four nodes and two deployments.
+/// An event in a cluster with four nodes and two deployments.
 #[derive(Clone, Debug)]
 enum Act {
     Deploy(u8, Kind, u32, u8),
@@ -102,7 +103,7 @@ fn node(number: u8) -> NodeName {
     NodeName::new(format!("n{number}"))
 }
 
-/// Loses a node, or has it back with nothing old on it.
+/// Marks a node as lost, or brings it back without stale containers.
 fn condition(cluster: &mut Cluster, node: NodeName, condition: NodeCondition) {
     let name = node.clone();
     cluster.must(Command::NodeCondition { node, condition });
@@ -116,7 +117,7 @@ fn report(cluster: &mut Cluster, replica: &Replica, state: ReplicaState) {
     cluster.must(Command::Observe { node, observations });
 }
 
-/// Only a job completes.
+/// Returns `state` adjusted so that only jobs can complete.
 fn possible(cluster: &Cluster, replica: &Replica, state: ReplicaState) -> ReplicaState {
     let deployment = &cluster.state.deployments[&replica.deployment];
     let kind = deployment.service_of(replica).map(|service| service.kind);
@@ -158,8 +159,8 @@ fn replicas_of<'a>(state: &'a ClusterState, name: &str, service: &str) -> Vec<&'
     replicas.filter(|r| r.service == service).collect()
 }
 
-/// What serves never falls under the number wanted but the one that is being replaced.
-fn check_floor(state: &ClusterState, steps: &[Step]) {
+/// Asserts that at most one desired replica, the one being replaced, is out of service.
+fn check_minimum(state: &ClusterState, steps: &[Step]) {
     let mut outgoing: BTreeMap<_, Vec<&Replica>> = BTreeMap::new();
     for step in steps {
         if let Step::Stop {
@@ -193,12 +194,12 @@ fn check_floor(state: &ClusterState, steps: &[Step]) {
         let serving = deployment.replicas_of(service).filter(stays).count();
         assert!(
             deployment.deleting || !taken || serving >= floor,
-            "{service} of {name} falls to {serving} of {floor}"
+            "{service} of {name} drops to {serving} of {floor}"
         );
     }
 }
 
-/// Where the data of a stateful service is: the nodes of the replicas that it has had.
+/// Asserts that a stateful service stays on the nodes where its replicas have run.
 fn check_data(before: &ClusterState, after: &ClusterState) {
     for (name, deployment) in &after.deployments {
         let Some(was) = before.deployments.get(name) else {
@@ -224,7 +225,7 @@ fn check_data(before: &ClusterState, after: &ClusterState) {
             assert_eq!(
                 nodes(was),
                 nodes(deployment),
-                "{name}/{service} left its data"
+                "{name}/{service} moved away from its data"
             );
         }
     }
@@ -234,7 +235,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn an_applied_plan_leaves_nothing_to_plan(acts in acts()) {
+    fn planning_is_idempotent(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             perform(&mut cluster, act);
@@ -245,12 +246,12 @@ proptest! {
             let steps = plan(&tried.state, tried.now);
             tried.schedule();
             if steps.iter().any(ended) {
-                // What ends a rollout opens the way for the next plan.
+                // Finishing a rollout can unblock the next plan.
                 continue;
             }
             let mut again = plan(&tried.state, tried.now);
             if !steps.is_empty() && matches!(again.first(), Some(Step::Move { .. })) {
-                // Whatever brought rest allows one move.
+                // Reaching a steady state allows one rebalancing move.
                 tried.schedule();
                 again = plan(&tried.state, tried.now);
             }
@@ -259,12 +260,12 @@ proptest! {
     }
 
     #[test]
-    fn what_serves_stays_above_the_floor(acts in acts()) {
+    fn serving_replicas_stay_above_the_minimum(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             let steps = plan(&cluster.state, cluster.now);
-            check_floor(&cluster.state, &steps);
-            // The check beside the planner agrees.
+            check_minimum(&cluster.state, &steps);
+            // The independent guard must accept the plan.
             let passed = floor::guard(&cluster.state, steps.clone(), cluster.now);
             prop_assert_eq!(passed, steps);
             perform(&mut cluster, act);
@@ -272,7 +273,7 @@ proptest! {
     }
 
     #[test]
-    fn a_stateful_replica_stays_with_its_data(acts in acts()) {
+    fn stateful_replica_stays_with_its_data(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             let before = cluster.state.clone();
@@ -283,7 +284,7 @@ proptest! {
     }
 
     #[test]
-    fn every_cluster_settles_once_its_nodes_obey(acts in acts()) {
+    fn plan_converges(acts in acts()) {
         let mut cluster = Cluster::of(4);
         for act in &acts {
             perform(&mut cluster, act);
@@ -295,10 +296,10 @@ proptest! {
         cluster.obey();
         cluster.settle();
         for (name, deployment) in &cluster.state.deployments {
-            prop_assert!(!deployment.deleting, "{name} is not finished");
+            prop_assert!(!deployment.deleting, "{name} is still being deleted");
             let spec = deployment.spec();
             for replica in deployment.replicas.values() {
-                // A rollout that failed and paused waits for the next apply.
+                // A paused rollout waits for the next apply.
                 let rollout = deployment.rollouts.get(&replica.service);
                 if rollout.is_some_and(|rollout| rollout.status == RolloutStatus::Paused) {
                     continue;
@@ -324,7 +325,7 @@ fn hashes(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_service_that_left_the_spec_is_stopped_and_a_delete_finishes() {
+fn removed_service_is_stopped_and_deletion_finishes() {
     let mut cluster = Cluster::of(2);
     let both = [("web", service(2, "a")), ("old", service(2, "b"))];
     cluster.deploy(deployment("d", both)).unwrap();
@@ -340,7 +341,7 @@ fn a_service_that_left_the_spec_is_stopped_and_a_delete_finishes() {
 }
 
 #[test]
-fn what_a_lost_node_held_is_replaced_and_forgotten() {
+fn replicas_of_a_lost_node_are_replaced() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, service(6, "a"));
     cluster.settle();
@@ -352,7 +353,7 @@ fn what_a_lost_node_held_is_replaced_and_forgotten() {
 }
 
 #[test]
-fn regression_a_daemon_that_starts_again_keeps_what_runs() {
+fn regression_daemon_restart_keeps_running_replicas() {
     for isolation in [Isolation::Pending, Isolation::Verified] {
         let mut cluster = Cluster::of(3);
         web(&mut cluster, service(6, "a"));
@@ -366,14 +367,17 @@ fn regression_a_daemon_that_starts_again_keeps_what_runs() {
 }
 
 #[test]
-fn a_stateful_replica_waits_for_its_node_and_is_updated_there() {
+fn stateful_replica_waits_for_its_node_to_update() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, stateful(1, "a"));
     cluster.settle();
     let home = replicas_of(&cluster.state, "d", "web")[0].node.clone();
     condition(&mut cluster, home.clone(), NodeCondition::Unreachable);
     web(&mut cluster, stateful(1, "b"));
-    assert!(!cluster.schedule(), "nothing may be placed elsewhere");
+    assert!(
+        !cluster.schedule(),
+        "the replica must not be placed elsewhere"
+    );
     condition(&mut cluster, home.clone(), NodeCondition::Reachable);
     cluster.settle();
     assert_eq!(hashes(&cluster), ["b"]);
@@ -381,7 +385,7 @@ fn a_stateful_replica_waits_for_its_node_and_is_updated_there() {
 }
 
 #[test]
-fn a_stateful_update_waits_when_its_node_goes_halfway() {
+fn stateful_update_waits_if_its_node_is_lost_midway() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, stateful(1, "a"));
     cluster.settle();
@@ -397,7 +401,7 @@ fn a_stateful_update_waits_when_its_node_goes_halfway() {
 }
 
 #[test]
-fn a_completed_job_is_not_run_again_because_its_node_is_lost() {
+fn completed_job_is_not_rerun_after_node_loss() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, of_kind(Kind::Job, 1, "a"));
     cluster.schedule();
@@ -408,7 +412,7 @@ fn a_completed_job_is_not_run_again_because_its_node_is_lost() {
 }
 
 #[test]
-fn restarts_come_at_once_then_wait_and_end_with_the_budget() {
+fn restarts_back_off_until_the_budget_is_exhausted() {
     let mut cluster = Cluster::of(1);
     web(&mut cluster, service(1, "a"));
     cluster.schedule();
@@ -426,13 +430,13 @@ fn restarts_come_at_once_then_wait_and_end_with_the_budget() {
     let replica = replicas_of(&cluster.state, "d", "web")[0].clone();
     report(&mut cluster, &replica, ReplicaState::Failed);
     cluster.now = cluster.now + Duration::from_secs(3_600);
-    assert!(!cluster.schedule(), "the budget is spent");
+    assert!(!cluster.schedule(), "the restart budget is exhausted");
     web(&mut cluster, service(2, "a"));
-    assert!(cluster.schedule(), "an apply starts the count anew");
+    assert!(cluster.schedule(), "an apply resets the restart count");
 }
 
 #[test]
-fn regression_a_global_service_leaves_a_node_that_no_longer_suits_it() {
+fn regression_global_service_leaves_ineligible_node() {
     let mut cluster = Cluster::of(3);
     let mut agent = of_kind(Kind::Global, 0, "a");
     web(&mut cluster, agent.clone());
@@ -452,7 +456,7 @@ fn regression_a_global_service_leaves_a_node_that_no_longer_suits_it() {
 }
 
 #[test]
-fn regression_a_service_that_became_global_has_one_replica_a_node() {
+fn regression_switch_to_global_leaves_one_replica_per_node() {
     let mut cluster = Cluster::of(2);
     condition(&mut cluster, node(2), NodeCondition::Unreachable);
     web(&mut cluster, service(2, "a"));
@@ -466,7 +470,7 @@ fn regression_a_service_that_became_global_has_one_replica_a_node() {
 }
 
 #[test]
-fn regression_a_full_network_is_not_planned_into_for_ever() {
+fn regression_full_network_stops_planning() {
     let mut cluster = Cluster::of(2);
     let full = u32::try_from(ADDRESSES_PER_NETWORK).unwrap();
     web(&mut cluster, service(full, "a"));
@@ -475,7 +479,7 @@ fn regression_a_full_network_is_not_planned_into_for_ever() {
     cluster.schedule();
     assert!(
         !cluster.schedule(),
-        "addresses rest, so there is nothing to do"
+        "freed addresses are in quarantine, so nothing can be planned"
     );
     cluster.now = cluster.now + ADDRESS_COOLDOWN;
     cluster.settle();
@@ -483,7 +487,7 @@ fn regression_a_full_network_is_not_planned_into_for_ever() {
 }
 
 #[test]
-fn room_that_a_stopped_replica_leaves_is_used_in_the_same_plan() {
+fn freed_capacity_is_reused_in_the_same_plan() {
     let mut cluster = Cluster::of(1);
     let mut whole = service(1, "a");
     whole.reservations = Resources {

@@ -1,4 +1,4 @@
-//! Ports of hosts: those of members are nobody's to publish, and one that cannot open is told.
+//! Tests host ports: the ports of members are reserved, and failures to listen are reported.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ fn publishing(host: u16) -> DeploymentSpec {
     deployment("shop", [("store", store)])
 }
 
-/// As somebody at a host's own socket.
+/// Applies `spec` as a caller on the local socket.
 fn applied(cluster: &mut Cluster, spec: DeploymentSpec) -> Applied {
     let author = Author::Local {
         node: "n1".into(),
@@ -55,7 +55,7 @@ fn reported(cluster: &mut Cluster, name: &str, change: impl FnOnce(&mut NodeRepo
 }
 
 #[test]
-fn the_ports_of_every_member_are_reserved() {
+fn member_ports_are_reserved() {
     let mut cluster = Cluster::of(2);
     reported(&mut cluster, "n2", |report| {
         report.metrics_port = Some(9_200);
@@ -68,7 +68,7 @@ fn the_ports_of_every_member_are_reserved() {
 }
 
 #[test]
-fn a_route_to_the_hosts_network_needs_a_port_that_no_node_opens() {
+fn host_network_route_requires_an_unused_port() {
     let mut cluster = Cluster::of(2);
     applied(&mut cluster, publishing(6_000)).unwrap();
     let routed = |name: &str, port| {
@@ -97,7 +97,7 @@ fn a_route_to_the_hosts_network_needs_a_port_that_no_node_opens() {
     applied(&mut cluster, routed("lights", 6_001)).unwrap();
     let refused = applied(&mut cluster, routed("heating", 6_001)).unwrap_err();
     assert_eq!(refused.code, ErrorCode::PortConflict, "{refused}");
-    // On different nodes, each has its own.
+    // Services on different nodes can use the same port.
     for (name, node) in [("lights", "n1"), ("heating", "n2")] {
         let mut apart = routed(name, 6_001);
         let agent = apart.services.get_mut(&ServiceName::new("agent")).unwrap();
@@ -122,7 +122,7 @@ fn a_route_to_the_hosts_network_needs_a_port_that_no_node_opens() {
 }
 
 #[test]
-fn what_a_node_of_an_earlier_version_reported_is_read() {
+fn reports_from_older_nodes_are_accepted() {
     let report = node_report("n1", capacity());
     let mut stored = serde_json::to_value(&report).unwrap();
     for newer in ["addresses", "metrics_port", "closed"] {
@@ -133,7 +133,7 @@ fn what_a_node_of_an_earlier_version_reported_is_read() {
 }
 
 #[test]
-fn a_port_that_a_node_cannot_open_is_shown_with_its_route() {
+fn listen_failure_is_shown_with_its_route() {
     let mut cluster = Cluster::of(2);
     cluster.deploy(publishing(6_000)).unwrap();
     cluster.settle();
@@ -146,9 +146,9 @@ fn a_port_that_a_node_cannot_open_is_shown_with_its_route() {
         let why = "Address already in use".to_owned();
         report.closed.insert("0.0.0.0:6000".to_owned(), why);
     });
-    let told = note(&cluster, "6000").unwrap().unwrap();
+    let shown = note(&cluster, "6000").unwrap().unwrap();
     assert_eq!(
-        told,
+        shown,
         "n2 cannot listen on 0.0.0.0:6000: Address already in use"
     );
     let unknown = note(&cluster, "6001").unwrap_err();
@@ -156,7 +156,7 @@ fn a_port_that_a_node_cannot_open_is_shown_with_its_route() {
 }
 
 #[test]
-fn the_ingress_knows_the_hosts_that_containers_come_from() {
+fn ingress_maps_container_addresses_to_their_hosts() {
     let mut cluster = Cluster::of(2);
     reported(&mut cluster, "n2", |report| {
         report.addresses = ["10.0.0.2", "192.168.7.2"]

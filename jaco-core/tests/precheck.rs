@@ -1,4 +1,4 @@
-//! Commands that are refused before they are written: what they would lose or miss is named.
+//! Tests the checks that reject a command before it is written to the log.
 
 use jaco_core::access::{Caller, Rights, Role};
 use jaco_core::cluster::Command;
@@ -34,7 +34,7 @@ fn remove(node: &str, force: bool) -> Command {
 }
 
 #[test]
-fn regression_a_node_does_not_leave_with_the_only_data_of_a_service_without_replicas() {
+fn regression_node_with_the_only_copy_cannot_be_removed() {
     let mut cluster = Cluster::of(3);
     fill(&mut cluster, "n2");
     let caller = operator();
@@ -43,15 +43,15 @@ fn regression_a_node_does_not_leave_with_the_only_data_of_a_service_without_repl
     assert_eq!(error.details["volumes"], "shop/db");
     assert_eq!(check(&cluster.state, &caller, &remove("n1", false)), Ok(()));
     assert_eq!(check(&cluster.state, &caller, &remove("n2", true)), Ok(()));
-    // A newer copy takes over.
+    // A newer copy supersedes the old one.
     fill(&mut cluster, "n3");
     assert_eq!(check(&cluster.state, &caller, &remove("n2", false)), Ok(()));
     assert!(check(&cluster.state, &caller, &remove("n3", false)).is_err());
 }
 
-/// While replicas run, `apply` refuses and names them.
+/// While replicas are running, `apply` itself rejects the removal and lists them.
 #[test]
-fn the_data_of_a_service_holds_its_node_also_when_it_is_scaled_to_0() {
+fn data_blocks_node_removal_when_scaled_to_zero() {
     let mut cluster = Cluster::of(2);
     let mut db = service(1, "a");
     db.container.mounts.push(data_mount());
@@ -76,7 +76,7 @@ fn the_data_of_a_service_holds_its_node_also_when_it_is_scaled_to_0() {
 }
 
 #[test]
-fn a_login_for_a_part_of_a_registry_is_not_taken_for_one_that_is_gone() {
+fn logout_of_unknown_registry_path_is_rejected() {
     let mut cluster = Cluster::of(1);
     let name = |text| RegistryName::parse(text).unwrap();
     let log_out = |text| Command::RegistryLogout {
@@ -96,7 +96,7 @@ fn a_login_for_a_part_of_a_registry_is_not_taken_for_one_that_is_gone() {
 }
 
 #[test]
-fn a_receiver_that_does_not_exist_cannot_be_removed_but_a_repeated_removal_succeeds() {
+fn unknown_receiver_removal_fails_unless_repeated() {
     let mut cluster = Cluster::of(1);
     let caller = Caller {
         write_id: Some("a1".to_owned().into()),
@@ -108,7 +108,7 @@ fn a_receiver_that_does_not_exist_cannot_be_removed_but_a_repeated_removal_succe
     assert!(error.message.contains("jaco notify list"), "{error}");
     cluster.must(command.clone());
     assert_eq!(check(&cluster.state, &caller, &command), Ok(()));
-    // Who has no right to it learns nothing.
+    // An unauthorised caller learns nothing about receivers.
     let reader = Caller {
         rights: Rights::of(Role::Read),
         ..operator()

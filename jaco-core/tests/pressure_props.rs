@@ -1,4 +1,5 @@
-//! Rebalancing under pressure: every gate by itself, and peace where nothing is to be gained.
+//! Tests rebalancing under resource pressure: each condition for a move, and that no useless move
+//! happens.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +25,8 @@ fn cpu(cpu_millis: u64) -> Resources {
     }
 }
 
-/// Four services of one replica, all on `n1`, placed ten minutes ago; then two empty nodes.
+/// Creates a cluster with four single-replica services placed on `n1` ten minutes ago, and two
+/// empty nodes.
 fn crowded(make: impl Fn() -> ServiceSpec) -> Cluster {
     let mut cluster = Cluster::of(1);
     let services = ["a", "b", "c", "d"].map(|name| (name, make()));
@@ -43,7 +45,7 @@ fn plain() -> ServiceSpec {
     service(1, "h")
 }
 
-/// What each node uses, and each replica, in every cycle.
+/// The usage that nodes and replicas report in every cycle.
 #[derive(Clone)]
 struct Load {
     nodes: BTreeMap<&'static str, Resources>,
@@ -51,7 +53,7 @@ struct Load {
     cycle: Duration,
 }
 
-/// `n1` at 0.95, of which each replica is 0.25; `n2` at 0.05 and `n3` at 0.1.
+/// Returns a load with `n1` at 0.95 (0.25 per replica), `n2` at 0.05 and `n3` at 0.1.
 fn hot() -> Load {
     Load {
         nodes: BTreeMap::from([("n1", cpu(1_900)), ("n2", cpu(100)), ("n3", cpu(200))]),
@@ -68,7 +70,7 @@ impl Load {
         }
     }
 
-    /// One cycle: every node reports.
+    /// Runs one cycle in which every node reports its usage.
     fn report(&self, cluster: &mut Cluster) {
         cluster.now = cluster.now + self.cycle;
         for (name, used) in &self.nodes {
@@ -93,7 +95,7 @@ impl Load {
         }
     }
 
-    /// What is planned after so many cycles.
+    /// Returns the plan after `cycles` cycles.
     fn after(&self, cycles: usize, cluster: &mut Cluster) -> Vec<Step> {
         for _ in 0..cycles {
             self.report(cluster);
@@ -102,7 +104,7 @@ impl Load {
     }
 }
 
-/// The node that a plan moves a replica to.
+/// Returns the replica that the plan moves and its target node.
 fn target(steps: &[Step]) -> Option<(&str, &str)> {
     steps.iter().find_map(|step| match step {
         Step::Move { replica, to, .. } => Some((replica.as_str(), to.as_str())),
@@ -110,7 +112,7 @@ fn target(steps: &[Step]) -> Option<(&str, &str)> {
     })
 }
 
-/// The reasons that a plan gives.
+/// Returns the plan's reasons for skipping moves.
 fn reasons(steps: &[Step]) -> Vec<Skip> {
     let reason = |step: &Step| match step {
         Step::Skip { reason, .. } => *reason,
@@ -120,14 +122,14 @@ fn reasons(steps: &[Step]) -> Vec<Skip> {
 }
 
 #[test]
-fn a_hot_node_gives_one_replica_to_the_coolest_and_tells_its_numbers() {
+fn hot_node_moves_one_replica_to_the_coolest_node() {
     let mut cluster = crowded(plain);
     let steps = hot().after(2, &mut cluster);
     assert_eq!(target(&steps), Some(("d-a-1", "n2")));
     cluster.execute(steps);
     let event = cluster.state.audit.last().unwrap();
     assert_eq!(event.kind, EventType::RebalanceMoved);
-    let told: Vec<(&str, &str)> = event.payload.iter().map(|(k, v)| (&**k, &**v)).collect();
+    let reported: Vec<(&str, &str)> = event.payload.iter().map(|(k, v)| (&**k, &**v)).collect();
     let numbers = [
         ("cpu_millis", "500"),
         ("from", "n1"),
@@ -139,7 +141,7 @@ fn a_hot_node_gives_one_replica_to_the_coolest_and_tells_its_numbers() {
         ("target_pressure", "0.050"),
         ("to", "n2"),
     ];
-    assert_eq!(told, numbers);
+    assert_eq!(reported, numbers);
     cluster.obey();
     cluster.settle();
     let here = |node: &str| {
@@ -150,30 +152,30 @@ fn a_hot_node_gives_one_replica_to_the_coolest_and_tells_its_numbers() {
             .count()
     };
     assert_eq!((here("n1"), here("n2"), here("n3")), (3, 1, 0));
-    // The averages show at once what was moved, so that nothing follows it.
+    // The averages reflect the move immediately, so no second move follows.
     let share = |node: &str| cluster.state.nodes[node].pressure(cluster.now).unwrap().0;
     assert_eq!((share("n1"), share("n2")), (700, 300));
     assert_eq!(plan(&cluster.state, cluster.now), []);
 }
 
 #[test]
-fn the_trigger_must_last_for_two_cycles_and_samples_must_be_fresh() {
+fn trigger_requires_two_cycles_of_fresh_samples() {
     let mut cluster = crowded(plain);
     assert_eq!(hot().after(1, &mut cluster), []);
     let mut late = cluster.clone();
     assert_ne!(hot().after(1, &mut cluster), []);
-    // Three intervals and a moment later nothing that was said counts.
+    // Samples older than three intervals are ignored.
     cluster.now = cluster.now + CYCLE * 3;
     assert_ne!(plan(&cluster.state, cluster.now), []);
     cluster.now.0 += 1;
     assert_eq!(plan(&cluster.state, cluster.now), []);
-    // A pause begins the average and the count anew.
+    // A gap in the reports resets the average and the cycle count.
     late.now = late.now + CYCLE * 4;
     assert_eq!(hot().after(1, &mut late), []);
 }
 
 #[test]
-fn a_node_below_the_trigger_or_not_far_above_the_others_keeps_what_it_has() {
+fn no_move_below_the_trigger_or_with_small_imbalance() {
     let warm = Load::of([("n1", cpu(1_700)), ("n2", cpu(100)), ("n3", cpu(200))]);
     assert_eq!(warm.after(3, &mut crowded(plain)), []);
     let all = Load::of([("n1", cpu(1_900)), ("n2", cpu(1_402)), ("n3", cpu(1_402))]);
@@ -181,7 +183,7 @@ fn a_node_below_the_trigger_or_not_far_above_the_others_keeps_what_it_has() {
 }
 
 #[test]
-fn what_a_replica_is_holds_it() {
+fn stateful_and_pinned_replicas_do_not_move() {
     let check = |make: &dyn Fn() -> ServiceSpec, reason| {
         let steps = hot().after(2, &mut crowded(make));
         assert_eq!(reasons(&steps), [reason; 4]);
@@ -211,7 +213,7 @@ fn what_a_replica_is_holds_it() {
 }
 
 #[test]
-fn a_global_replica_stays() {
+fn global_replicas_do_not_move() {
     let mut cluster = Cluster::of(3);
     let mut agent = plain();
     agent.placement = Placement::Global;
@@ -222,7 +224,7 @@ fn a_global_replica_stays() {
 }
 
 #[test]
-fn a_replica_of_a_service_that_lies_even_stays() {
+fn evenly_spread_replicas_do_not_move() {
     let mut cluster = Cluster::of(3);
     cluster
         .deploy(deployment("d", [("web", service(3, "h"))]))
@@ -233,7 +235,7 @@ fn a_replica_of_a_service_that_lies_even_stays() {
 }
 
 #[test]
-fn what_its_move_would_do_holds_it() {
+fn moves_without_relief_are_skipped() {
     let check = |load: Load, reason| {
         let steps = load.after(2, &mut crowded(plain));
         assert_eq!(reasons(&steps), [reason; 4]);
@@ -250,7 +252,7 @@ fn what_its_move_would_do_holds_it() {
     check(small, Skip::LittleRelief);
     let full = Load::of([("n1", cpu(1_900)), ("n2", cpu(1_000)), ("n3", cpu(1_100))]);
     check(full, Skip::TargetsFull);
-    // Room in the scarce dimension is not enough.
+    // The target needs headroom in every resource, not only the scarce one.
     let memory = |share: u64| Resources {
         cpu_millis: 100,
         memory_bytes: capacity().memory_bytes / 100 * share,
@@ -264,13 +266,13 @@ fn what_its_move_would_do_holds_it() {
 }
 
 #[test]
-fn reservations_that_fit_nowhere_hold_it() {
+fn replica_stays_if_its_reservations_fit_nowhere() {
     let mut cluster = crowded(|| {
         let mut spec = plain();
         spec.reservations.cpu_millis = 500;
         spec
     });
-    // What came later takes the room of the other nodes.
+    // A later deployment reserves the capacity of the other nodes.
     let mut large = service(2, "l");
     large.reservations.cpu_millis = 1_600;
     cluster.deploy(deployment("e", [("large", large)])).unwrap();
@@ -280,7 +282,7 @@ fn reservations_that_fit_nowhere_hold_it() {
 }
 
 #[test]
-fn what_was_placed_a_moment_ago_stays() {
+fn recently_placed_replicas_do_not_move() {
     let mut cluster = crowded(plain);
     cluster.now = cluster.now - CYCLE * 3;
     assert_eq!(
@@ -291,7 +293,7 @@ fn what_was_placed_a_moment_ago_stays() {
 }
 
 #[test]
-fn a_target_rests_and_a_cycle_has_one_move() {
+fn one_move_per_cycle_with_target_cooldown() {
     let quick = Load {
         cycle: Duration::from_secs(5),
         nodes: BTreeMap::from([("n1", cpu(8_000)), ("n2", cpu(0))]),
@@ -308,7 +310,7 @@ fn a_target_rests_and_a_cycle_has_one_move() {
     let steps = quick.after(2, &mut cluster);
     assert_eq!(target(&steps), Some(("d-a-1", "n2")));
     cluster.execute(steps);
-    assert_eq!(quick.after(1, &mut cluster), [], "the move is under way");
+    assert_eq!(quick.after(1, &mut cluster), [], "a move is in progress");
     cluster.obey();
     cluster.settle();
     assert_eq!(
@@ -320,7 +322,7 @@ fn a_target_rests_and_a_cycle_has_one_move() {
 }
 
 #[test]
-fn what_is_declared_counts_before_what_was_seen_and_the_largest_relief_wins() {
+fn declared_usage_takes_precedence_and_largest_relief_wins() {
     let mut cluster = Cluster::of(1);
     let limited = |cpu_millis, memory_bytes| {
         let mut spec = plain();
@@ -344,7 +346,7 @@ fn what_is_declared_counts_before_what_was_seen_and_the_largest_relief_wins() {
 }
 
 #[test]
-fn a_reason_is_told_once_in_ten_minutes() {
+fn skip_reason_is_audited_once_per_ten_minutes() {
     let mut cluster = crowded(|| {
         let mut spec = plain();
         spec.container.mounts.push(data_mount());
@@ -357,14 +359,14 @@ fn a_reason_is_told_once_in_ten_minutes() {
     }
     let events = cluster.state.audit.iter();
     let skipped = events.filter(|event| event.kind == EventType::RebalanceSkipped);
-    let told: Vec<_> = skipped
+    let reported: Vec<_> = skipped
         .map(|event| (&event.payload["replica"], event.at))
         .collect();
-    // Half an hour: three times for each of the four.
-    assert_eq!(told.len(), 12, "{told:?}");
+    // Three events for each of the four replicas in half an hour.
+    assert_eq!(reported.len(), 12, "{reported:?}");
 }
 
-/// Five nodes with a service spread over them and single ones.
+/// Creates five nodes with one spread service and several single-replica services.
 fn busy() -> Cluster {
     let mut cluster = Cluster::of(5);
     let services = [
@@ -384,7 +386,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(6))]
 
     #[test]
-    fn an_idle_or_uniformly_busy_cluster_makes_no_move_in_1_000_cycles(
+    fn balanced_cluster_makes_no_move_in_1000_cycles(
         level in prop::sample::select(vec![0_u64, 100, 900, 1_500, 1_800, 2_000]),
         noise in prop::collection::vec(0..200_u64, 500),
     ) {
@@ -404,7 +406,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn every_move_passes_every_gate(
+    fn every_move_meets_every_condition(
         loads in prop::collection::vec(prop::array::uniform5(0..2_400_u64), 1..30),
         each in 50..600_u64,
     ) {

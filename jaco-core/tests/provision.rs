@@ -1,10 +1,11 @@
-//! What keeps hosts from becoming nodes (spec 09, `up`).
+//! Tests the preflight checks of `jaco up`.
 
 use std::collections::BTreeSet;
 
 use jaco_core::id::NodeName;
 use jaco_core::provision::{
-    Facts, HostInspection, Package, Visit, apart, deaf, examine, goes_on_without, unready, upgrades,
+    Facts, HostInspection, InspectedHost, Package, cluster_survives_without, examine, not_ready,
+    unreachable_peers, unresponsive_daemon_finding, upgrades,
 };
 use jaco_core::release::Release;
 use jaco_core::time::Timestamp;
@@ -13,7 +14,7 @@ use jaco_core::view::cluster::ClusterStatus;
 
 const TARBALL: &str = "jaco-v0.1.0-linux-amd64.tar.gz";
 
-/// What a host tells that lacks nothing.
+/// The probe output of a host that meets all requirements.
 const GOOD: &str = "time=1000.500000000
 hostname=HOST
 machine=x86_64
@@ -29,10 +30,10 @@ interfaces=[{\"ifname\":\"eth0\",\"addr_info\":[{\"local\":\"10.0.0.5\"}]},\
 advertised=
 ";
 
-/// A host that tells `lines` too; of a key that comes twice, the later one counts.
-fn host(name: &str, lines: &str) -> Visit {
+/// Returns a host whose probe output also contains `lines`. The last value of a repeated key wins.
+fn host(name: &str, lines: &str) -> InspectedHost {
     let text = GOOD.replace("HOST", name) + lines;
-    Visit {
+    InspectedHost {
         target: format!("root@{name}"),
         begin: Timestamp(1_000_000),
         end: Timestamp(1_000_900),
@@ -40,7 +41,7 @@ fn host(name: &str, lines: &str) -> Visit {
     }
 }
 
-fn found(visits: &[Visit], package: &str, takes_public: bool) -> Vec<String> {
+fn found(visits: &[InspectedHost], package: &str, takes_public: bool) -> Vec<String> {
     let package = Package::of_file(package).unwrap();
     let findings = examine(visits, Some(&package), takes_public).findings;
     let line = findings.into_iter().map(|it| {
@@ -50,7 +51,7 @@ fn found(visits: &[Visit], package: &str, takes_public: bool) -> Vec<String> {
     line.collect()
 }
 
-/// What is wrong with one host.
+/// Asserts the problems found on a single host.
 fn check(lines: &str, expect: &[&str]) {
     let expect = expect.iter().map(|it| format!("root@a: {it}"));
     let got = found(&[host("a", lines)], TARBALL, false);
@@ -66,35 +67,32 @@ fn member(cluster: &str) -> String {
 }
 
 #[test]
-fn a_host_that_lacks_something_is_told_all_of_it() {
+fn all_missing_requirements_are_reported() {
     check("", &[]);
     check(
         "machine=aarch64",
-        &["it is aarch64, and the package is for x86_64"],
+        &["the host is aarch64, but the package is for x86_64"],
     );
-    check(
-        "kernel=3.10.0-1160",
-        &["its kernel, 3.10.0-1160, is too old"],
-    );
+    check("kernel=3.10.0-1160", &["kernel 3.10.0-1160 is too old"]);
     check(
         "no_nftables=Operation not supported",
-        &["its kernel does not filter with nftables: Operation not supported"],
+        &["the kernel does not support nftables: Operation not supported"],
     );
     check(
         "no_cgroup=memory",
-        &["its kernel does not limit what containers use of memory"],
+        &["the kernel lacks the memory cgroup controller"],
     );
-    check("engine=", &["Docker does not answer"]);
+    check("engine=", &["Docker is not responding"]);
     check("engine=19.03.15", &["Docker 19.03.15 is too old"]);
     check(
         "engine_firewall=nftables",
         &[
-            "Docker's firewall backend is nftables, which keeps containers of internal networks on \
-           different nodes apart",
+            "Docker's firewall backend is nftables, which blocks traffic between nodes on \
+           internal networks",
         ],
     );
     check("engine_firewall=iptables", &[]);
-    check("free_kib=1000000", &["its disk has 1024 MB left"]);
+    check("free_kib=1000000", &["only 1024 MB of disk space is free"]);
     check(
         "listener=tcp LISTEN 0 511 *:80 *:* users:((\"nginx\",pid=7,fd=6),(\"nginx\",pid=6,fd=6))\n\
          listener=tcp LISTEN 0 511 *:443 *:* users:((\"docker-proxy\",pid=7,fd=6))\n\
@@ -111,12 +109,12 @@ fn a_host_that_lacks_something_is_told_all_of_it() {
     );
     check(
         "jaco=jaco 0.1.0\nstatus=",
-        &["jaco 0.1.0 is installed, but its daemon does not answer"],
+        &["jaco 0.1.0 is installed, but its daemon is not responding"],
     );
 }
 
 #[test]
-fn each_host_gets_the_package_of_its_system() {
+fn each_host_gets_the_package_for_its_system() {
     let file = |facts: &str| Facts::parse(facts).package_file("1.2.3".parse().unwrap());
     assert_eq!(file("machine=x86_64\napt=yes"), "jaco_1.2.3_amd64.deb");
     assert_eq!(file("machine=aarch64\napt=yes"), "jaco_1.2.3_arm64.deb");
@@ -124,9 +122,9 @@ fn each_host_gets_the_package_of_its_system() {
 }
 
 #[test]
-fn what_a_package_manager_brings_is_not_missed() {
+fn requirements_installed_by_the_package_are_not_reported() {
     let bare = GOOD.replace("engine=20.10.24+dfsg1\n", "") + "missing=nft\n";
-    let visit = |text: &str| Visit {
+    let visit = |text: &str| InspectedHost {
         answer: HostInspection::Host(Box::new(Facts::parse(text))),
         ..host("a", "")
     };
@@ -134,15 +132,15 @@ fn what_a_package_manager_brings_is_not_missed() {
     let other = visit(&bare.replace("apt=yes\n", "").replace("systemd=yes\n", ""));
     let expect = [
         "root@a: it does not run systemd",
-        "root@a: it does not take Debian packages",
+        "root@a: it does not support Debian packages",
         "root@a: it lacks nft",
-        "root@a: it has no Docker Engine",
+        "root@a: Docker Engine is not installed",
     ];
     assert_eq!(found(&[other], "jaco_0.1.0_amd64.deb", false), expect);
 }
 
 #[test]
-fn a_public_address_is_taken_when_that_is_said() {
+fn public_address_is_used_only_when_allowed() {
     let public = "interfaces=[{\"ifname\":\"eth0\",\"addr_info\":[{\"local\":\"203.0.113.7\"}]}]\n";
     let visit = [host("a", public)];
     let problem = "root@a: this host has public addresses only: 203.0.113.7 (eth0)";
@@ -150,62 +148,56 @@ fn a_public_address_is_taken_when_that_is_said() {
     assert!(found(&visit, TARBALL, true).is_empty());
     let facts = visit[0].facts().unwrap();
     assert_eq!(facts.address(true).unwrap().unwrap(), "203.0.113.7");
-    // The settings may name one.
+    // The configuration can name an address explicitly.
     check(&format!("{public}advertised=node.example"), &[]);
 }
 
 #[test]
-fn hosts_are_told_together_what_keeps_them_apart() {
+fn problems_of_all_hosts_are_reported_together() {
     let mut locked = host("b", "");
     locked.answer = HostInspection::NotRoot;
     let mut away = host("c", "");
     away.answer = HostInspection::Unreachable("Connection refused".to_owned());
     let visits = [host("a", "engine="), locked, away];
     let expect = [
-        "root@a: Docker does not answer",
-        "root@b: the user is not root, and sudo needs a password or is not there",
+        "root@a: Docker is not responding",
+        "root@b: not root, and passwordless sudo is not available",
         "root@c: cannot log in: Connection refused",
     ];
     assert_eq!(found(&visits, TARBALL, false), expect);
 
     let twins = [host("a", ""), host("b", "hostname=a")];
-    let expect = ["root@b: its hostname, a, is also that of root@a"];
+    let expect = ["root@b: hostname a is already used by root@a"];
     assert_eq!(found(&twins, TARBALL, false), expect);
 
-    // What a member lacks is not in the way of others.
+    // Problems on existing members do not block new hosts.
     let members = [
         host("a", &(member("one") + "engine=")),
         host("b", &member("two")),
         host("c", ""),
     ];
-    let expect = ["root@b: it is a member of another cluster than root@a"];
+    let expect = ["root@b: it belongs to a different cluster than root@a"];
     assert_eq!(found(&members, TARBALL, false), expect);
 }
 
 #[test]
-fn a_clock_is_wrong_when_no_login_can_explain_it() {
+fn clock_skew_is_reported_only_beyond_login_latency() {
     let clocks = |seconds: [&str; 3]| {
         let names = ["a", "b", "c"].into_iter().zip(seconds);
-        let visits: Vec<Visit> = names
+        let visits: Vec<InspectedHost> = names
             .map(|(name, seconds)| host(name, &format!("time={seconds}")))
             .collect();
         found(&visits, TARBALL, false)
     };
     assert!(clocks(["1000.1", "1001.9", "1000.5"]).is_empty());
     let late = clocks(["1000.5", "1000.5", "1010.5"]);
-    assert_eq!(
-        late,
-        ["root@c: its clock is 9 s away from those of the others"]
-    );
+    assert_eq!(late, ["root@c: clock differs by 9 s from the other hosts"]);
     let early = clocks(["990.5", "1000.5", "1000.5"]);
-    assert_eq!(
-        early,
-        ["root@a: its clock is 9 s away from those of the others"]
-    );
+    assert_eq!(early, ["root@a: clock differs by 9 s from the other hosts"]);
 }
 
 #[test]
-fn without_a_package_only_hosts_that_have_one_are_taken() {
+fn hosts_need_jaco_installed_if_no_package_is_given() {
     let bare = examine(&[host("a", "")], None, false).findings;
     assert!(bare[0].advice.contains("--package"), "{bare:?}");
     let installed = examine(&[host("a", &member("one"))], None, false).findings;
@@ -213,7 +205,7 @@ fn without_a_package_only_hosts_that_have_one_are_taken() {
     assert!(Package::of_file("jaco.rpm").is_err());
 }
 
-/// A cluster with nodes of these names, each in the state.
+/// Returns the status JSON of a cluster with the given node names and states.
 fn cluster(nodes: &[(&str, &str)]) -> String {
     let node = |(name, status): &(&str, &str)| {
         format!(
@@ -230,13 +222,13 @@ fn cluster(nodes: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn a_node_is_ready_once_it_runs_containers_and_reaches_the_others() {
+fn ready_node_runs_containers_and_reaches_its_peers() {
     let states = [("a", "ready"), ("b", "joining"), ("d", "unreachable")];
     let status: ClusterStatus = serde_json::from_str(&cluster(&states)).unwrap();
     let names = BTreeSet::from(["a", "b", "c"]);
-    let waits = unready(&status, &names).into_iter();
+    let waits = not_ready(&status, &names).into_iter();
     let waits: Vec<String> = waits.map(|it| it.node.unwrap().to_string()).collect();
-    assert_eq!(waits, ["b", "c"], "d was there before");
+    assert_eq!(waits, ["b", "c"], "d was already a member");
 
     let row = |node: &str, check, target: &str, ok| CheckRow {
         node: NodeName::new(node),
@@ -246,7 +238,7 @@ fn a_node_is_ready_once_it_runs_containers_and_reaches_the_others() {
         detail: "no answer".to_owned(),
     };
     let check = |rows: &[CheckRow], expect: &[&str]| {
-        let found = apart(&NetworkCheck::of(rows.to_vec()), &names);
+        let found = unreachable_peers(&NetworkCheck::of(rows.to_vec()), &names);
         let found: Vec<String> = found.into_iter().map(|it| it.problem).collect();
         assert_eq!(found, expect);
     };
@@ -257,25 +249,28 @@ fn a_node_is_ready_once_it_runs_containers_and_reaches_the_others() {
         std::slice::from_ref(&mtu),
         &["large packets do not reach b: no answer"],
     );
-    // What follows from another problem is not told.
+    // A problem caused by another problem is not reported.
     let mesh = row("a", CheckKind::Mesh, "b", false);
-    check(&[mtu, mesh], &["does not reach b over the mesh: no answer"]);
+    check(&[mtu, mesh], &["cannot reach b over the mesh: no answer"]);
 }
 
 #[test]
-fn a_cluster_goes_on_as_long_as_a_member_stays() {
+fn cluster_survives_while_one_member_remains() {
     let status = cluster(&[("a", "ready"), ("b", "ready")]);
     let member = |name| host(name, &format!("jaco=jaco 0.1.0\nstatus={status}\n"));
     let all = [member("a"), member("b"), host("c", "")];
-    assert!(goes_on_without(&all[0], &all[..1]));
-    assert!(!goes_on_without(&all[0], &all));
-    assert!(!goes_on_without(&all[2], &all), "not a member");
-    assert!(all.iter().all(|host| deaf(host).is_none()));
-    assert!(deaf(&host("d", "jaco=jaco 0.1.0\nstatus=\n")).is_some());
+    assert!(cluster_survives_without(&all[0], &all[..1]));
+    assert!(!cluster_survives_without(&all[0], &all));
+    assert!(!cluster_survives_without(&all[2], &all), "not a member");
+    assert!(
+        all.iter()
+            .all(|host| unresponsive_daemon_finding(host).is_none())
+    );
+    assert!(unresponsive_daemon_finding(&host("d", "jaco=jaco 0.1.0\nstatus=\n")).is_some());
 }
 
 #[test]
-fn nodes_are_upgraded_one_after_the_other_and_the_leader_last() {
+fn nodes_upgrade_sequentially_with_the_leader_last() {
     let url = "https://example.com/jaco-v0.2.0-linux-amd64.tar.gz";
     let release = Release::at(url).unwrap();
     let status = cluster(&[("a", "ready"), ("b", "ready"), ("c", "ready")]);
@@ -287,21 +282,21 @@ fn nodes_are_upgraded_one_after_the_other_and_the_leader_last() {
         )
     };
     let node = |name, version| with(name, version, &status, "");
-    let order = |visits: &[Visit]| {
+    let order = |visits: &[InspectedHost]| {
         let found = upgrades(visits, &release);
         found.map(|it| it.iter().map(|it| it.host).collect::<Vec<_>>())
     };
     let all = [node("a", "0.1.0"), node("b", "0.1.3"), node("c", "0.1.0")];
     assert_eq!(order(&all), Ok(vec![1, 2, 0]));
     let [a, b, _] = &all;
-    // It goes on where it was cut off.
+    // An interrupted upgrade resumes with the remaining nodes.
     let rest = [a.clone(), node("b", "0.2.0"), node("c", "0.1.0")];
     assert_eq!(order(&rest), Ok(vec![2, 0]));
     let arm = with("c", "0.1.0", &status, "machine=aarch64\n");
     let upgrade = &upgrades(&[a.clone(), b.clone(), arm], &release).unwrap()[1];
     assert_eq!(upgrade.url, url.replace("amd64", "arm64"));
 
-    let refused = |visits: &[Visit], expect: &[&str]| {
+    let refused = |visits: &[InspectedHost], expect: &[&str]| {
         let found = upgrades(visits, &release).unwrap_err().into_iter();
         let line = |it: jaco_core::view::doctor::Finding| {
             let node = it.node.map_or_else(String::new, |node| node.to_string());
@@ -317,11 +312,14 @@ fn nodes_are_upgraded_one_after_the_other_and_the_leader_last() {
     let bare = host("d", "");
     refused(
         &[&all[..], &[bare]].concat(),
-        &["root@d: the host is no member"],
+        &["root@d: the host is not a member"],
     );
     let new = [a.clone(), b.clone(), node("c", "0.3.0")];
-    refused(&new, &["0.2.0 is older than 0.3.0"]);
+    refused(&new, &["0.2.0 is older than the installed 0.3.0"]);
     let lost = cluster(&[("a", "ready"), ("b", "unreachable")]);
     let all = ["a", "b"].map(|name| with(name, "0.1.0", &lost, ""));
-    refused(&all, &["b: the cluster does not see", "there is no leader"]);
+    refused(
+        &all,
+        &["b: the cluster has no contact", "there is no leader"],
+    );
 }

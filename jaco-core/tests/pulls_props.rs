@@ -1,4 +1,4 @@
-//! Properties of pulls: never against the policy, never before a failed one is due again.
+//! Tests that pulls respect the pull policy and the back-off after a failure.
 
 use jaco_core::manifest::spec::PullPolicy;
 use jaco_core::node::pulls::{Fetch, ImageNeed, PullFailures};
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 proptest! {
     #[test]
-    fn an_image_is_pulled_when_its_policy_and_its_failures_allow(
+    fn pull_respects_policy_and_back_off(
         policy in prop::sample::select(vec![
             PullPolicy::Always,
             PullPolicy::Missing,

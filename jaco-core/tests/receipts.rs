@@ -1,4 +1,4 @@
-//! The JSON of the answers that confirm a change: fields, values and key order.
+//! Tests the JSON of responses that confirm a change: fields, values and key order.
 
 use jaco_core::view::receipt::*;
 use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
@@ -16,7 +16,7 @@ fn check<T: Serialize + DeserializeOwned>(released: &Value) {
 }
 
 #[test]
-fn answers_keep_their_released_json() {
+fn receipts_keep_their_released_json() {
     check::<NodeJoined>(&json!({"hostname": "n1", "joined": true}));
     check::<NodeDraining>(&json!({"draining": true, "hostname": "n1"}));
     check::<NodeLabels>(&json!({"hostname": "n1", "labels": {"zone": "a"}}));

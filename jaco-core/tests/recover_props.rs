@@ -1,4 +1,4 @@
-//! One member goes on alone with the state of all.
+//! Tests recovery and restore, which leave a single member with the full cluster state.
 
 use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::backup::{BackupMeta, restored};
@@ -12,7 +12,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_survivor_is_alone_with_every_deployment_as_it_was(
+    fn recovery_keeps_all_deployments_on_a_single_member(
         members in 2..7usize,
         survivor in 1..7u64,
         counts in prop::array::uniform3(0..6u32),
@@ -45,9 +45,9 @@ proptest! {
         let here = &recovery.node;
         prop_assert!(state.replicas().all(|replica| replica.node == *here));
         let kept = before.replicas().filter(|replica| replica.node == *here);
-        prop_assert!(kept.eq(state.replicas()), "what ran on the survivor runs on");
+        prop_assert!(kept.eq(state.replicas()), "replicas on the survivor keep running");
         prop_assert_eq!(&state.tokens, &before.tokens);
-        // Everything comes to run on the one node.
+        // All replicas end up on the remaining node.
         cluster.settle();
         prop_assert_eq!(cluster.state.replicas().count() as u32, counts.iter().sum::<u32>());
         let alone = Recovery::of(&cluster.state, survivor).unwrap_err();
@@ -59,7 +59,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_restored_cluster_has_one_new_member_and_every_deployment_as_it_was(
+    fn restore_keeps_all_deployments_on_a_new_member(
         members in 1..6usize,
         counts in prop::array::uniform2(0..6u32),
         is_same_host in any::<bool>(),
@@ -79,7 +79,7 @@ proptest! {
         let (state, member) = restored(&before, &node, before.clock).unwrap();
         let left = state.nodes.values().map(|node| (node.member, node.name.as_str()));
         prop_assert!(left.eq([(member, name)]));
-        prop_assert!(before.member(member).is_none(), "the number is new");
+        prop_assert!(before.member(member).is_none(), "the member ID must be new");
         for node in before.nodes.values() {
             prop_assert!(state.refuses(&node.key_hash, &node.serial));
         }
@@ -91,7 +91,7 @@ proptest! {
         prop_assert_eq!(state.replicas().count(), 0);
         let last = state.audit.last().unwrap();
         prop_assert_eq!(last.kind, EventType::RestoreCompleted);
-        // Everything comes to run on the one node.
+        // All replicas end up on the new node.
         cluster.state = state;
         cluster.report(name, capacity());
         cluster.settle();
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn backups_of_newer_versions_are_refused() {
+fn backups_from_newer_versions_are_rejected() {
     let state = Cluster::of(1).state;
     let mut meta = BackupMeta::of(&state, 1, "9.0.0").unwrap();
     meta.check_format().unwrap();
@@ -114,7 +114,7 @@ fn backups_of_newer_versions_are_refused() {
 }
 
 #[test]
-fn only_the_index_that_was_shown_confirms() {
+fn recovery_requires_the_displayed_index() {
     let cluster = Cluster::of(3);
     let recovery = Recovery::of(&cluster.state, 1).unwrap();
     let index = cluster.state.index;
@@ -126,7 +126,7 @@ fn only_the_index_that_was_shown_confirms() {
 }
 
 #[test]
-fn strangers_and_empty_states_are_told_so() {
+fn recovery_rejects_non_members_and_empty_states() {
     let state = ClusterState::default();
     let error = Recovery::of(&state, 1).unwrap_err();
     assert_eq!(error.code, ErrorCode::ClusterUninitialized);

@@ -1,4 +1,4 @@
-//! Releases: which ones a host takes, and what makes a tarball one of them.
+//! Tests which releases a host accepts and how a tarball is verified.
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
@@ -18,7 +18,7 @@ fn version(text: &str) -> Version {
 }
 
 #[test]
-fn a_release_is_known_by_the_name_of_its_file() {
+fn release_is_identified_by_its_file_name() {
     let release = Release::at(URL).unwrap();
     assert_eq!(release.url_of(&release.file()), URL);
     assert_eq!(release.version, version("1.10.0"));
@@ -38,7 +38,7 @@ fn a_release_is_known_by_the_name_of_its_file() {
 }
 
 #[test]
-fn older_releases_and_those_of_other_hosts_are_refused_by_name() {
+fn older_and_foreign_releases_are_rejected() {
     let release = Release::at(URL).unwrap();
     let admit = |installed, architecture| {
         let admitted = release.admit(version(installed), architecture);
@@ -47,13 +47,16 @@ fn older_releases_and_those_of_other_hosts_are_refused_by_name() {
     assert_eq!(admit("1.9.9", "amd64"), Ok(()));
     assert_eq!(admit("1.10.0", "amd64"), Ok(()));
     let refusal = admit("1.10.1", "amd64").unwrap_err();
-    assert!(refusal.contains("1.10.0 is older than 1.10.1"), "{refusal}");
+    assert!(
+        refusal.contains("1.10.0 is older than the installed 1.10.1"),
+        "{refusal}"
+    );
     let refusal = admit("1.9.9", "arm64").unwrap_err();
     assert!(refusal.contains("arm64"), "{refusal}");
 }
 
 #[test]
-fn a_tarball_has_the_sum_that_the_list_gives_for_its_name() {
+fn tarball_must_match_its_listed_checksum() {
     let release = Release::at(URL).unwrap();
     let (sum, other) = (sha256_hex(b"this one"), sha256_hex(b"another"));
     let name = "jaco-v1.10.0-linux-amd64.tar.gz";
@@ -76,7 +79,7 @@ fn a_tarball_has_the_sum_that_the_list_gives_for_its_name() {
 }
 
 #[test]
-fn a_node_that_comes_back_newer_is_an_event() {
+fn node_upgrade_is_audited_once() {
     let mut cluster = Cluster::of(2);
     let mut report = |version: &str| {
         let mut report = node_report("n2", capacity());
@@ -94,12 +97,20 @@ fn a_node_that_comes_back_newer_is_an_event() {
     report("1.9.0");
     let before = report("1.9.0").len();
     assert_eq!(report("1.10.0")[before..], ["1.10.0"]);
-    assert_eq!(report("1.10.0").len(), before + 1, "told twice");
-    assert_eq!(report("1.9.0").len(), before + 1, "went back");
+    assert_eq!(
+        report("1.10.0").len(),
+        before + 1,
+        "a repeated report is not audited"
+    );
+    assert_eq!(
+        report("1.9.0").len(),
+        before + 1,
+        "a downgrade is not audited"
+    );
 }
 
 #[test]
-fn each_upgrade_that_failed_is_one_event() {
+fn each_failed_upgrade_is_audited_once() {
     let mut cluster = Cluster::of(2);
     let mut report = |failed: Option<(&str, u64)>| {
         let mut report = node_report("n2", capacity());
@@ -120,16 +131,24 @@ fn each_upgrade_that_failed_is_one_event() {
             .collect::<Vec<_>>()
     };
     assert!(report(None).is_empty());
-    let told = ["1.9.0", "1.10.0", "it does not answer"].map(str::to_owned);
-    assert_eq!(report(Some(("1.10.0", 1))), [told]);
-    assert_eq!(report(Some(("1.10.0", 1))).len(), 1, "told twice");
-    assert_eq!(report(Some(("1.10.0", 2))).len(), 2, "tried again");
+    let reported = ["1.9.0", "1.10.0", "it does not answer"].map(str::to_owned);
+    assert_eq!(report(Some(("1.10.0", 1))), [reported]);
+    assert_eq!(
+        report(Some(("1.10.0", 1))).len(),
+        1,
+        "a repeated report is not audited"
+    );
+    assert_eq!(
+        report(Some(("1.10.0", 2))).len(),
+        2,
+        "a new attempt is audited"
+    );
     assert_eq!(report(None).len(), 2);
 }
 
 proptest! {
     #[test]
-    fn a_release_is_at_the_url_that_named_it(
+    fn release_keeps_the_url_it_was_parsed_from(
         host in "(https?://)?[a-z./]{0,9}",
         version in r"[0-9]{1,11}(\.[0-9]{1,2}){2,3}",
         architecture in ".{0,9}",

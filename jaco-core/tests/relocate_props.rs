@@ -1,4 +1,4 @@
-//! What its node alone fails goes to another node once, before it is given up.
+//! Tests that a replica that fails only on its node is relocated once before JACO gives up on it.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::manifest::spec::{NetworkMode, Placement, ServiceKind, ServiceSpec};
-use jaco_core::view::status::{WaitOutcome, status, verdict};
+use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -23,8 +23,8 @@ fn replicas(cluster: &Cluster) -> Vec<Replica> {
     replicas.map(|replica| (**replica).clone()).collect()
 }
 
-/// Everything does as it is told, but what is on these nodes fails.
-fn obey_but_fail(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
+/// Simulates nodes that follow the plan, except that replicas on the `bad` nodes fail.
+fn execute_with_failures(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
     cluster.obey();
     for replica in replicas(cluster) {
         if bad.contains(&replica.node) && !replica.is_stopped() {
@@ -35,7 +35,7 @@ fn obey_but_fail(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
     }
 }
 
-/// Steps until nothing is left but time, a minute after the other.
+/// Advances the cluster minute by minute until it is stable.
 fn run(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
     let mut quiet = 0;
     for _ in 0..400 {
@@ -43,10 +43,10 @@ fn run(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
         if quiet > 5 {
             return;
         }
-        obey_but_fail(cluster, bad);
+        execute_with_failures(cluster, bad);
         cluster.now.0 += 60_000;
     }
-    panic!("it does not end");
+    panic!("the cluster did not converge");
 }
 
 fn bad(nodes: &[usize]) -> BTreeSet<NodeName> {
@@ -64,7 +64,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_one_node_fails_runs_elsewhere_in_the_end(
+    fn replica_failing_on_one_node_ends_up_elsewhere(
         replicas_wanted in 1..7u32,
         sick in 1..4usize,
     ) {
@@ -74,15 +74,16 @@ proptest! {
         let all = replicas(&cluster);
         prop_assert_eq!(all.len(), replicas_wanted as usize);
         prop_assert!(all.iter().all(Replica::is_serving), "{all:?}");
-        // Each was moved once, and nothing is brought back to fail again.
+        // Each replica moved once, and none is moved back to the failing node.
         let fled = all.iter().filter(|replica| replica.fled_from.is_some()).count();
         prop_assert_eq!(moves(&cluster), fled);
     }
 
     #[test]
-    fn nothing_is_moved_twice(replicas_wanted in 1..7u32, sick in prop::sample::subsequence(
-        vec![1, 2, 3, 4], 0..=4,
-    )) {
+    fn replica_is_relocated_at_most_once(
+        replicas_wanted in 1..7u32,
+        sick in prop::sample::subsequence(vec![1, 2, 3, 4], 0..=4),
+    ) {
         let mut cluster = Cluster::of(4);
         web(&mut cluster, service(replicas_wanted, "a"));
         run(&mut cluster, &bad(&sick));
@@ -91,29 +92,29 @@ proptest! {
 }
 
 #[test]
-fn what_every_node_fails_is_given_up_where_it_is() {
+fn replica_failing_everywhere_is_not_moved() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, service(3, "a"));
     run(&mut cluster, &bad(&[1, 2, 3]));
     assert_eq!(moves(&cluster), 0);
     let name = DeploymentName::new("d");
     let status = status(&cluster.state, Some(&name), None).unwrap();
-    assert!(matches!(verdict(&status), WaitOutcome::Stuck(_)));
+    assert!(matches!(wait_outcome(&status), WaitOutcome::Stuck(_)));
 }
 
 #[test]
-fn what_is_about_to_go_elsewhere_is_not_told_as_given_up() {
+fn replica_about_to_relocate_is_not_shown_as_exhausted() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(1, "a"));
     let name = DeploymentName::new("d");
     let verdict_now = |cluster: &Cluster| {
         let status = status(&cluster.state, Some(&name), None).unwrap();
-        verdict(&status)
+        wait_outcome(&status)
     };
     cluster.schedule();
     let sick = BTreeSet::from([replicas(&cluster)[0].node.clone()]);
     while moves(&cluster) == 0 {
-        obey_but_fail(&mut cluster, &sick);
+        execute_with_failures(&mut cluster, &sick);
         assert_eq!(verdict_now(&cluster), WaitOutcome::Moving);
         cluster.now.0 += 60_000;
         cluster.schedule();
@@ -124,7 +125,7 @@ fn what_is_about_to_go_elsewhere_is_not_told_as_given_up() {
 }
 
 #[test]
-fn an_apply_lets_a_replica_flee_once_more_and_use_its_node_again() {
+fn apply_resets_relocation_history() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(2, "a"));
     run(&mut cluster, &bad(&[2]));
@@ -138,7 +139,7 @@ fn an_apply_lets_a_replica_flee_once_more_and_use_its_node_again() {
 }
 
 #[test]
-fn what_is_bound_to_its_node_stays() {
+fn pinned_replicas_are_not_relocated() {
     let bind: [fn(&mut ServiceSpec); 5] = [
         |spec| spec.container.mounts.push(data_mount()),
         |spec| spec.placement = Placement::Global,

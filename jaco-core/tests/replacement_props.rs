@@ -1,5 +1,5 @@
-//! Replacements: an old replica stops only when the new one can start, also for renamed services.
-//! Waiting does not count as a failure.
+//! Tests that an old replica stops only once its replacement can start, also when the service is
+//! renamed. Waiting does not count as a failure.
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Observed;
@@ -29,7 +29,7 @@ fn serves(cluster: &Cluster, service: &str) -> bool {
     replicas(cluster, service).iter().any(|it| it.is_serving())
 }
 
-/// Plans until nothing is left to do now. What is to stop does so at once.
+/// Plans until there is nothing to do at the current time. Stopping replicas stop immediately.
 fn plan(cluster: &mut Cluster) {
     while cluster.schedule() {
         let all = of(cluster).replicas.values();
@@ -41,14 +41,14 @@ fn plan(cluster: &mut Cluster) {
     }
 }
 
-/// Reports one replica.
+/// Reports the state of one replica.
 fn report(cluster: &mut Cluster, observed: Observed) {
     let replica = cluster.state.replica(&observed.replica).unwrap();
     let (node, observations) = (replica.node.clone(), vec![observed]);
     cluster.must(Command::Observe { node, observations });
 }
 
-/// Every node reports whether it has the images of the replicas to come.
+/// Reports from every node whether the images of upcoming replicas have been pulled.
 fn report_images(cluster: &mut Cluster, failure: Option<&str>) {
     let waiting: Vec<Replica> = of(cluster)
         .replicas
@@ -98,7 +98,7 @@ fn job(hash: &str) -> ServiceSpec {
     }
 }
 
-/// A service that waits for a migration.
+/// Returns a deployment in which `web` waits for a migration job.
 fn migrated(mut web: ServiceSpec, migration: &str) -> DeploymentSpec {
     let done = Dependency {
         condition: Condition::ServiceCompletedSuccessfully,
@@ -116,7 +116,7 @@ fn end_job(cluster: &mut Cluster, state: ReplicaState) {
     report(cluster, observed);
 }
 
-/// A deployment of which a first migration is done and `web` runs.
+/// Creates a cluster in which the first migration has completed and `web` is running.
 fn running(web: ServiceSpec) -> Cluster {
     let mut cluster = Cluster::of(2);
     cluster.deploy(migrated(web, "m1")).unwrap();
@@ -134,7 +134,7 @@ fn running(web: ServiceSpec) -> Cluster {
 }
 
 #[test]
-fn an_old_replica_with_data_runs_until_the_image_is_there() {
+fn stateful_replica_runs_until_the_new_image_is_pulled() {
     for placement in [Placement::Spread, Placement::Global] {
         let mut cluster = Cluster::of(2);
         let spec = |hash| {
@@ -163,7 +163,7 @@ fn an_old_replica_with_data_runs_until_the_image_is_there() {
 }
 
 #[test]
-fn a_missing_image_costs_a_service_with_data_nothing() {
+fn missing_image_does_not_interrupt_a_stateful_service() {
     let mut cluster = Cluster::of(2);
     cluster.deploy(database("db", "a")).unwrap();
     cluster.settle();
@@ -175,7 +175,7 @@ fn a_missing_image_costs_a_service_with_data_nothing() {
         assert!(serves(&cluster, "db"));
         cluster.now.0 += 1_000;
     }
-    assert_eq!(of(&cluster).current, 3, "it went back");
+    assert_eq!(of(&cluster).current, 3, "the deployment was rolled back");
     let after: Vec<_> = replicas(&cluster, "db")
         .iter()
         .map(|it| it.id.clone())
@@ -186,10 +186,10 @@ fn a_missing_image_costs_a_service_with_data_nothing() {
 }
 
 #[test]
-fn an_old_replica_with_data_runs_until_the_migration_is_done() {
+fn stateful_replica_runs_until_the_migration_completes() {
     let mut cluster = running(with_data("a"));
     cluster.deploy(migrated(with_data("b"), "m2")).unwrap();
-    // Longer than any start may take.
+    // Wait for longer than the start timeout.
     for _ in 0..300 {
         plan(&mut cluster);
         report_images(&mut cluster, None);
@@ -203,7 +203,7 @@ fn an_old_replica_with_data_runs_until_the_migration_is_done() {
 }
 
 #[test]
-fn a_new_replica_may_wait_for_a_long_migration() {
+fn new_replica_waits_for_a_long_migration() {
     let mut cluster = running(service(1, "a"));
     cluster.deploy(migrated(service(1, "b"), "m2")).unwrap();
     for _ in 0..300 {
@@ -216,11 +216,15 @@ fn a_new_replica_may_wait_for_a_long_migration() {
     plan(&mut cluster);
     cluster.now.0 += 61_000;
     plan(&mut cluster);
-    assert_eq!(of(&cluster).current, 3, "from here on its time counts");
+    assert_eq!(
+        of(&cluster).current,
+        3,
+        "the timeout starts when the wait ends"
+    );
 }
 
 #[test]
-fn a_failed_migration_is_taken_back_at_once_and_not_run_again() {
+fn failed_migration_rolls_back_without_a_rerun() {
     let mut cluster = running(with_data("a"));
     cluster.deploy(migrated(with_data("b"), "m2")).unwrap();
     plan(&mut cluster);
@@ -234,7 +238,7 @@ fn a_failed_migration_is_taken_back_at_once_and_not_run_again() {
 }
 
 #[test]
-fn a_rollback_lets_a_running_job_finish() {
+fn rollback_lets_a_running_job_finish() {
     let mut cluster = running(service(1, "a"));
     cluster.deploy(migrated(service(1, "b"), "m2")).unwrap();
     plan(&mut cluster);
@@ -258,7 +262,7 @@ fn a_rollback_lets_a_running_job_finish() {
 }
 
 #[test]
-fn a_renamed_service_gets_the_volume_after_the_old_one_has_stopped() {
+fn renamed_service_gets_the_volume_after_the_old_one_stops() {
     let mut cluster = Cluster::of(3);
     cluster.deploy(database("db", "a")).unwrap();
     cluster.settle();
@@ -277,7 +281,7 @@ fn a_renamed_service_gets_the_volume_after_the_old_one_has_stopped() {
 }
 
 #[test]
-fn a_renamed_service_with_a_route_replaces_the_old_one_or_is_taken_back() {
+fn renamed_routed_service_takes_over_or_rolls_back() {
     let routed = |name: &'static str, hash| {
         let mut spec = deployment("d", [(name, service(2, hash))]);
         spec.routes = vec![RouteSpec {
@@ -324,5 +328,5 @@ fn a_renamed_service_with_a_route_replaces_the_old_one_or_is_taken_back() {
         assert_eq!(old.iter().filter(|it| it.is_serving()).count(), 2);
         broken.now.0 += 1_000;
     }
-    assert_eq!(of(&broken).current, 3, "it went back");
+    assert_eq!(of(&broken).current, 3, "the deployment was rolled back");
 }

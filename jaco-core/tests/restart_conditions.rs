@@ -1,4 +1,4 @@
-//! `restart: "no"` and `on-failure`: a container that ends with exit code 0 has done its work.
+//! Tests `restart: "no"` and `on-failure`, under which exit code 0 completes a replica.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use jaco_core::view::replica::row;
 use jaco_core::view::status::{DeploymentStatus, status};
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 
-/// When the node began to watch its engine.
+/// The time at which the node started watching Docker.
 const WATCHED_SINCE: Timestamp = Timestamp(1_000);
 
 fn deployed(condition: RestartCondition) -> Cluster {
@@ -31,7 +31,7 @@ fn only(cluster: &Cluster) -> Replica {
     Replica::clone(cluster.state.replicas().next().unwrap())
 }
 
-/// The node reports that the container ended with this exit code at that time.
+/// Reports that the container exited with `exit_code` at time `at`.
 fn ended(cluster: &mut Cluster, exit_code: i64, at: Timestamp) {
     let replica = only(cluster);
     let container = ObservedContainer {
@@ -58,7 +58,7 @@ fn ended(cluster: &mut Cluster, exit_code: i64, at: Timestamp) {
     cluster.must(Command::Observe { node, observations });
 }
 
-/// How often the container was started again before it was given up or done.
+/// Returns the number of restarts until the replica completes or JACO gives up on it.
 fn restarts(cluster: &mut Cluster, exit_code: i64) -> u64 {
     for _ in 0..10 {
         ended(cluster, exit_code, WATCHED_SINCE);
@@ -69,7 +69,7 @@ fn restarts(cluster: &mut Cluster, exit_code: i64) -> u64 {
 }
 
 #[test]
-fn what_ends_well_is_done_and_only_failures_are_tried_again() {
+fn only_non_zero_exits_are_restarted() {
     for (condition, done, failed) in [
         (Always, false, true),
         (OnFailure, true, true),
@@ -80,28 +80,28 @@ fn what_ends_well_is_done_and_only_failures_are_tried_again() {
         let again = restarts(&mut cluster, 0) > first;
         assert_eq!(!again, done, "{condition:?}");
         assert_eq!(only(&cluster).state() == ReplicaState::Completed, done);
-        let told = status(&cluster.state, None, None).unwrap();
-        let is_active = told.deployments[0].status == DeploymentStatus::Active;
+        let reported = status(&cluster.state, None, None).unwrap();
+        let is_active = reported.deployments[0].status == DeploymentStatus::Active;
         assert_eq!(is_active, done, "{condition:?}");
         let mut cluster = deployed(condition);
         assert_eq!(restarts(&mut cluster, 1) > first, failed, "{condition:?}");
-        // Another node would try it again too.
+        // Relocating the replica would amount to a restart.
         let is_given_up = only(&cluster).state() == ReplicaState::Failed;
         assert!(is_given_up || condition != Never);
     }
 }
 
 #[test]
-fn a_service_that_always_ends_well_is_told_what_to_write() {
+fn repeated_clean_exits_suggest_on_failure() {
     let mut cluster = deployed(Always);
     ended(&mut cluster, 0, WATCHED_SINCE);
     let deployment = &cluster.state.deployments["d"];
-    let told = row(&cluster.state, deployment, &only(&cluster)).message;
-    assert!(told.unwrap().contains("restart: on-failure"));
+    let reported = row(&cluster.state, deployment, &only(&cluster)).message;
+    assert!(reported.unwrap().contains("restart: on-failure"));
 }
 
 #[test]
-fn a_server_that_a_reboot_stopped_runs_again() {
+fn service_stopped_by_a_reboot_is_restarted() {
     let mut cluster = deployed(OnFailure);
     let replica = only(&cluster);
     let (node, observations) = (

@@ -1,4 +1,4 @@
-//! Where a failed rollout leads: to the newest revision that once ran whole, or nowhere.
+//! Tests that a failed rollout rolls back to the last healthy revision, if there is one.
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, Phase, ReplicaState};
@@ -11,7 +11,7 @@ fn of(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments[&DeploymentName::new("d")]
 }
 
-/// Time passes, and what is of a bad revision fails, until nothing happens any more.
+/// Advances time until the cluster is stable. Replicas of bad revisions fail.
 fn run(cluster: &mut Cluster) {
     let mut idle = 0;
     for _ in 0..500 {
@@ -32,10 +32,10 @@ fn run(cluster: &mut Cluster) {
         }
         cluster.now.0 += 1_000;
     }
-    panic!("it does not come to rest");
+    panic!("the cluster did not converge");
 }
 
-/// Applies a revision and lets it end; the hash that the deployment comes to.
+/// Applies a revision, runs its rollout to the end and returns the resulting spec hash.
 fn roll(cluster: &mut Cluster, replicas: u32, hash: &str) -> String {
     let web = service(replicas, hash);
     cluster.deploy(deployment("d", [("web", web)])).unwrap();
@@ -47,7 +47,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_failed_rollout_goes_back_to_what_last_ran_whole_or_nowhere(
+    fn failed_rollout_returns_to_last_healthy_revision_if_any(
         revisions in prop::collection::vec(any::<bool>(), 1..6),
         replicas in 1..4u32,
     ) {
@@ -64,14 +64,14 @@ proptest! {
                 let rollout = &of(&cluster).rollouts["web"];
                 prop_assert_eq!(rollout.status, RolloutStatus::Paused);
                 let cause = &rollout.cause.as_ref().unwrap().message;
-                prop_assert!(cause.contains("no revision before"), "{}", cause);
+                prop_assert!(cause.contains("no earlier revision"), "{}", cause);
             }
         }
     }
 }
 
 #[test]
-fn what_ran_for_long_is_gone_back_to_although_it_failed_since() {
+fn rollback_prefers_last_healthy_revision() {
     let mut cluster = Cluster::of(2);
     roll(&mut cluster, 2, "good");
     let one = of(&cluster).replicas.values().next().unwrap().clone();
@@ -83,7 +83,7 @@ fn what_ran_for_long_is_gone_back_to_although_it_failed_since() {
 }
 
 #[test]
-fn what_ran_whole_is_kept_to_go_back_to_however_many_fail_after_it() {
+fn last_healthy_revision_is_never_pruned() {
     let mut cluster = Cluster::of(2);
     roll(&mut cluster, 1, "good");
     for number in 0..15 {

@@ -1,4 +1,4 @@
-//! Rollouts: start-first behind the drain barrier, taken back when they fail; drains of nodes.
+//! Tests start-first rollouts, the drain barrier, automatic rollbacks and node drains.
 
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ fn status(cluster: &Cluster) -> RolloutStatus {
     of(cluster).rollouts.values().next().unwrap().status
 }
 
-/// Every new replica fails, everything else does as it is told.
-fn obey_but_fail(cluster: &mut Cluster, hash: &str) {
+/// Simulates nodes that follow the plan, except that replicas with `hash` fail.
+fn execute_with_failures(cluster: &mut Cluster, hash: &str) {
     let nodes: Vec<NodeName> = cluster.state.nodes.keys().cloned().collect();
     cluster.obey();
     for node in nodes {
@@ -46,22 +46,22 @@ fn obey_but_fail(cluster: &mut Cluster, hash: &str) {
     }
 }
 
-/// Steps until nothing is left but time.
+/// Advances the cluster until it is stable.
 fn run(cluster: &mut Cluster, fails: &str) {
     for _ in 0..100 {
         if !cluster.schedule() {
             return;
         }
-        obey_but_fail(cluster, fails);
+        execute_with_failures(cluster, fails);
     }
-    panic!("the rollout does not end");
+    panic!("the rollout did not finish");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn an_update_stays_between_its_floor_and_its_ceiling(
+    fn rollout_keeps_replica_count_within_bounds(
         replicas in 1..7u32,
         parallelism in 1..4u32,
         stop_first in any::<bool>(),
@@ -84,7 +84,8 @@ proptest! {
         for _ in 0..1_000 {
             cluster.schedule();
             let serving = all(&cluster).iter().filter(|r| r.is_serving()).count();
-            prop_assert!(serving >= least as usize, "{serving} serve of {least}");
+            prop_assert!(serving >= least as usize, "{serving} replicas are serving, expected at \
+                least {least}");
             prop_assert!(all(&cluster).len() <= most as usize);
             cluster.obey();
             cluster.now.0 += 1_000;
@@ -98,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn a_failed_update_ends_as_its_policy_says_and_keeps_what_served(
+    fn failed_rollout_follows_its_policy_and_keeps_serving(
         replicas in 1..5u32,
         action in prop::sample::select(vec![FailureAction::Pause, FailureAction::Rollback]),
     ) {
@@ -117,7 +118,7 @@ proptest! {
         prop_assert_eq!(of(&cluster).current, if paused { 2 } else { 3 });
         if paused {
             prop_assert_eq!(status(&cluster), RolloutStatus::Paused);
-            // The same files again are a new try.
+            // Applying the same files again starts a new attempt.
             let mut again = service(replicas, "b");
             again.update.failure_action = action;
             web(&mut cluster, again);
@@ -129,7 +130,7 @@ proptest! {
 }
 
 #[test]
-fn regression_a_rollback_skips_what_the_cluster_took_back_by_itself() {
+fn regression_rollback_skips_reverted_revisions() {
     let mut cluster = Cluster::of(3);
     for hash in ["a", "b"] {
         web(&mut cluster, service(1, hash));
@@ -139,14 +140,14 @@ fn regression_a_rollback_skips_what_the_cluster_took_back_by_itself() {
     bad.update.failure_action = FailureAction::Rollback;
     web(&mut cluster, bad);
     run(&mut cluster, "c");
-    // The fourth revision is the second one again.
+    // The fourth revision is a copy of the second.
     assert_eq!(of(&cluster).current, 4);
     let target = rollback_target(&cluster.state, &DeploymentName::new("d"));
     assert_eq!(target.unwrap(), 1);
 }
 
 #[test]
-fn a_restart_replaces_every_replica_once_and_changes_nothing_else() {
+fn restart_replaces_every_replica_once() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(3, "a"));
     cluster.settle();
@@ -165,7 +166,7 @@ fn a_restart_replaces_every_replica_once_and_changes_nothing_else() {
 }
 
 #[test]
-fn a_node_that_joins_gets_its_share_by_one_move_at_a_time() {
+fn new_node_is_filled_one_move_at_a_time() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(6, "a"));
     cluster.settle();
@@ -188,7 +189,7 @@ fn a_node_that_joins_gets_its_share_by_one_move_at_a_time() {
 }
 
 #[test]
-fn a_rollout_goes_on_past_failures_when_told_to_down_to_its_floor() {
+fn continue_policy_proceeds_down_to_the_minimum() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(3, "a"));
     cluster.settle();
@@ -205,7 +206,7 @@ fn a_rollout_goes_on_past_failures_when_told_to_down_to_its_floor() {
 }
 
 #[test]
-fn a_step_that_takes_too_long_fails_the_rollout() {
+fn step_timeout_fails_the_rollout() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(1, "a"));
     cluster.settle();
@@ -219,7 +220,7 @@ fn a_step_that_takes_too_long_fails_the_rollout() {
 }
 
 #[test]
-fn a_new_replica_has_to_run_for_the_monitor_time() {
+fn new_replica_must_survive_the_monitor_period() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(1, "a"));
     cluster.settle();
@@ -247,7 +248,7 @@ fn a_new_replica_has_to_run_for_the_monitor_time() {
 }
 
 #[test]
-fn without_room_for_both_the_old_one_goes_first() {
+fn falls_back_to_stop_first_without_capacity() {
     let mut cluster = Cluster::of(1);
     let full = |hash| {
         let mut spec = service(1, hash);
@@ -266,7 +267,7 @@ fn without_room_for_both_the_old_one_goes_first() {
 }
 
 #[test]
-fn nothing_is_stopped_before_every_live_node_has_left_it_out() {
+fn replica_stops_only_after_the_drain_barrier() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, service(2, "a"));
     cluster.settle();
@@ -297,7 +298,7 @@ fn nothing_is_stopped_before_every_live_node_has_left_it_out() {
 }
 
 #[test]
-fn a_drained_node_empties_and_is_given_up_when_it_cannot() {
+fn drain_empties_the_node_or_is_abandoned() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, service(3, "a"));
     cluster.settle();
@@ -314,7 +315,7 @@ fn a_drained_node_empties_and_is_given_up_when_it_cannot() {
     cluster.must(wish(false));
     assert_eq!(cluster.state.nodes[&node].status(), NodeStatus::Ready);
 
-    // A substitute that never runs holds the old one in its place.
+    // The old replica stays if its replacement never starts.
     stuck.must(wish(true));
     stuck.schedule();
     stuck.now = stuck.now + drain::DRAIN_TIMEOUT - Duration::from_millis(1);
@@ -333,7 +334,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn scaling_down_takes_from_the_fullest_node_so_that_no_move_follows(
+    fn scale_down_removes_from_the_fullest_node(
         nodes in 2..5usize,
         replicas in 2..9u32,
         added in 1..3usize,
@@ -357,7 +358,7 @@ proptest! {
 }
 
 #[test]
-fn data_is_given_up_by_number_alone() {
+fn scale_down_of_stateful_service_removes_highest_numbers() {
     let mut cluster = Cluster::of(2);
     let mut store = service(4, "a");
     store.container.mounts.push(data_mount());
@@ -371,7 +372,7 @@ fn data_is_given_up_by_number_alone() {
 }
 
 #[test]
-fn a_rollout_that_another_revision_supersedes_ends_with_an_event() {
+fn superseded_rollout_is_audited() {
     let mut cluster = Cluster::of(3);
     let both = |web, api| {
         let services = [("web", service(2, web)), ("api", service(1, api))];
@@ -382,16 +383,16 @@ fn a_rollout_that_another_revision_supersedes_ends_with_an_event() {
     let aborted = |cluster: &Cluster| -> Vec<(String, String)> {
         let events = cluster.state.audit.iter();
         let events = events.filter(|event| event.kind == EventType::RolloutAborted);
-        let told = |key: &str, event: &Event| event.payload[key].clone();
+        let reported = |key: &str, event: &Event| event.payload[key].clone();
         events
-            .map(|e| (told("service", e), told("reason", e)))
+            .map(|e| (reported("service", e), reported("reason", e)))
             .collect()
     };
     let ended = |service: &str| (service.to_owned(), "superseded".to_owned());
     cluster.deploy(both("b", "b")).unwrap();
     cluster.deploy(both("a", "c")).unwrap();
     assert_eq!(aborted(&cluster), [ended("api"), ended("web")]);
-    // Nothing of `web` was replaced yet, so that it needs no rollout any more.
+    // No replica of `web` was replaced yet, so it no longer needs a rollout.
     let rollouts = &of(&cluster).rollouts;
     assert_eq!(rollouts["web"].status, RolloutStatus::Aborted);
     assert_eq!(rollouts["api"].status, RolloutStatus::InProgress);
@@ -401,7 +402,7 @@ fn a_rollout_that_another_revision_supersedes_ends_with_an_event() {
 }
 
 #[test]
-fn what_failed_a_rollout_is_told_once() {
+fn rollout_failure_is_audited_once() {
     let mut cluster = Cluster::of(2);
     web(&mut cluster, service(1, "a"));
     cluster.settle();
@@ -415,7 +416,7 @@ fn what_failed_a_rollout_is_told_once() {
 }
 
 #[test]
-fn surplus_is_removed_and_the_rest_is_left_alone() {
+fn only_surplus_replicas_are_removed() {
     let mut cluster = Cluster::of(3);
     web(&mut cluster, service(5, "a"));
     cluster.settle();
@@ -427,7 +428,7 @@ fn surplus_is_removed_and_the_rest_is_left_alone() {
 }
 
 #[test]
-fn regression_a_swap_of_counts_between_services_is_not_mistaken_for_rest() {
+fn regression_swapped_replica_counts_are_not_converged() {
     let mut cluster = Cluster::of(2);
     let both = |a, b| deployment("d", [("a", service(a, "a")), ("b", service(b, "b"))]);
     cluster.deploy(both(3, 1)).unwrap();
@@ -442,7 +443,7 @@ fn regression_a_swap_of_counts_between_services_is_not_mistaken_for_rest() {
 }
 
 #[test]
-fn what_serves_nobody_is_replaced_although_a_slot_cannot_be_filled() {
+fn unserving_replica_is_replaced_despite_an_unfilled_slot() {
     let mut cluster = Cluster::of(1);
     let mut single = service(2, "a");
     single.max_replicas_per_node = Some(1);

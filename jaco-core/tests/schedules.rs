@@ -1,5 +1,4 @@
-//! Services that run by the clock: each due run begins once, whoever leads and whatever the clock
-//! does.
+//! Tests scheduled services: each due run starts once, despite leader changes and clock jumps.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use jaco_core::manifest::spec::{DeploymentSpec, VolumeSpec};
 use jaco_core::node::containers;
 use jaco_core::scheduler::Planner;
 use jaco_core::time::Timestamp;
-use jaco_core::view::status::{WaitOutcome, status, verdict};
+use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -52,7 +51,7 @@ fn shown(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments[&DeploymentName::new("shop")]
 }
 
-/// Plans and obeys until there is nothing to do at this moment.
+/// Plans and executes until there is nothing to do at the current time.
 fn work(cluster: &mut Cluster) {
     for _ in 0..100 {
         if !cluster.schedule() {
@@ -69,10 +68,10 @@ fn work(cluster: &mut Cluster) {
             });
         }
     }
-    panic!("there is always something to do");
+    panic!("the plan did not converge");
 }
 
-/// Ends every run that is placed.
+/// Ends all placed runs with `state`.
 fn finish(cluster: &mut Cluster, state: ReplicaState) {
     let replicas: Vec<_> = cluster.state.replicas().cloned().collect();
     for replica in replicas.iter().filter(|it| it.service.is_one_off()) {
@@ -93,7 +92,7 @@ fn begun(cluster: &Cluster) -> u64 {
 }
 
 #[test]
-fn a_time_zone_and_its_changes_are_respected() {
+fn schedule_respects_time_zone_and_daylight_saving() {
     let next = |cron, zone, after| {
         let schedule = schedule(cron, zone, Concurrency::Forbid);
         schedule.next(at(after)).unwrap().to_string()
@@ -111,7 +110,7 @@ fn a_time_zone_and_its_changes_are_respected() {
         next("30 3 * * *", berlin, "2026-07-01T04:00:00Z"),
         "2026-07-02T01:30:00Z"
     );
-    // 02:30 does not exist on that day; on another it comes twice.
+    // 02:30 is skipped on this day, and occurs twice when daylight saving time ends.
     let in_the_gap = next("30 2 * * *", berlin, "2026-03-29T00:00:00Z");
     assert_eq!(&in_the_gap[..13], "2026-03-29T01");
     let first = next("30 2 * * *", berlin, "2026-10-24T23:00:00Z");
@@ -120,21 +119,21 @@ fn a_time_zone_and_its_changes_are_respected() {
 }
 
 #[test]
-fn runs_come_when_due_and_the_last_five_stay() {
+fn runs_start_when_due_and_the_last_five_are_kept() {
     let mut cluster = every_ten_minutes(Concurrency::Forbid);
-    assert_eq!(begun(&cluster), 0, "it is not due yet");
+    assert_eq!(begun(&cluster), 0, "the run is not due yet");
     let seen = status(&cluster.state, None, None).unwrap();
-    assert_eq!(verdict(&seen), WaitOutcome::Steady);
+    assert_eq!(wait_outcome(&seen), WaitOutcome::Steady);
     for run in 1..9 {
         pass(&mut cluster, 10 * MINUTE);
         assert_eq!(begun(&cluster), run);
         finish(&mut cluster, ReplicaState::Failed);
         work(&mut cluster);
-        // A failed run is not repeated, and stays to be looked at.
+        // A failed run is not retried and is kept for inspection.
         assert_eq!(begun(&cluster), run);
         assert_eq!(shown(&cluster).one_offs.len(), run.min(5) as usize);
     }
-    // The deployment goes on without its schedule.
+    // Remove the scheduled service from the deployment.
     cluster
         .deploy(deployment("shop", [("web", service(1, "web"))]))
         .unwrap();
@@ -145,7 +144,7 @@ fn runs_come_when_due_and_the_last_five_stay() {
 }
 
 #[test]
-fn a_run_that_is_due_too_early_does_as_it_is_told() {
+fn overlapping_run_follows_the_concurrency_policy() {
     for (concurrency, at_once, in_all) in [
         (Concurrency::Forbid, 1, 1),
         (Concurrency::Allow, 3, 3),
@@ -161,7 +160,7 @@ fn a_run_that_is_due_too_early_does_as_it_is_told() {
 }
 
 #[test]
-fn a_run_can_be_begun_by_hand() {
+fn run_can_be_started_manually() {
     let mut cluster = every_ten_minutes(Concurrency::Forbid);
     let now = |service| Command::RunNow {
         deployment: DeploymentName::new("shop"),
@@ -179,7 +178,7 @@ fn a_run_can_be_begun_by_hand() {
 }
 
 #[test]
-fn a_drained_node_does_not_wait_for_runs_that_ended() {
+fn drain_does_not_wait_for_finished_runs() {
     let mut cluster = every_ten_minutes(Concurrency::Forbid);
     pass(&mut cluster, 10 * MINUTE);
     finish(&mut cluster, ReplicaState::Failed);
@@ -191,7 +190,7 @@ fn a_drained_node_does_not_wait_for_runs_that_ended() {
 }
 
 #[test]
-fn what_contradicts_a_schedule_is_refused_with_its_place() {
+fn settings_that_conflict_with_a_schedule_are_rejected() {
     let compose = "services:\n  web: {image: web}\n  backup: {image: backup}";
     let jaco = "deployment: shop\nroutes: [{domain: a.b, service: backup, port: 80}]\nservices:\n  \
                 - {name: backup, replicas: 2, schedule: '0 3 * * *'}\n  \
@@ -200,7 +199,7 @@ fn what_contradicts_a_schedule_is_refused_with_its_place() {
     let with_odd = format!("{compose}\n  odd: {{image: odd, depends_on: [backup]}}");
     let refused = Project::default().refused(jaco, &with_odd);
     for expected in [
-        "never comes",
+        "never matches a date",
         "depend on it",
         "remove replicas",
         "routed",
@@ -219,7 +218,7 @@ fn what_contradicts_a_schedule_is_refused_with_its_place() {
 }
 
 #[test]
-fn a_node_that_is_away_for_a_moment_loses_no_run() {
+fn brief_node_outage_loses_no_run() {
     let reach = |cluster: &mut Cluster, node: &NodeName, condition| {
         let node = node.clone();
         cluster.must(Command::NodeCondition { node, condition });
@@ -239,7 +238,7 @@ fn a_node_that_is_away_for_a_moment_loses_no_run() {
     assert_eq!(run(&cluster).id, before.id);
     reach(&mut cluster, &before.node, NodeCondition::Reachable);
     assert_eq!(run(&cluster).id, before.id);
-    // One that stays away holds nothing up; what it ran ends when it comes back.
+    // A node that stays unreachable does not block new runs. Its own run ends when it returns.
     reach(&mut cluster, &before.node, NodeCondition::Unreachable);
     pass(&mut cluster, 10 * MINUTE);
     assert_ne!(run(&cluster).id, before.id);
@@ -247,7 +246,7 @@ fn a_node_that_is_away_for_a_moment_loses_no_run() {
 }
 
 #[test]
-fn a_run_that_ended_is_not_started_again() {
+fn finished_run_is_not_restarted() {
     let mut cluster = every_ten_minutes(Concurrency::Forbid);
     pass(&mut cluster, 10 * MINUTE);
     finish(&mut cluster, ReplicaState::Failed);
@@ -261,7 +260,7 @@ fn a_run_that_ended_is_not_started_again() {
 }
 
 #[test]
-fn the_data_of_a_schedule_keeps_its_node() {
+fn scheduled_service_data_blocks_node_removal() {
     let mut spec = shop(schedule("*/10 * * * *", "UTC", Concurrency::Forbid));
     let backup = spec.services.get_mut(&ServiceName::new("backup")).unwrap();
     backup.container.mounts.push(data_mount());
@@ -282,13 +281,13 @@ fn the_data_of_a_schedule_keeps_its_node() {
     assert_eq!(refused.code, ErrorCode::NodeHostsPinnedReplicas);
 }
 
-/// One thing that happens in the days of a cluster.
+/// An event in the life of a cluster.
 #[derive(Clone, Debug)]
 enum Event {
     Pass {
         minutes: u64,
     },
-    /// Another leader, whose clock is off by so many seconds.
+    /// A new leader whose clock is off by the given number of seconds.
     Lead {
         ahead: i64,
     },
@@ -310,10 +309,10 @@ fn event() -> impl Strategy<Value = Event> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// Between two runs there is a moment at which the service is due. Several that were missed
-    /// are made up for by one.
+    /// Checks that a due time lies between any two runs, and that missed runs are coalesced into
+    /// one.
     #[test]
-    fn each_due_run_begins_once(events in prop::collection::vec(event(), 1..40)) {
+    fn each_due_run_starts_once(events in prop::collection::vec(event(), 1..40)) {
         let daily = |hour: u8| {
             let cron = format!("0 */{hour} * * *");
             schedule(&cron, "Europe/Berlin", Concurrency::Allow)
@@ -359,7 +358,7 @@ proptest! {
             if runs > 0 {
                 since = cluster.now;
             }
-            // A leader wakes when the next one is due.
+            // The leader wakes up when the next run is due.
             let mut planner = Planner::default();
             planner.plan(&cluster.state, cluster.now);
             let wakes = planner.due(cluster.now);

@@ -1,4 +1,4 @@
-//! Networks that deployments share: joined by `external`, named without ambiguity (spec 02).
+//! Tests networks that deployments share through `external`, and name resolution on them.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ fn deploy(cluster: &mut Cluster, name: &str, services: &str) -> Result<(), Error
     applied.map(drop).map_err(|error| error.code)
 }
 
-/// The address of a service on one of its networks.
+/// Returns the address of a service on one of its networks.
 fn address(cluster: &Cluster, deployment: &str, service: &str, network: &str) -> Ipv4Addr {
     let deployment = &cluster.state.deployments[&DeploymentName::new(deployment)];
     let service = service.into();
@@ -35,12 +35,12 @@ fn address(cluster: &Cluster, deployment: &str, service: &str, network: &str) ->
     replicas.next().unwrap().addresses[&NetworkName::new(network)]
 }
 
-/// What a name is to a container.
-fn found(cluster: &Cluster, asker: Ipv4Addr, name: &str) -> Option<Vec<Ipv4Addr>> {
+/// Resolves `name` for the container with the given address.
+fn found(cluster: &Cluster, client: Ipv4Addr, name: &str) -> Option<Vec<Ipv4Addr>> {
     let node = cluster.state.nodes.keys().next().unwrap();
     let zones = zones(&cluster.state, node);
     let kind = QueryKind::A;
-    match zones.answer(asker, asker, &Question { name, kind }, 7) {
+    match zones.answer(client, client, &Question { name, kind }, 7) {
         DnsAnswer::Addresses(addresses) => Some(addresses),
         _ => None,
     }
@@ -51,7 +51,7 @@ fn change(cluster: &mut Cluster, command: Command) -> Result<(), ErrorCode> {
 }
 
 #[test]
-fn deployments_meet_on_a_shared_network_and_nowhere_else() {
+fn deployments_see_each_other_only_on_a_shared_network() {
     let mut cluster = Cluster::of(1);
     let create = |name: &str| Command::NetworkCreate { name: name.into() };
     let remove = |name: &str| Command::NetworkRemove { name: name.into() };
@@ -87,17 +87,13 @@ fn deployments_meet_on_a_shared_network_and_nowhere_else() {
         found(&cluster, proxy, "web.blog.jaco.internal"),
         Some(vec![blog])
     );
-    assert_eq!(
-        found(&cluster, proxy, "web"),
-        None,
-        "two deployments have it"
-    );
-    // One's own services come first.
+    assert_eq!(found(&cluster, proxy, "web"), None, "the name is ambiguous");
+    // Services of the client's own deployment take precedence.
     assert_eq!(found(&cluster, shop, "web"), Some(vec![shop]));
     assert!(found(&cluster, blog, "web").unwrap().contains(&blog));
     assert!(!found(&cluster, blog, "web").unwrap().contains(&shop));
     assert_eq!(found(&cluster, blog, "proxy"), Some(vec![proxy]));
-    // What is not on it stays unknown to others, and knows no other.
+    // A service outside the shared network neither resolves nor is resolved across deployments.
     assert_eq!(found(&cluster, proxy, "db.shop"), None);
     let db = address(&cluster, "shop", "db", "_default");
     assert_eq!(found(&cluster, db, "web.blog"), None);
@@ -124,7 +120,7 @@ fn deployments_meet_on_a_shared_network_and_nowhere_else() {
 }
 
 #[test]
-fn short_name_of_two_deployments_resolves_to_neither() {
+fn ambiguous_short_name_does_not_resolve() {
     let mut cluster = Cluster::of(1);
     for name in ["a", "b"] {
         cluster.must(Command::NetworkCreate { name: name.into() });

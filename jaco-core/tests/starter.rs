@@ -1,4 +1,4 @@
-//! The first `jaco.yaml` of a compose file makes it valid as it is (spec 09, `init`).
+//! Tests that `jaco init` writes a `jaco.yaml` that makes the unchanged compose file valid.
 
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, Starter, starter, trial_domain};
@@ -22,7 +22,7 @@ fn begin(compose: &str, domain: Option<&str>) -> Starter {
     starter(&request, domain, &Project::default()).unwrap()
 }
 
-/// The deployment that the files make, and its routes as `domain/path service:port`.
+/// Returns the resulting deployment, and its routes as `domain/path service:port`.
 fn deployed(compose: &str) -> (DeploymentSpec, Vec<String>) {
     let jaco = begin(compose, Some("shop.example.com")).text;
     let spec = Project::default().spec(&jaco, compose);
@@ -48,7 +48,7 @@ fn published_web_ports_become_routes() {
 }
 
 #[test]
-fn the_name_of_the_compose_file_names_the_deployment() {
+fn compose_name_becomes_the_deployment_name() {
     let text = begin("name: My_Shop\nservices: {web: {image: w}}\n", None).text;
     assert!(text.contains("deployment: my-shop\n"), "{text}");
     let text = begin("services: {web: {image: w}}\n", None).text;
@@ -56,7 +56,7 @@ fn the_name_of_the_compose_file_names_the_deployment() {
 }
 
 #[test]
-fn a_second_web_service_has_a_domain_of_its_own() {
+fn second_web_service_gets_a_subdomain() {
     let compose = "services:\n  web: {image: w, ports: ['80:80']}\n  \
                    api: {image: a, ports: ['443:443']}\n";
     let routes = ["shop.example.com web:80", "api.shop.example.com api:443"];
@@ -64,7 +64,7 @@ fn a_second_web_service_has_a_domain_of_its_own() {
 }
 
 #[test]
-fn a_trial_domain_leads_to_the_node_and_asks_for_no_certificate() {
+fn trial_domain_points_at_the_node_without_tls() {
     let compose = "services: {web: {image: w, ports: ['80:80']}}\n";
     for (address, domain) in [
         ("192.0.2.7", "shop.192-0-2-7.sslip.io"),
@@ -79,7 +79,7 @@ fn a_trial_domain_leads_to_the_node_and_asks_for_no_certificate() {
 }
 
 #[test]
-fn what_proxies_are_told_becomes_routes() {
+fn proxy_labels_become_routes() {
     let rule = "traefik.http.routers.a.rule: 'Host(`a.test`) && PathPrefix(`/api`)'";
     let port = "traefik.http.services.a.loadbalancer.server.port: 3000";
     for (service, route) in [
@@ -108,7 +108,7 @@ fn what_proxies_are_told_becomes_routes() {
 }
 
 #[test]
-fn a_path_that_a_proxy_strips_is_stripped() {
+fn stripped_prefix_is_carried_over() {
     let rule = "traefik.http.routers.a.rule: 'Host(`a.test`) && PathPrefix(`/api`)', \
                 traefik.http.routers.a.middlewares: 'zip, cut@docker', \
                 traefik.http.middlewares.zip.compress: true";
@@ -129,14 +129,14 @@ fn a_path_that_a_proxy_strips_is_stripped() {
 }
 
 #[test]
-fn a_service_in_the_network_of_its_node_publishes_nothing() {
+fn host_network_service_publishes_no_ports() {
     let compose = "services: {web: {image: w, network_mode: host, ports: ['80:80', '9000:9']}}\n";
     let (spec, routes) = deployed(compose);
     assert!(routes.is_empty() && spec.services["web"].ports.is_empty());
 }
 
 #[test]
-fn a_file_that_needs_nothing_gets_nothing() {
+fn plain_compose_file_gets_a_minimal_starter() {
     let starter = begin("services: {web: {image: w}}\n", None);
     assert_eq!(
         starter.text.lines().skip(1).collect::<Vec<_>>(),

@@ -1,4 +1,4 @@
-//! `init` publishes no more than the compose file does, and writes a valid file.
+//! Tests that `jaco init` writes a valid file that exposes no more than the compose file does.
 
 use jaco_core::manifest::starter;
 use jaco_testkit::manifests::Sample;
@@ -9,7 +9,8 @@ use crate::support::lines;
 const HOST: &str = "traefik.http.routers.a.rule=Host(`a.test`)";
 const LOGIN: &str = "traefik.http.middlewares.login.basicauth.users=me:hash";
 
-/// Checks the routes of `app` next to `proxy`, and a part of the reasons for withheld ones.
+/// Asserts the routes of `app` behind `proxy`, and that the reasons for withheld routes contain
+/// `reason`.
 #[track_caller]
 fn check(app: &str, proxy: &str, routes: &[&str], reason: &str) {
     let compose = format!("services: {{proxy: {{image: p, {proxy}}}, app: {{image: a, {app}}}}}");
@@ -139,7 +140,7 @@ fn restrictions_of_other_proxies_are_kept() {
 }
 
 #[test]
-fn two_proxies_in_a_row_give_one_route() {
+fn chained_proxies_produce_one_route() {
     let proxy = "ports: ['80:80'], environment: [VIRTUAL_HOST=a.test]";
     check(&labels(&[HOST]), proxy, &["a.test app"], "");
 }

@@ -1,4 +1,4 @@
-//! What `jaco top` shows of a state (spec 09).
+//! Tests the view behind `jaco top`.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use jaco_core::view::top::top;
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 #[test]
-fn the_largest_comes_first_and_what_was_not_measured_last() {
+fn rows_are_sorted_by_usage_with_unmeasured_last() {
     let mut cluster = Cluster::of(1);
     let web = service(3, "web");
     cluster.deploy(deployment("shop", [("web", web)])).unwrap();
@@ -49,7 +49,7 @@ fn the_largest_comes_first_and_what_was_not_measured_last() {
 }
 
 #[test]
-fn a_route_is_shown_with_what_all_nodes_served_on_it_lately() {
+fn route_row_sums_recent_traffic_of_all_nodes() {
     let mut cluster = Cluster::of(2);
     let mut shop = deployment("shop", [("web", service(1, "web"))]);
     let route = |path: &str| RouteSpec {
@@ -79,15 +79,15 @@ fn a_route_is_shown_with_what_all_nodes_served_on_it_lately() {
         top(&cluster.state).routes
     };
     let mut fast = Responses::default();
-    // Between 1 and 2.5 ms.
+    // This bucket covers 1 to 2.5 ms.
     fast.durations[3] = 90;
     let mut slow = Responses::default();
-    // Between 250 and 500 ms.
+    // This bucket covers 250 to 500 ms.
     slow.durations[10] = 10;
     slow.errors = 5;
     report("n1", &[("shop.test/api", fast), ("other.test", slow)]);
     let routes = report("n2", &[("shop.test/api", slow)]);
-    let told = routes.iter().map(|route| {
+    let reported = routes.iter().map(|route| {
         let rates = (route.requests_per_minute, route.errors_per_minute);
         (
             route.path.as_str(),
@@ -100,8 +100,8 @@ fn a_route_is_shown_with_what_all_nodes_served_on_it_lately() {
         ("/api", (200, 10), Some(1_833), Some(375_000)),
         ("/quiet", (0, 0), None, None),
     ];
-    assert_eq!(told.collect::<Vec<_>>(), expected);
-    // Half a minute without visitors.
+    assert_eq!(reported.collect::<Vec<_>>(), expected);
+    // Half a minute passes without requests.
     report("n1", &[]);
     assert_eq!(report("n2", &[])[0].requests_per_minute, 0);
 }

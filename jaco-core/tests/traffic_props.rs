@@ -1,4 +1,4 @@
-//! Responses of an ingress: what came since, what two nodes served together, how long it took.
+//! Tests ingress response counters: differences, sums across nodes and latency percentiles.
 
 use jaco_core::cluster::traffic::{BUCKET_ENDS, BUCKETS, Responses};
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ fn responses() -> impl Strategy<Value = Responses> {
 }
 
 #[test]
-fn counts_that_went_down_have_begun_anew() {
+fn decreasing_counters_are_resets() {
     let mut before = Responses::default();
     before.durations[2] = 7;
     let mut now = Responses::default();
@@ -22,7 +22,7 @@ fn counts_that_went_down_have_begun_anew() {
 
 proptest! {
     #[test]
-    fn what_came_since_is_what_was_added(before in responses(), more in responses()) {
+    fn difference_inverts_addition(before in responses(), more in responses()) {
         let mut now = before;
         now.add(&more);
         prop_assert_eq!(now.since(&before), more);
@@ -30,7 +30,7 @@ proptest! {
     }
 
     #[test]
-    fn a_percentile_lies_in_the_bucket_of_its_response(
+    fn percentile_lies_in_the_right_bucket(
         served in responses(),
         percent in 1..=100_u64,
     ) {
@@ -43,7 +43,8 @@ proptest! {
         let below: u64 = below.map(|bucket| served.durations[bucket]).sum();
         prop_assert!(below * 100 < served.count() * percent);
         let upto = (0..BUCKETS).find(|&bucket| told <= end(bucket)).unwrap();
-        // All that end no later, and those of the last bucket where what has no end is told of.
+        // Count all buckets up to this one. The unbounded last bucket is reported with the bound of
+        // the one before it.
         let upto = if told == BUCKET_ENDS[BUCKETS - 2] { BUCKETS - 1 } else { upto };
         let all: u64 = served.durations[..=upto].iter().sum();
         prop_assert!(all * 100 >= served.count() * percent);

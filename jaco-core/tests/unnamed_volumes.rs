@@ -1,4 +1,4 @@
-//! Unnamed volumes: which container gets which, and when they may be removed.
+//! Tests which container gets which unnamed volume, and when such a volume can be removed.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ fn obsolete(record: &mut UnnamedVolumes, cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_replacement_gets_the_volume_of_the_old_replica() {
+fn replacement_inherits_the_old_replicas_volume() {
     let mut cluster = Cluster::of(1);
     deploy(&mut cluster, &[("db", "a"), ("other", "a")]);
     let mut record = UnnamedVolumes::default();
@@ -87,7 +87,7 @@ fn replicas_on_one_node_have_their_own_volumes() {
 }
 
 #[test]
-fn a_volume_is_obsolete_once_no_rollback_can_need_it() {
+fn volume_is_obsolete_once_no_rollback_needs_it() {
     let mut cluster = Cluster::of(1);
     deploy(&mut cluster, &[("db", "a"), ("web", "a")]);
     let mut record = UnnamedVolumes::default();
@@ -104,13 +104,13 @@ fn a_volume_is_obsolete_once_no_rollback_can_need_it() {
 }
 
 #[test]
-fn a_deleted_deployment_takes_its_volumes_and_a_missing_one_does_not() {
+fn only_explicit_deletion_makes_volumes_obsolete() {
     let mut cluster = Cluster::of(1);
     let older = cluster.clone();
     deploy(&mut cluster, &[("db", "a")]);
     let mut record = UnnamedVolumes::default();
     let volume = assign(&mut record, &cluster, "db");
-    // As after a restore from a backup that does not know the deployment yet.
+    // Simulate a restore from a backup that predates the deployment.
     assert_eq!(obsolete(&mut record, &older), Vec::<String>::new());
     cluster.now.0 += 1_000;
     let name = DeploymentName::new("d");
@@ -118,14 +118,14 @@ fn a_deleted_deployment_takes_its_volumes_and_a_missing_one_does_not() {
     cluster.settle();
     let gone = obsolete(&mut record, &cluster);
     assert!(gone.len() == 1 && gone[0] == volume, "{gone:?}");
-    // A deployment of the same name begins with an empty volume.
+    // A new deployment with the same name starts with an empty volume.
     cluster.now.0 += 1_000;
     deploy(&mut cluster, &[("db", "a")]);
     assert_ne!(assign(&mut record, &cluster, "db"), volume);
 }
 
 #[test]
-fn volumes_of_containers_from_earlier_versions_are_adopted() {
+fn volumes_from_earlier_versions_are_adopted() {
     let mut cluster = Cluster::of(1);
     deploy(&mut cluster, &[("db", "a")]);
     let mut record = UnnamedVolumes::default();

@@ -1,4 +1,4 @@
-//! CPU and memory in use, read from the kernel's files.
+//! Tests the parsing of CPU and memory usage from kernel files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const STAT: &str = "cpu  100 20 30 4000 500 6 7 8 90 0\ncpu0 100 20 30 4000 500 
 const MEMINFO: &str = "MemTotal:  1000 kB\nMemFree:  100 kB\nMemAvailable:  400 kB\n";
 
 #[test]
-fn cgroup_v2_gives_cpu_time_and_memory_without_droppable_cache() {
+fn cgroup_v2_usage_excludes_reclaimable_cache() {
     let read = usage::cgroup_v2(
         "usage_usec 1500\nuser_usec 1000\nsystem_usec 500\n",
         "5000\n",
@@ -27,20 +27,20 @@ fn cgroup_v2_gives_cpu_time_and_memory_without_droppable_cache() {
 }
 
 #[test]
-fn cgroup_v1_gives_cpu_time_and_memory_without_droppable_cache() {
+fn cgroup_v1_usage_excludes_reclaimable_cache() {
     let stat = "cache 2000\ninactive_file 1\ntotal_inactive_file 1200\n";
     let read = usage::cgroup_v1("1500999\n", "5000\n", stat);
     assert_eq!(read, counters(1500, 3800));
 }
 
 #[test]
-fn proc_counts_neither_idle_nor_iowait_nor_guest_time_twice() {
+fn proc_usage_excludes_idle_iowait_and_guest_time() {
     let read = usage::proc(STAT, MEMINFO);
     assert_eq!(read, counters(171 * 10_000, 600 * 1024));
 }
 
 #[test]
-fn a_file_that_lacks_a_figure_gives_nothing() {
+fn incomplete_file_yields_no_usage() {
     assert_eq!(
         usage::cgroup_v2("user_usec 1\n", "1", "inactive_file 0"),
         None
@@ -51,7 +51,7 @@ fn a_file_that_lacks_a_figure_gives_nothing() {
 }
 
 #[test]
-fn use_between_two_moments_is_in_thousandths_of_a_core() {
+fn cpu_usage_is_measured_in_millicores() {
     let earlier = Counters {
         cpu_micros: 1_000_000,
         memory_bytes: 1,
@@ -73,7 +73,7 @@ fn use_between_two_moments_is_in_thousandths_of_a_core() {
 }
 
 #[test]
-fn a_report_tells_of_the_containers_that_were_there_all_the_time() {
+fn report_covers_containers_present_in_both_samples() {
     let mut cluster = Cluster::of(1);
     let web = deployment("d", [("web", service(2, "a"))]);
     cluster.deploy(web).unwrap();
@@ -98,9 +98,9 @@ fn a_report_tells_of_the_containers_that_were_there_all_the_time() {
     let earlier = sample(1_000, 0, &ids);
     let later = sample(3_000, 1_000_000, &ids[1..]);
     let interval = Duration::from_secs(2);
-    let told = usage::report(&node, &desired, [&earlier, &later], interval);
-    let Some(Command::NodeUsage { used, replicas, .. }) = told else {
-        panic!("{told:?}");
+    let reported = usage::report(&node, &desired, [&earlier, &later], interval);
+    let Some(Command::NodeUsage { used, replicas, .. }) = reported else {
+        panic!("{reported:?}");
     };
     let expected = Resources {
         cpu_millis: 500,
@@ -112,16 +112,16 @@ fn a_report_tells_of_the_containers_that_were_there_all_the_time() {
         .map(|m| (m.replica.as_str(), m.used))
         .collect();
     assert_eq!(replicas, [("d-web-2", expected)]);
-    // A clock that stands still or goes back tells nothing.
+    // There is no report if the clock stands still or goes backwards.
     for at in [0, 1_000] {
         let later = sample(at, 1_000_000, &ids);
-        let told = usage::report(&node, &desired, [&earlier, &later], interval);
-        assert_eq!(told, None);
+        let reported = usage::report(&node, &desired, [&earlier, &later], interval);
+        assert_eq!(reported, None);
     }
 }
 
 #[test]
-fn a_report_tells_of_the_busiest_routes_that_had_visitors() {
+fn report_lists_the_busiest_active_routes() {
     let sample = |at, served: &dyn Fn(u64) -> u64| {
         let responses = |route| {
             let mut responses = Responses::default();
@@ -138,29 +138,31 @@ fn a_report_tells_of_the_busiest_routes_that_had_visitors() {
             routes: (0..300).map(responses).collect(),
         }
     };
-    // Route 0 had no visitors since.
+    // Route 0 had no requests between the samples.
     let (earlier, later) = (sample(0, &|_| 7), sample(5_000, &|route| 7 + route));
     let (node, interval) = (NodeName::new("n1"), Duration::from_secs(5));
-    let told = usage::report(&node, &BTreeMap::new(), [&earlier, &later], interval);
-    let Some(Command::NodeUsage { traffic, .. }) = told else {
-        panic!("{told:?}");
+    let reported = usage::report(&node, &BTreeMap::new(), [&earlier, &later], interval);
+    let Some(Command::NodeUsage { traffic, .. }) = reported else {
+        panic!("{reported:?}");
     };
     assert_eq!(traffic.span, interval);
     assert_eq!(traffic.routes.len(), 200);
     assert_eq!(traffic.routes["299.test"].count(), 299);
     assert!(traffic.routes.values().all(|served| served.count() >= 100));
-    let told = usage::report(
+    let reported = usage::report(
         &node,
         &BTreeMap::new(),
         [&later, &sample(9_000, &|it| 7 + it)],
         interval,
     );
-    assert!(matches!(told, Some(Command::NodeUsage { traffic, .. }) if traffic.routes.is_empty()));
+    assert!(
+        matches!(reported, Some(Command::NodeUsage { traffic, .. }) if traffic.routes.is_empty())
+    );
 }
 
 proptest! {
     #[test]
-    fn the_average_lies_between_what_was_and_what_is_and_comes_near_it(
+    fn moving_average_is_bounded_and_converges(
         start in 0..4_000u64,
         level in 0..4_000u64,
         seconds in 5..90u64,
@@ -182,19 +184,19 @@ proptest! {
             prop_assert!(now.abs_diff(level) <= before.abs_diff(level));
             before = now;
         }
-        // After an hour only rounding is left, which a step of five seconds cannot overcome.
+        // After an hour only a rounding error remains, which five-second steps cannot remove.
         prop_assert!(before.abs_diff(level) <= 300 / seconds + 1, "{before} of {level}");
     }
 
     #[test]
-    fn no_text_makes_reading_panic(a in text(), b in text(), c in text()) {
+    fn parsing_arbitrary_text_never_panics(a in text(), b in text(), c in text()) {
         let _ = usage::cgroup_v2(&a, &b, &c);
         let _ = usage::cgroup_v1(&a, &b, &c);
         let _ = usage::proc(&a, &b);
     }
 
     #[test]
-    fn no_figures_make_the_difference_panic(a: [u64; 2], b: [u64; 2], micros: u64) {
+    fn difference_of_arbitrary_counters_never_panics(a: [u64; 2], b: [u64; 2], micros: u64) {
         let [cpu_micros, memory_bytes] = a;
         let earlier = Counters { cpu_micros, memory_bytes };
         let [cpu_micros, memory_bytes] = b;
@@ -203,7 +205,7 @@ proptest! {
     }
 }
 
-/// Pieces of such files in any order, and anything else.
+/// Generates arbitrary text, and fragments of kernel files in any order.
 fn text() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("cpu ".to_owned()),

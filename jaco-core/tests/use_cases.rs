@@ -1,4 +1,4 @@
-//! The use cases of the API, on a follower that lags behind its leader.
+//! Tests the API use cases on a follower that lags behind its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -99,7 +99,7 @@ fn plan_offloads_its_work_and_writes_nothing() {
 }
 
 #[test]
-fn plan_refuses_a_deployment_outside_the_callers_scope() {
+fn plan_rejects_a_deployment_outside_the_callers_scope() {
     let mut caller = reader();
     caller.rights.deployments = Some(BTreeSet::from([shop()]));
     let planned = ready(Follower::new().plan(&caller, blog(), &CountingExecutor::default()));

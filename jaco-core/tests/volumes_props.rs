@@ -1,4 +1,4 @@
-//! Data stays where it is, whatever is applied, scaled, deleted or drained.
+//! Tests that data stays on its node across applies, scaling, deletion and drains.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ fn wanted(node: Option<&str>) -> Wanted {
     }
 }
 
-/// One thing that happens to a cluster of three nodes with one service that has data.
+/// An event in a three-node cluster with one stateful service.
 #[derive(Clone, Debug)]
 enum Event {
     Apply { replicas: u32, hash: u8 },
@@ -75,7 +75,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn happen(cluster: &mut Cluster, event: &Event) {
+fn perform(cluster: &mut Cluster, event: &Event) {
     let name = || DeploymentName::new("d");
     let node = |number: u8| NodeName::new(format!("n{number}"));
     let command = match event {
@@ -107,21 +107,23 @@ fn happen(cluster: &mut Cluster, event: &Event) {
             },
         },
     };
-    // There may be nothing to scale, roll back or delete.
+    // The command fails if there is nothing to scale, roll back or delete.
     drop(cluster.apply(command));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// A replica starts on an empty volume only if there is one more for each older volume, which
-    /// runs there or waits for its node.
+    /// Checks that a replica starts on an empty volume only if every existing volume has a replica
+    /// that runs there or waits for its node.
     #[test]
-    fn no_data_is_left_for_an_empty_volume(events in prop::collection::vec(event(), 1..24)) {
+    fn replica_never_starts_with_an_empty_volume_elsewhere(
+        events in prop::collection::vec(event(), 1..24),
+    ) {
         let mut cluster = Cluster::of(3);
         let mut data = BTreeSet::new();
         for event in &events {
-            happen(&mut cluster, event);
+            perform(&mut cluster, event);
             for _ in 0..12 {
                 let before = nodes_of(&cluster, "db");
                 cluster.schedule();
@@ -141,7 +143,7 @@ proptest! {
 }
 
 #[test]
-fn services_that_share_a_volume_run_on_the_same_node() {
+fn services_sharing_a_volume_run_on_the_same_node() {
     let mut cluster = Cluster::of(3);
     let services = [
         ("app", stateful(1, "a")),
@@ -155,7 +157,7 @@ fn services_that_share_a_volume_run_on_the_same_node() {
 }
 
 #[test]
-fn a_deployment_that_comes_again_finds_its_data_or_waits_for_it() {
+fn recreated_deployment_finds_or_waits_for_its_data() {
     let mut cluster = Cluster::of(3);
     let spec = || with_data([("db", stateful(1, "a"))]);
     cluster.deploy(spec()).unwrap();
@@ -181,8 +183,8 @@ fn a_deployment_that_comes_again_finds_its_data_or_waits_for_it() {
     let name = ServiceName::new("db");
     let service = &deployment.spec().services[&name];
     let why = explain::pending(&cluster.state, deployment, &name, service).unwrap();
-    let told = format!("its data is on {node}");
-    assert!(why.message.contains(&told), "{}", why.message);
+    let reported = format!("its data is on {node}");
+    assert!(why.message.contains(&reported), "{}", why.message);
 
     cluster.must(drain(false));
     cluster.settle();
@@ -190,7 +192,7 @@ fn a_deployment_that_comes_again_finds_its_data_or_waits_for_it() {
 }
 
 #[test]
-fn a_volume_in_use_can_be_copied_but_not_filled_or_removed() {
+fn volume_in_use_can_be_exported_but_not_modified() {
     let mut cluster = Cluster::of(1);
     cluster
         .deploy(with_data([("db", stateful(1, "a"))]))
@@ -219,7 +221,7 @@ fn a_volume_in_use_can_be_copied_but_not_filled_or_removed() {
 }
 
 #[test]
-fn a_volume_is_waited_for_while_its_last_container_leaves() {
+fn volume_access_waits_for_its_last_container_to_stop() {
     let mut cluster = Cluster::of(1);
     let spec = with_data([("db", stateful(1, "a"))]);
     cluster.deploy(spec).unwrap();
@@ -235,7 +237,7 @@ fn a_volume_is_waited_for_while_its_last_container_leaves() {
 }
 
 #[test]
-fn data_that_was_there_first_draws_its_service() {
+fn service_is_placed_with_preexisting_data() {
     let mut cluster = Cluster::of(3);
     let (node, key, volume) = destination(&cluster.state, &wanted(None)).unwrap();
     assert_eq!(
@@ -246,14 +248,18 @@ fn data_that_was_there_first_draws_its_service() {
     let (id, is_held) = (id(other), true);
     cluster.must(Command::VolumeHeld { id, is_held });
     let (node, ..) = destination(&cluster.state, &wanted(None)).unwrap();
-    assert_eq!(node.as_str(), other, "the node that has it");
+    assert_eq!(
+        node.as_str(),
+        other,
+        "the replica must run on the node with the data"
+    );
     cluster
         .deploy(with_data([("db", stateful(1, "a"))]))
         .unwrap();
     cluster.settle();
     assert_eq!(nodes_of(&cluster, "db"), BTreeSet::from([other.to_owned()]));
 
-    // What leaves the cluster takes its data along.
+    // Removing a node also removes its volume records.
     cluster.must(Command::NodeRemove {
         node: NodeName::new(other),
         force: true,
@@ -264,7 +270,7 @@ fn data_that_was_there_first_draws_its_service() {
 }
 
 #[test]
-fn a_volume_without_a_deployment_has_a_possible_name_and_there_are_not_too_many() {
+fn unowned_volumes_are_validated_and_limited() {
     let mut cluster = Cluster::of(1);
     let mut fill = |deployment: &str, volume: usize| {
         let id = VolumeId {
@@ -288,7 +294,7 @@ fn a_volume_without_a_deployment_has_a_possible_name_and_there_are_not_too_many(
 }
 
 #[test]
-fn a_command_means_one_volume_or_asks() {
+fn volume_selection_must_be_unambiguous() {
     let row = |volume: &str, node: &str| VolumeRow {
         deployment: DeploymentName::new("d"),
         volume: volume.to_owned(),
@@ -326,7 +332,7 @@ fn a_command_means_one_volume_or_asks() {
         "n2"
     );
 
-    // One that does not answer may have the newer data.
+    // An unreachable node might hold newer data.
     list.volumes.pop();
     let mut cluster = Cluster::of(3);
     let (id, is_held) = (id("n3"), true);
@@ -338,7 +344,7 @@ fn a_command_means_one_volume_or_asks() {
 }
 
 #[test]
-fn of_several_copies_the_one_in_use_last_counts() {
+fn most_recently_used_copy_wins() {
     let mut cluster = Cluster::of(2);
     let scale = |replicas| Command::Scale {
         deployment: DeploymentName::new("d"),
@@ -354,7 +360,7 @@ fn of_several_copies_the_one_in_use_last_counts() {
         node: NodeName::new(&old),
         condition,
     };
-    // Its node is lost, and a backup takes its place elsewhere.
+    // The node is lost, and a backup is imported on another node.
     cluster.must(scale(0));
     cluster.settle();
     cluster.must(reach(NodeCondition::Unreachable));
@@ -366,7 +372,7 @@ fn of_several_copies_the_one_in_use_last_counts() {
     cluster.must(reach(NodeCondition::Reachable));
     cluster.must(scale(0));
     cluster.settle();
-    // The old data does not come back, not even while the new one is away.
+    // The old copy is not used again, even while the new copy's node is unavailable.
     cluster.must(Command::NodeDrain {
         node: NodeName::new(new),
         drain: true,

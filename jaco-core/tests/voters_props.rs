@@ -1,4 +1,5 @@
-//! The voter policy: the table of spec 04, never two voters, one step at a time.
+//! Tests the voter policy: the voter count per cluster size, never two voters, and one step at a
+//! time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +22,7 @@ fn member(id: MemberId, voter: bool, reachable: bool, ready: bool) -> MemberStan
     }
 }
 
-/// Up to twelve members, an odd number of voters, the leader first.
+/// Generates up to twelve members with an odd number of voters and the leader first.
 fn groups() -> impl Strategy<Value = Vec<MemberStanding>> {
     let others = prop::collection::vec((any::<bool>(), any::<bool>()), 0..12);
     (others, prop::sample::select(vec![1usize, 3, 5, 7])).prop_map(|(others, voters)| {
@@ -49,7 +50,7 @@ fn adopt(members: &mut [MemberStanding], next: &BTreeSet<MemberId>) {
 }
 
 #[test]
-fn regression_the_table_of_the_specification_holds() {
+fn regression_voter_count_table() {
     let table: Vec<usize> = (1..=10).map(target).collect();
     assert_eq!(table, [1, 1, 3, 3, 5, 5, 7, 7, 7, 7]);
 }
@@ -67,7 +68,7 @@ fn one_voter_becomes_three_in_one_step() {
 
 proptest! {
     #[test]
-    fn a_step_is_odd_keeps_the_leader_and_is_small(members in groups()) {
+    fn step_is_small_odd_and_keeps_the_leader(members in groups()) {
         let before = voters(&members);
         if let Some(next) = next_voters(LEADER, &members) {
             prop_assert!(next.len() % 2 == 1, "{next:?}");
@@ -78,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn only_the_reachable_and_caught_up_are_promoted(members in groups()) {
+    fn only_reachable_caught_up_members_are_promoted(members in groups()) {
         let next = next_voters(LEADER, &members).unwrap_or_default();
         for promoted in members.iter().filter(|m| next.contains(&m.id) && !m.voter) {
             prop_assert!(promoted.reachable && promoted.caught_up_for >= PROMOTE_AFTER);
@@ -86,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn repeated_steps_end_at_the_table(mut members in groups()) {
+    fn repeated_steps_reach_the_target_count(mut members in groups()) {
         for member in &mut members {
             (member.reachable, member.caught_up_for) = (true, PROMOTE_AFTER);
         }
@@ -101,7 +102,7 @@ proptest! {
     }
 
     #[test]
-    fn a_dead_voter_is_replaced_before_the_counts_are_looked_at(members in groups()) {
+    fn dead_voter_is_replaced_before_resizing(members in groups()) {
         let dead = members.iter().any(|m| m.voter && !m.reachable);
         let live = members.iter().any(|m| {
             !m.voter && m.reachable && m.caught_up_for >= PROMOTE_AFTER
@@ -117,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn a_removal_never_leaves_an_even_set(mut members in groups(), leaver in 0..12usize) {
+    fn removal_never_leaves_an_even_voter_count(mut members in groups(), leaver in 0..12usize) {
         let leaver = leaver % members.len();
         if members.len() > 1 {
             members.remove(leaver);

@@ -1,4 +1,4 @@
-//! The rules of `docs/reference/rights.md` for compose keys, checked as a leader checks them.
+//! Tests that the leader enforces the rules of `docs/reference/rights.md` for compose keys.
 
 use std::sync::Arc;
 
@@ -79,7 +79,7 @@ fn compose(text: &str) -> Command {
     }
 }
 
-/// Applies an entry that is in the log already.
+/// Applies a command as an entry that is already in the log.
 fn replay(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Error> {
     let proposal = Proposal {
         at: cluster.now,
@@ -96,7 +96,7 @@ fn write(cluster: &mut Cluster, token: &str, command: Command) -> Result<(), Err
     replay(cluster, token, command)
 }
 
-/// Deploys what a command of `jaco` needs, and returns the command.
+/// Deploys the prerequisites of a `jaco` subcommand and returns the corresponding command.
 fn prepare(cluster: &mut Cluster, word: &str, example: Command) -> Command {
     if word == "apply" {
         return example;
@@ -182,7 +182,7 @@ fn revisions_of_earlier_versions_replay_and_restart() {
             service: None,
         };
         write(&mut cluster, token, restart).unwrap();
-        // A deployment stays on its shared networks; host access needs the right again.
+        // A deployment keeps its shared networks, but host access requires the right again.
         let again = write(&mut cluster, token, manifests(example, declared));
         assert_eq!(again.is_ok(), token == "bound", "{example}");
     }

@@ -1,4 +1,4 @@
-//! States, specs and logs for tests of the core: small, valid, and easy to vary.
+//! Builders of small, valid states, specs and logs for tests of the core.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,20 +21,19 @@ use jaco_core::node::replacement;
 use jaco_core::scheduler::{Planner, decide, plan};
 use jaco_core::time::Timestamp;
 
-/// A cluster state that is driven by commands, as the raft log would.
+/// A cluster state that tests change with commands, as the raft log would.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The state.
     pub state: ClusterState,
-    /// The time that the next entry carries.
+    /// The timestamp of the next entry.
     pub now: Timestamp,
-    /// Every entry so far.
+    /// All entries applied so far.
     pub log: Vec<Entry>,
     planner: Planner,
 }
 
 impl Cluster {
-    /// A formed cluster with nodes `n1`, `n2`, … that have reported.
+    /// Creates a cluster of nodes `n1`, `n2`, …, all of which have reported.
     pub fn of(nodes: usize) -> Self {
         let mut cluster = Self::empty();
         for number in 2..=nodes {
@@ -46,7 +45,7 @@ impl Cluster {
         cluster
     }
 
-    /// A formed cluster of the node `n1`, which has not reported.
+    /// Creates a cluster with the single node `n1`, which has not reported yet.
     pub fn empty() -> Self {
         let state = ClusterState::default();
         let mut cluster = Self {
@@ -70,7 +69,7 @@ impl Cluster {
         cluster
     }
 
-    /// Applies a command and gives its outcome.
+    /// Applies a command and returns its outcome.
     pub fn apply(&mut self, command: Command) -> Applied {
         let identity = Identity::new("tester");
         let proposal = Proposal {
@@ -90,14 +89,15 @@ impl Cluster {
     /// Applies a command that must succeed.
     ///
     /// # Panics
-    /// When it is refused.
+    ///
+    /// Panics if the command is rejected.
     pub fn must(&mut self, command: Command) {
         if let Err(error) = self.apply(command) {
-            panic!("refused: {error}");
+            panic!("rejected: {error}");
         }
     }
 
-    /// Admits a node.
+    /// Adds a node to the cluster.
     pub fn join(&mut self, name: &str) {
         let hash = format!("join-{name}");
         let ttl = std::time::Duration::from_secs(60);
@@ -113,7 +113,7 @@ impl Cluster {
         });
     }
 
-    /// Takes in what a node has.
+    /// Applies a node's report of its capacity.
     pub fn report(&mut self, name: &str, capacity: Resources) {
         self.must(Command::NodeReport {
             node: NodeName::new(name),
@@ -125,7 +125,7 @@ impl Cluster {
         });
     }
 
-    /// Applies a deployment.
+    /// Applies a deployment spec.
     pub fn deploy(&mut self, spec: DeploymentSpec) -> Applied {
         let command = Command::Apply {
             bundle: Arc::new(bundle()),
@@ -135,11 +135,14 @@ impl Cluster {
         self.apply(command)
     }
 
-    /// Plans once and applies the steps. True when there were any.
+    /// Plans once and applies the steps. Returns true if there were any.
     pub fn schedule(&mut self) -> bool {
         let planned = self.planner.plan(&self.state, self.now);
-        let anew = plan(&self.state, self.now);
-        assert_eq!(planned, anew, "what a planner remembers changes no plan");
+        let fresh = plan(&self.state, self.now);
+        assert_eq!(
+            planned, fresh,
+            "the planner's cache must not change the plan"
+        );
         let steps = decide(&mut self.planner, &self.state, self.now);
         let any = !steps.is_empty();
         if any {
@@ -148,13 +151,13 @@ impl Cluster {
         any
     }
 
-    /// Commits what was planned on the present state.
+    /// Commits steps that were planned on the current state.
     pub fn execute(&mut self, steps: Vec<Step>) {
         let after = self.state.index;
         self.must(Command::Schedule { after, steps });
     }
 
-    /// Lets every node carry out what the state wants, at once and without failure.
+    /// Simulates nodes that reach the desired state immediately and without failures.
     pub fn obey(&mut self) {
         let nodes: Vec<NodeName> = self.state.nodes.keys().cloned().collect();
         for node in nodes {
@@ -183,10 +186,12 @@ impl Cluster {
         }
     }
 
-    /// Plans and obeys until nothing is left to do. Gives the number of rounds.
+    /// Plans and simulates the nodes until the cluster has converged, and returns the number of
+    /// rounds.
     ///
     /// # Panics
-    /// When it does not settle within 1,000 rounds.
+    ///
+    /// Panics if it does not converge within 1,000 rounds.
     pub fn settle(&mut self) -> usize {
         for round in 0..1_000 {
             if !self.schedule() {
@@ -197,11 +202,11 @@ impl Cluster {
             }
             self.obey();
         }
-        panic!("the cluster does not settle");
+        panic!("the cluster does not converge");
     }
 }
 
-/// An observation of a replica.
+/// Builds an observation of a replica.
 pub fn seen(replica: &Replica, state: ReplicaState) -> Observed {
     Observed {
         deployment: replica.deployment.clone(),
@@ -216,7 +221,7 @@ pub fn seen(replica: &Replica, state: ReplicaState) -> Observed {
     }
 }
 
-/// A node as it enters.
+/// Builds the record of a joining node.
 pub fn new_node(name: &str) -> NewNode {
     NewNode {
         key_hash: format!("key-{name}"),
@@ -227,7 +232,7 @@ pub fn new_node(name: &str) -> NewNode {
     }
 }
 
-/// What a node says of itself when all is well with it.
+/// Builds the report of a healthy node.
 pub fn node_report(name: &str, capacity: Resources) -> NodeReport {
     let engine = Engine {
         version: "20.10".to_owned(),
@@ -252,7 +257,7 @@ pub fn node_report(name: &str, capacity: Resources) -> NodeReport {
     }
 }
 
-/// Two cores, four GiB.
+/// Returns the default capacity: two cores and 4 GiB.
 pub fn capacity() -> Resources {
     Resources {
         cpu_millis: 2_000,
@@ -260,7 +265,7 @@ pub fn capacity() -> Resources {
     }
 }
 
-/// An empty pair of manifests.
+/// Builds a bundle with empty manifests.
 pub fn bundle() -> Bundle {
     serde_json::from_value(serde_json::json!({
         "jaco": "", "compose": "{}", "inactive": [], "files": {}, "variables": {}, "contents": {},
@@ -268,7 +273,7 @@ pub fn bundle() -> Bundle {
     .expect("an empty bundle")
 }
 
-/// A deployment of these services on its default network.
+/// Builds a deployment of these services on its default network.
 pub fn deployment(
     name: &str,
     services: impl IntoIterator<Item = (&'static str, ServiceSpec)>,
@@ -294,7 +299,7 @@ pub fn deployment(
     }
 }
 
-/// A service of so many replicas, spread, on the default network.
+/// Builds a spread service on the default network.
 pub fn service(replicas: u32, hash: &str) -> ServiceSpec {
     ServiceSpec {
         kind: ServiceKind::Service,
@@ -323,7 +328,7 @@ pub fn service(replicas: u32, hash: &str) -> ServiceSpec {
     }
 }
 
-/// The volume `data` at `/data`, which ties a replica to its node.
+/// Builds a mount of the volume `data` at `/data`, which pins a replica to its node.
 pub fn data_mount() -> Mount {
     Mount {
         target: "/data".to_owned(),
@@ -336,7 +341,7 @@ pub fn data_mount() -> Mount {
     }
 }
 
-/// A mesh end whose key is the node's own.
+/// Builds a mesh endpoint with a key derived from the node's name.
 fn mesh_end(name: &str) -> MeshEnd {
     let mut key = [0; 32];
     for (byte, letter) in key.iter_mut().zip(name.bytes()) {

@@ -1,20 +1,20 @@
-//! An OpenTelemetry collector that keeps what it gets.
+//! An OpenTelemetry collector that records its requests.
 
 use std::io::{BufRead, BufReader, Read, Result, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-/// One request over OTLP/HTTP.
+/// One OTLP/HTTP request.
 #[derive(Clone, Debug, Default)]
 pub struct Sent {
-    /// Such as `/v1/traces`.
+    /// The request path, such as `/v1/traces`.
     pub path: String,
-    /// In protobuf.
+    /// The protobuf-encoded body.
     pub body: Vec<u8>,
 }
 
-/// Takes everything that is sent to a listener, until nobody reads it any more.
+/// Accepts requests on a listener until the returned receiver is dropped.
 pub fn collect(listener: TcpListener) -> Receiver<Sent> {
     let (sender, sent) = channel();
     thread::spawn(move || {

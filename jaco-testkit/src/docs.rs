@@ -1,28 +1,29 @@
-//! Pages of `docs/` whose end is made from code, so that they cannot say otherwise.
+//! Keeps the generated parts of `docs/` in sync with the code.
 
 use std::fs;
 use std::path::Path;
 
-/// Compares a page, from the first line of `made` on, with `made`. What stands before is written by
-/// hand. With `JACO_WRITE_DOCS=1`, the page is written anew first.
+/// Asserts that a page ends with the generated text `generated`; the part before it is
+/// hand-written. With `JACO_WRITE_DOCS=1`, updates the page first.
 ///
 /// # Panics
-/// When they differ.
-pub fn assert_page_ends_with(page: &str, made: &str) {
+///
+/// Panics if the page is out of date.
+pub fn assert_page_ends_with(page: &str, generated: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs")
         .join(page);
     let read = || fs::read_to_string(&path).unwrap_or_default();
-    let heading = made.lines().next().unwrap_or_default();
+    let heading = generated.lines().next().unwrap_or_default();
     let text = read();
     let begin = text.find(heading).unwrap_or(text.len());
     if std::env::var_os("JACO_WRITE_DOCS").is_some() {
-        let written = fs::write(&path, text[..begin].to_owned() + made);
+        let written = fs::write(&path, text[..begin].to_owned() + generated);
         assert!(written.is_ok(), "{page}: {written:?}");
     }
     let text = read();
     assert!(
-        text.ends_with(made),
-        "{page} is out of date: write it anew with JACO_WRITE_DOCS=1"
+        text.ends_with(generated),
+        "{page} is out of date: regenerate it with JACO_WRITE_DOCS=1"
     );
 }

@@ -1,20 +1,19 @@
-//! Outside bytes by the million: mutations of what is well formed, as many as `JACO_FUZZ` says
-//! (`make fuzz`), a few thousand otherwise.
+//! A mutation fuzzer for parsers of untrusted input. `JACO_FUZZ` sets the number of inputs (`make
+//! fuzz`).
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
-/// How many without being told.
+/// The number of inputs if `JACO_FUZZ` is not set.
 const DEFAULT_INPUTS: u64 = 20_000;
-/// No input is longer.
+/// The maximum length of an input.
 const MAX_INPUT_BYTES: usize = 2_000;
 
-/// Calls `take` with each input. The seed that is printed when it panics, given as
-/// `JACO_FUZZ_SEED`, makes the same inputs.
+/// Calls `take` with each input. A panic prints the seed; set `JACO_FUZZ_SEED` to reproduce it.
 pub fn each(corpus: &[&[u8]], take: impl FnMut(&[u8])) {
     each_of(DEFAULT_INPUTS, corpus, take);
 }
 
-/// Like [`each`], with another default for the number of inputs.
+/// Works like [`each`], with a different default number of inputs.
 pub(crate) fn each_of(default: u64, corpus: &[&[u8]], mut take: impl FnMut(&[u8])) {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let count = number("JACO_FUZZ").unwrap_or(default);

@@ -1,4 +1,4 @@
-//! What tests and labs are built from: fakes, contracts, simulation, bed.
+//! Test infrastructure: fakes, contract suites, the simulation and test clusters.
 
 pub mod bed;
 pub mod builders;

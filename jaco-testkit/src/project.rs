@@ -1,4 +1,4 @@
-//! A project folder for tests: `jaco.yaml` and a compose file that are easy to write again.
+//! A temporary project folder in which tests write `jaco.yaml` and compose files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,21 +12,23 @@ pub struct Project {
 }
 
 impl Project {
-    /// Makes an empty folder below the system's temporary one.
+    /// Creates an empty folder in the system's temporary directory.
     ///
     /// # Errors
-    /// When the folder cannot be made.
+    ///
+    /// Fails if the folder cannot be created.
     pub fn new(name: &str) -> Result<Self> {
         let dir = std::env::temp_dir().join(format!("jaco-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
+        fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
         Ok(Self { dir })
     }
 
-    /// Writes a file of the project, and makes the folders that it is in.
+    /// Writes a file of the project, creating its parent folders.
     ///
     /// # Errors
-    /// When it cannot be written.
+    ///
+    /// Fails if the file cannot be written.
     pub fn write(&self, name: &str, text: &str) -> Result<&Self> {
         let file = self.dir.join(name);
         fs::create_dir_all(file.parent().unwrap_or(&self.dir))?;
@@ -34,12 +36,12 @@ impl Project {
         Ok(self)
     }
 
-    /// The path of a file, for a command line.
+    /// Returns the path of a file as a command-line argument.
     pub fn path(&self, name: &str) -> String {
         self.dir.join(name).display().to_string()
     }
 
-    /// The folder.
+    /// Returns the project folder.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

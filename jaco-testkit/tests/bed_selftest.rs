@@ -1,4 +1,5 @@
-//! The bed proves itself: real engines serve, faults bite and heal, nothing is left behind.
+//! Tests of the test cluster itself: its engines serve, its faults take effect and heal, and it
+//! leaves nothing behind.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -12,7 +13,7 @@ use std::{env, fs, thread};
 use anyhow::{Result, ensure};
 use jaco_testkit::bed::{Bed, Host, Remains, SOON, poll_ok, poll_until};
 
-/// Starts `web:1` on a JACO-like network and returns the address it answers on.
+/// Starts `web:1` on a network like JACO's and returns its address.
 fn run_web(bed: &Bed, host: &Host) -> Result<String> {
     let (subnet, gateway, address) = ("10.244.3.0/24", "10.244.3.1", "10.244.3.5");
     let bridge = "com.docker.network.bridge.name=jaco-aaaa-bbbb";
@@ -44,7 +45,7 @@ fn run_web(bed: &Bed, host: &Host) -> Result<String> {
 }
 
 fn ensure_serves(from: &Host, address: &str, expected: &str) -> Result<()> {
-    poll_ok(SOON, &format!("{address} says {expected:?}"), || {
+    poll_ok(SOON, &format!("{address} returns {expected:?}"), || {
         let response = from.http_get("shop.test", address, "/")?;
         ensure!(
             response.status == 200 && response.text().trim() == expected,
@@ -62,7 +63,7 @@ fn reaches(from: &Host, to: &Host) -> bool {
 }
 
 #[test]
-fn two_hosts_serve_fail_heal_and_vanish() {
+fn bed_lifecycle() {
     let bed = Bed::builder()
         .name("selftest")
         .hosts(2)
@@ -71,7 +72,7 @@ fn two_hosts_serve_fail_heal_and_vanish() {
         .unwrap();
     let (one, two) = (bed.host(1), bed.host(2));
 
-    // Real engines pull from the registry and run side by side with one address plan.
+    // Both engines pull from the registry and use the same subnets without conflict.
     for host in bed.hosts() {
         let address = run_web(&bed, host).unwrap();
         ensure_serves(host, &address, &format!("web 1 web-{}", host.index())).unwrap();
@@ -84,7 +85,7 @@ fn two_hosts_serve_fail_heal_and_vanish() {
     let two_published = format!("{}:8080", two.address());
     ensure_serves(one, &two_published, "web 1 web-2").unwrap();
 
-    // An engine comes back after a crash, the other does not notice.
+    // One engine restarts after a crash without affecting the other.
     let container_pid = "{{.State.Pid}}";
     let before = two
         .docker_text(&["inspect", "-f", container_pid, "web"])
@@ -105,13 +106,13 @@ fn two_hosts_serve_fail_heal_and_vanish() {
         "without live-restore the engine restarts its containers"
     );
 
-    // A stopped engine stops its containers and frees what they held.
+    // A stopped engine stops its containers and releases their ports.
     two.stop_engine().unwrap();
     assert!(one.http_get("shop.test", &two_published, "/").is_err());
     two.start_engine().unwrap();
     ensure_serves(one, &two_published, "web 1 web-2").unwrap();
 
-    // Partition, one-way block, pulled cable: each bites and heals.
+    // A partition, a one-way block and a link failure each take effect and heal.
     assert!(reaches(one, two) && reaches(two, one));
     bed.partition(&[1], &[2]).unwrap();
     assert!(!reaches(one, two) && !reaches(two, one));
@@ -123,7 +124,7 @@ fn two_hosts_serve_fail_heal_and_vanish() {
     two.link_up().unwrap();
     poll_until(SOON, "the link heals", || reaches(one, two)).unwrap();
 
-    // Images without a registry.
+    // Images can be loaded without a registry.
     bed.registry().stop().unwrap();
     assert!(
         one.docker_text(&["pull", "--quiet", &bed.image("job:1")])
@@ -136,7 +137,7 @@ fn two_hosts_serve_fail_heal_and_vanish() {
     assert_eq!(job.status.code(), Some(3));
     assert_eq!(String::from_utf8_lossy(&job.stdout), "job a b\n");
 
-    // Every kind of leftover is there before the drop, so its absence afterwards says much.
+    // Confirm that every kind of resource exists, so that its absence after the drop is meaningful.
     let remains = Remains::of("selftest");
     assert_eq!(remains.namespaces.len(), 3);
     assert!(remains.processes.len() > 6, "{remains:?}");
@@ -154,7 +155,8 @@ fn two_hosts_serve_fail_heal_and_vanish() {
     assert!(sockets.iter().all(|socket| !socket.exists()), "{sockets:?}");
 }
 
-/// The sockets of its containers' shims, which are in one folder for all beds.
+/// Returns the shim sockets of the cluster's containers, which share one folder with other
+/// clusters.
 fn shim_sockets(bed: &Bed) -> Vec<PathBuf> {
     let mut find = Command::new("find");
     find.arg(bed.host(1).directory()).args(["-name", "address"]);
@@ -166,7 +168,7 @@ fn shim_sockets(bed: &Bed) -> Vec<PathBuf> {
     addresses.filter_map(path).collect()
 }
 
-/// Looks for the bed without the bed's own code: by the text of command lines and mounts.
+/// Finds a cluster's resources in command lines and mounts, independently of the clean-up code.
 fn seen_by_others(bed: &str) -> Vec<String> {
     let directory = format!("/var/lib/jaco-bed/{bed}/");
     let mounts = fs::read_to_string("/proc/mounts").expect("proc is mounted");
@@ -197,7 +199,7 @@ fn entries(folder: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_crashed_bed_is_removed_by_the_next() {
+fn crashed_bed_is_removed_by_the_next() {
     const CRASHING: &str = "JACO_BED_SELFTEST_CRASHES";
     if env::var_os(CRASHING).is_some() {
         let bed = Bed::builder()
@@ -210,7 +212,7 @@ fn a_crashed_bed_is_removed_by_the_next() {
         host.load_image("stubborn:1").unwrap();
         host.docker_text(&["run", "--detach", "--name=stays", "stubborn:1"])
             .unwrap();
-        // Only the shim and the container go on.
+        // Only the shim and the container keep running.
         host.kill_engine().unwrap();
         println!("ready to crash");
         loop {
@@ -221,7 +223,7 @@ fn a_crashed_bed_is_removed_by_the_next() {
     let mut crashing = Command::new(env::current_exe().unwrap())
         .args([
             "--exact",
-            "bed_selftest::a_crashed_bed_is_removed_by_the_next",
+            "bed_selftest::crashed_bed_is_removed_by_the_next",
             "--nocapture",
         ])
         .env(CRASHING, "yes")
@@ -250,7 +252,7 @@ fn a_crashed_bed_is_removed_by_the_next() {
 }
 
 #[test]
-fn a_kept_bed_is_attached_to_and_left_alone_by_others() {
+fn kept_bed_can_be_attached_and_is_not_removed() {
     let bed = Bed::builder()
         .name("kept")
         .hosts(1)
@@ -279,7 +281,7 @@ fn a_kept_bed_is_attached_to_and_left_alone_by_others() {
 }
 
 #[test]
-fn processes_and_sockets_are_born_inside() {
+fn processes_and_sockets_are_in_the_hosts_namespace() {
     let bed = Bed::builder()
         .name("inside")
         .hosts(2)
@@ -312,12 +314,12 @@ fn processes_and_sockets_are_born_inside() {
         .host(1)
         .run(Command::new("ip").args(["route", "get", "1.1.1.1"]))
         .unwrap();
-    assert!(!route.status.success(), "a host must have no way out");
+    assert!(!route.status.success(), "a host must have no default route");
 }
 
 #[test]
-fn a_daemon_is_started_stopped_killed_and_found_again() {
-    // A stand-in that knows SIGTERM; the test itself listens where jacod would.
+fn daemon_can_be_started_stopped_killed_and_found() {
+    // A script that handles SIGTERM replaces jacod, and the test listens on its socket.
     let binaries = env::temp_dir().join(format!("jaco-selftest-{}", std::process::id()));
     fs::create_dir_all(&binaries).unwrap();
     let script = "#!/bin/sh\ntrap 'echo stopping; exit 0' TERM\necho \"$*\" \"$JACO_STATE_KEY\"\n\
@@ -347,7 +349,7 @@ fn a_daemon_is_started_stopped_killed_and_found_again() {
 
     let log = || fs::read_to_string(host.daemon().log()).unwrap_or_default();
     host.start_daemon().unwrap();
-    assert!(host.start_daemon().is_err(), "one daemon a host");
+    assert!(host.start_daemon().is_err(), "a host runs only one daemon");
     poll_until(SOON, "the daemon prints", || log().contains("1/jacod.yaml")).unwrap();
     assert!(log().contains("1/state.key"));
     host.stop_daemon().unwrap();
@@ -367,7 +369,7 @@ fn a_daemon_is_started_stopped_killed_and_found_again() {
 }
 
 #[test]
-fn the_certificate_authority_answers_and_resolves() {
+fn certificate_authority_responds_and_resolves() {
     let bed = Bed::builder()
         .name("acme")
         .hosts(1)
@@ -405,7 +407,7 @@ fn the_certificate_authority_answers_and_resolves() {
 }
 
 #[test]
-fn the_images_do_what_they_say() {
+fn test_images_behave_as_documented() {
     let bed = Bed::builder()
         .name("images")
         .hosts(1)
@@ -438,7 +440,7 @@ fn the_images_do_what_they_say() {
     let answer = poll_ok(SOON, "the echo answers", || talk(&echo, "hello"));
     assert_eq!(answer.unwrap(), "hello");
     let name = format!("{}:7", start("says-its-name", "tcp-name:1"));
-    let answer = poll_ok(SOON, "the name is told", || talk(&name, ""));
+    let answer = poll_ok(SOON, "the hostname is sent", || talk(&name, ""));
     assert_eq!(answer.unwrap(), "says-its-name\n");
 
     // SIGTERM closes the port at once and lets the slow request finish.
@@ -463,7 +465,7 @@ fn the_images_do_what_they_say() {
         assert_eq!((slow.status, slow.text().trim()), (200, "web"));
     });
 
-    // Exit codes: graceful ones end with 0, the stubborn one has to be killed.
+    // Graceful containers exit with 0; the stubborn one has to be killed.
     start("sleeps", "sleep:1");
     start("stubborn", "stubborn:1");
     start("broken", "web:broken");

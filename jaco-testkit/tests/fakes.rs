@@ -1,4 +1,4 @@
-//! The fakes keep the promises of their ports.
+//! Runs the contract suites against the fakes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -55,13 +55,13 @@ fn engine() -> (FakeRuntime, contract::container_runtime::World) {
 }
 
 #[test]
-fn the_fake_runtime_keeps_the_contract() {
+fn fake_runtime_meets_the_contract() {
     let (runtime, world) = engine();
     block_on(contract::container_runtime::suite(&runtime, &world));
 }
 
 #[test]
-fn the_fake_ingress_keeps_the_contract() {
+fn fake_ingress_meets_the_contract() {
     let proxy = FakeIngress::default();
     proxy.take(443);
     let world = contract::ingress_proxy::World {
@@ -74,7 +74,7 @@ fn the_fake_ingress_keeps_the_contract() {
 }
 
 #[test]
-fn the_fake_dns_keeps_the_contract() {
+fn fake_dns_meets_the_contract() {
     let responder = FakeDns::default();
     let pool = Pool::parse("10.244.0.0/16").unwrap();
     responder.take(contract::dns_responder::gateways(pool)[1]);
@@ -87,7 +87,7 @@ fn the_fake_dns_keeps_the_contract() {
 }
 
 #[test]
-fn the_fake_bridges_keep_the_contract() {
+fn fake_bridges_meet_the_contract() {
     let networks = FakeBridges::default();
     let world = contract::bridge_networks::World {
         cluster: ClusterId::from(CLUSTER),
@@ -98,7 +98,7 @@ fn the_fake_bridges_keep_the_contract() {
 }
 
 #[test]
-fn the_fake_logs_keep_the_contract() {
+fn fake_logs_meet_the_contract() {
     let clock = clock();
     let logs = FakeLogs::new(clock.clone());
     let (ended, running) = (ReplicaId::from("ended"), ReplicaId::from("running"));
@@ -122,7 +122,7 @@ fn the_fake_logs_keep_the_contract() {
 }
 
 #[test]
-fn a_fake_engine_without_connection_fails_every_call_and_breaks_subscriptions() {
+fn unreachable_fake_engine_fails_calls_and_subscriptions() {
     let (runtime, world) = engine();
     let start = request(&world, "web-1", &world.running);
     let mut events = block_on(runtime.watch(&world.cluster)).unwrap();
@@ -141,7 +141,7 @@ fn a_fake_engine_without_connection_fails_every_call_and_breaks_subscriptions() 
 }
 
 #[test]
-fn what_a_test_does_to_a_fake_container_is_seen() {
+fn fake_container_events_are_observed() {
     let (runtime, world) = engine();
     let observe = || block_on(runtime.observe(&world.cluster)).unwrap().remove(0);
     block_on(runtime.start(&request(&world, "web-1", &world.running))).unwrap();
@@ -178,7 +178,7 @@ fn fake_bridges_share_no_subnet() {
 }
 
 #[test]
-fn the_fake_consensus_applies_at_once_and_wakes_those_who_wait() {
+fn fake_consensus_applies_immediately_and_wakes_waiters() {
     let clock = clock();
     let consensus = FakeConsensus::leading(ClusterState::default(), clock.clone());
     let command = || Command::Schedule {
@@ -199,7 +199,7 @@ fn the_fake_consensus_applies_at_once_and_wakes_those_who_wait() {
 }
 
 #[test]
-fn the_fake_host_keeps_the_contracts() {
+fn fake_host_meets_the_contracts() {
     let host = FakeHost::default();
     block_on(contract::host_network::mesh(&host));
     block_on(contract::host_network::host_network(&host, "bridge0"));
@@ -207,19 +207,19 @@ fn the_fake_host_keeps_the_contracts() {
 }
 
 #[test]
-fn the_fake_authority_keeps_the_contract() {
+fn fake_authority_meets_the_contract() {
     let directory = "https://ca.test/dir".to_owned();
     let authority = FakeAuthority::new(&directory, clock());
     let world = contract::certificate_authority::World {
         directory,
         nowhere: "https://nowhere.test/dir".to_owned(),
-        strange: b"account 99".to_vec(),
+        unknown_credentials: b"account 99".to_vec(),
     };
     block_on(contract::certificate_authority::suite(&authority, &world));
 }
 
 #[test]
-fn the_fake_lookup_keeps_the_contract() {
+fn fake_lookup_meets_the_contract() {
     let addresses = ["192.0.2.1", "192.0.2.2", "2001:db8::1"];
     let addresses = addresses.map(|text| text.parse::<IpAddr>().unwrap());
     let known = ("known.test".to_owned(), addresses.into());
@@ -234,7 +234,7 @@ fn the_fake_lookup_keeps_the_contract() {
 }
 
 #[test]
-fn the_fake_web_keeps_the_contract() {
+fn fake_web_meets_the_contract() {
     let [server, nobody, mute] =
         ["192.0.2.1", "192.0.2.2", "192.0.2.3"].map(|text| text.parse::<IpAddr>().unwrap());
     let host = Domain::from("ours.test");

@@ -1,5 +1,4 @@
-//! No file imports another one that imports it back, directly or through others
-//! (ARCHITECTURE.md, "Invariants").
+//! Checks that there are no import cycles between files.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -17,20 +16,20 @@ const CRATES: [&str; 6] = [
     "benches/src/bin/jaco-bench",
 ];
 
-/// The path of a module that has a file: empty for the root of its crate.
+/// The path of a module that has its own file. It is empty for the crate root.
 type Module = Vec<String>;
 
-/// A path that a file names, and the name that it has there.
+/// An imported path and its local name.
 struct Import {
     path: Vec<String>,
     name: String,
 }
 
-/// What one file says of others.
+/// The references of one file to other modules.
 #[derive(Default)]
 struct File {
     uses: Vec<Import>,
-    /// Also the paths outside of `use`.
+    /// All paths that the file uses, inside or outside `use` declarations.
     imports: Vec<Vec<String>>,
 }
 
@@ -72,7 +71,7 @@ impl File {
                 file.imports.push(path);
             }
         }
-        // What is only handed on does not make a file depend on where it comes from.
+        // A mere re-export does not count as a dependency.
         let used = reexports
             .into_iter()
             .filter(|(name, _)| named.contains(name));
@@ -85,7 +84,7 @@ fn is_name(word: &str) -> bool {
     word.starts_with(|first: char| first.is_alphabetic() || first == '_')
 }
 
-/// The words of a file without its tests and without `(in path)` of visibilities.
+/// Collects the tokens of a file, without its tests and without `(in path)` visibilities.
 fn flatten(tokens: TokenStream, words: &mut Vec<String>) {
     let mut is_test = false;
     for token in tokens {
@@ -149,7 +148,8 @@ fn use_tree(words: &[String], at: &mut usize, prefix: &[String], found: &mut Vec
 struct Crate(BTreeMap<Module, File>);
 
 impl Crate {
-    /// The file that defines what `path` stands for in a module; none when it is of another crate.
+    /// Returns the file that defines `path` as seen from a module, or `None` if it is in another
+    /// crate.
     fn definer(&self, from: &Module, path: &[String], depth: usize) -> Option<Module> {
         let (first, mut rest) = path.split_first()?;
         let mut module = from.clone();
@@ -195,7 +195,7 @@ impl Crate {
         self.0.contains_key(&child).then_some(child)
     }
 
-    /// Whom each file imports.
+    /// Returns the imports of each file.
     fn edges(&self) -> BTreeMap<&Module, BTreeSet<Module>> {
         let imported = |(module, file): (&_, &File)| {
             let all = file.imports.iter();
@@ -206,7 +206,7 @@ impl Crate {
         files.map(|it| (it.0, imported(it))).collect()
     }
 
-    /// For every file that imports itself through others: the shortest way round.
+    /// Returns the shortest cycle through each file that is part of one.
     fn cycles(&self) -> Vec<String> {
         let edges = self.edges();
         let way_round = |start: &Module| {
@@ -247,7 +247,7 @@ fn read(root: &Path, dir: &Path, files: &mut BTreeMap<Module, File>) {
 }
 
 #[test]
-fn no_file_imports_itself_through_others() {
+fn files_have_no_import_cycles() {
     let workspace = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     for source in CRATES {
         let root = workspace.join(source);
@@ -260,7 +260,7 @@ fn no_file_imports_itself_through_others() {
 }
 
 #[test]
-fn a_planted_cycle_is_found() {
+fn injected_cycle_is_found() {
     let planted = [
         (
             "",

@@ -1,10 +1,11 @@
-//! Links of the documentation lead somewhere, in the repository and in the site of `make docs`.
+//! Checks the links of the documentation, both in the repository and on the site that `make docs`
+//! builds.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What becomes the site's first page and its sidebar.
+/// The pages that become the site's home page and sidebar.
 const FRAME: [&str; 2] = ["docs/README.md", "docs/SUMMARY.md"];
 
 fn root() -> PathBuf {
@@ -12,7 +13,7 @@ fn root() -> PathBuf {
     root.canonicalize().unwrap()
 }
 
-/// Every page below a folder.
+/// Returns every page below a folder.
 fn pages(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
@@ -27,14 +28,14 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
     pages.filter(is_page).collect()
 }
 
-/// The lines of a page outside its code blocks.
+/// Returns the text of a page without its code blocks.
 fn prose(page: &Path) -> String {
     let text = fs::read_to_string(page).unwrap();
     let parts = text.split("\n```").step_by(2);
     parts.collect::<Vec<_>>().join("\n")
 }
 
-/// Where the links of a page lead within the repository: each a path and an anchor.
+/// Returns the path and anchor of each of a page's links within the repository.
 fn links(page: &Path) -> Vec<(String, String)> {
     let prose = prose(page);
     let targets = prose.split("](").skip(1);
@@ -46,7 +47,8 @@ fn links(page: &Path) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The anchors that both the repository's web view and the site give to the headings of a page.
+/// Returns the heading anchors of a page, which are the same in the repository's web view and on
+/// the site.
 fn anchors(page: &Path) -> BTreeSet<String> {
     let prose = prose(page);
     let headings = prose.lines().filter(|line| line.starts_with('#'));
@@ -60,7 +62,7 @@ fn anchors(page: &Path) -> BTreeSet<String> {
         .collect()
 }
 
-/// What is wrong with a link, if anything.
+/// Returns the reason why a link is broken, if it is.
 fn problem(docs: &Path, page: &Path, (path, anchor): &(String, String)) -> Option<&'static str> {
     let target = if path.is_empty() {
         page.to_owned()
@@ -75,14 +77,14 @@ fn problem(docs: &Path, page: &Path, (path, anchor): &(String, String)) -> Optio
         file.starts_with(docs) && !is_frame
     };
     if is_on_site(page) && !is_on_site(&target) {
-        return Some("has no such place on the site, which is made of docs/ alone");
+        return Some("points outside docs/, so it is broken on the site");
     }
     let is_found = anchor.is_empty() || anchors(&target).contains(anchor);
     (!is_found).then_some("has no such heading")
 }
 
 #[test]
-fn every_link_of_the_documentation_leads_somewhere() {
+fn documentation_links_resolve() {
     let docs = root().join("docs");
     let mut all = pages(&docs);
     all.extend(pages(&root().join("examples")));
@@ -90,15 +92,15 @@ fn every_link_of_the_documentation_leads_somewhere() {
     let mut wrong = Vec::new();
     for page in &all {
         for link in links(page) {
-            let told = |problem| format!("{}: {}#{} {problem}", page.display(), link.0, link.1);
-            wrong.extend(problem(&docs, page, &link).map(told));
+            let describe = |problem| format!("{}: {}#{} {problem}", page.display(), link.0, link.1);
+            wrong.extend(problem(&docs, page, &link).map(describe));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn the_summary_lists_every_page_once() {
+fn summary_lists_every_page_once() {
     let docs = root().join("docs");
     let summary = docs.join("SUMMARY.md");
     let mut listed: Vec<PathBuf> = links(&summary).iter().map(|it| docs.join(&it.0)).collect();

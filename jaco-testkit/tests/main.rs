@@ -1,5 +1,5 @@
-//! The tests of the test tools, the simulation, and the rules of the repository.
-// A test that fails reports where.
+//! Tests of the test kit, the simulation, and the rules of the workspace.
+// In tests, a failed `unwrap` reports its location, which is enough.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod bed_selftest;
@@ -7,4 +7,5 @@ mod fakes;
 mod import_cycles;
 mod links;
 mod simulation;
-mod tidy;
+mod wording;
+mod workspace_rules;

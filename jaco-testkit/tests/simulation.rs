@@ -1,5 +1,5 @@
-//! Runs the simulation over many seeds. `JACO_SIM_SEED=<n>` replays one, `JACO_SIM_SEEDS=<n>`
-//! says how many.
+//! Runs the simulation for many seeds. `JACO_SIM_SEED=<n>` replays one seed, and
+//! `JACO_SIM_SEEDS=<n>` sets their number.
 
 use std::thread;
 
@@ -41,6 +41,6 @@ fn every_seed_keeps_the_invariants_and_converges() {
 }
 
 #[test]
-fn a_seed_replays_to_the_same_end() {
+fn same_seed_gives_the_same_final_state() {
     assert_eq!(sim::run(7), sim::run(7));
 }

@@ -7,7 +7,7 @@
 #   install.sh --pack          prints what is installed here as a tarball, for another host
 set -eu
 
-# It is installed too.
+# This script is installed too.
 library=/usr/lib/jaco
 here=$(cd "$(dirname "$0")" && pwd)
 here=${here%"$library"}
@@ -23,7 +23,7 @@ remove() {
     cd /
     present "" | xargs rm -f
     rmdir $library /usr/share/doc/jaco 2>/dev/null || true
-    # Where the files came from an RPM, its database forgets them.
+    # If the files came from an RPM, remove them from its database.
     if command -v rpm >/dev/null && rpm --query --quiet jaco; then
         rpm --erase --justdb --noscripts jaco
     fi
@@ -46,12 +46,12 @@ case ${1:-} in
             command -v $tool >/dev/null || { echo "install.sh: install $tool first" >&2; exit 1; }
         done
         settings=etc/jaco/jacod.yaml
-        # Settings that are there stay.
+        # Keep existing settings.
         [ -e /$settings ] || [ ! -e "$here/$settings" ] || own=$settings
         { present "$here"; echo "${own:-}"; } | while read -r file; do
             [ -n "$file" ] || continue
             mkdir -p "/${file%/*}"
-            # A program that runs cannot be written, but replaced.
+            # A running program cannot be overwritten, so replace it.
             install -o root -g root -m "$(stat -c %a "$here/$file")" "$here/$file" "/$file.new"
             mv "/$file.new" "/$file"
         done

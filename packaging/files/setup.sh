@@ -1,15 +1,15 @@
 #!/bin/sh
-# Prepares a host for the files that a package or install.sh has put there, and undoes it.
+# Sets up a host after a package or install.sh has installed the files, and reverts that on removal.
 #
 #   setup.sh install    user, directories, units; the daemon starts with the first `jaco` command
 #   setup.sh stop       before the files go; containers go on
 #   setup.sh purge      containers, networks, rules, settings and state; Docker volumes stay
 set -eu
 
-# A member that is removed and installed again starts with the host again.
+# Remember that the unit was enabled, so that a reinstallation enables it again.
 was_enabled=/var/lib/jaco/.was-enabled
 
-# What `jaco self-upgrade` keeps beside programs that are replaced or removed now.
+# Remove the files that `jaco self-upgrade` keeps next to the programs.
 forget_upgrades() {
     for program in jaco jacod; do
         rm -f /usr/bin/$program.prev /usr/bin/$program.upgrading
@@ -24,14 +24,14 @@ install() {
     getent group jaco >/dev/null || groupadd --system jaco
     getent passwd jaco >/dev/null || useradd --system --gid jaco --home-dir /var/lib/jaco \
         --no-create-home --shell /usr/sbin/nologin jaco
-    # Docker may be installed later: its package keeps a group that is there.
+    # Docker may be installed later: its package reuses an existing group.
     getent group docker >/dev/null || groupadd --system docker
     for directory in /etc/jaco /var/lib/jaco /run/jaco; do
         mkdir -p "$directory"
         chown jaco:jaco "$directory"
         chmod 750 "$directory"
     done
-    # For `jaco backup schedule`. One that is there may be a file server's.
+    # For `jaco backup schedule`. An existing directory can be a network mount.
     if [ ! -e /var/backups/jaco ]; then
         mkdir -p /var/backups
         mkdir -m 700 /var/backups/jaco
@@ -45,7 +45,7 @@ install() {
         rm $was_enabled
         systemctl enable --quiet --now --no-block jaco.service
     fi
-    # After an upgrade, what was running runs the new version.
+    # After an upgrade, restart a running daemon.
     systemctl try-restart --no-block jaco.service
 }
 
@@ -70,7 +70,7 @@ purge() {
                 done
         done
     fi
-    # What `jaco up` has opened.
+    # Close the firewall ports that `jaco up` opened.
     if [ -e /etc/ufw/applications.d/jaco ]; then
         ufw delete allow jaco >/dev/null 2>&1 || true
         rm /etc/ufw/applications.d/jaco
@@ -84,7 +84,7 @@ purge() {
     fi
     nft delete table inet jaco 2>/dev/null || true
     ip link delete jaco-wg 2>/dev/null || true
-    # Backups are for the time after, and open only with the state key.
+    # Keep the backups, and the state key that decrypts them.
     rmdir /var/backups/jaco 2>/dev/null || true
     if [ -d /var/backups/jaco ] && [ -f /etc/jaco/state.key ]; then
         (umask 077 && cat /etc/jaco/state.key >>/var/backups/jaco-state.key) ||

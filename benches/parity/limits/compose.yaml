@@ -1,4 +1,4 @@
-# How much a container may take: the keys of the service, and those of `deploy`.
+# Resource limits, as keys of the service and of `deploy`.
 services:
   own:
     image: ${IMAGE}

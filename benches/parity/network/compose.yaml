@@ -1,4 +1,4 @@
-# What a container is attached to, and what it calls others.
+# Networks and name resolution.
 services:
   web:
     image: ${IMAGE}

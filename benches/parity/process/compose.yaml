@@ -1,4 +1,4 @@
-# What runs in a container, as whom, with what around it.
+# The command, user and environment of a container.
 services:
   words:
     image: ${IMAGE}

@@ -1,4 +1,4 @@
-# What `first` extends.
+# The service that `first` extends.
 services:
   base:
     image: replaced

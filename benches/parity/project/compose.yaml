@@ -1,4 +1,4 @@
-# What is merged and chosen before anything starts, in what order, and where logs go.
+# Merging, profiles, start order and logging.
 services:
   first:
     extends: {file: base.yaml, service: base}

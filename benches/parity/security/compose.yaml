@@ -1,4 +1,4 @@
-# What a container may do, and which namespaces it shares.
+# Capabilities and shared namespaces.
 services:
   capable:
     image: ${IMAGE}
@@ -9,7 +9,7 @@ services:
       - /dev/zero
     ipc: shareable
     pid: host
-    # Named as the groups of the bed are, so that it is removed with them.
+    # Named like the test cluster's control groups, so that it is removed with them.
     cgroup_parent: /jb-parity-9
 
   shared:

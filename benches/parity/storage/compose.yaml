@@ -1,4 +1,4 @@
-# What a container sees of disks and files.
+# Volumes, binds, secrets and configs.
 services:
   disks:
     image: ${IMAGE}

@@ -1,5 +1,5 @@
-//! A full TLS handshake for each request. The usual load generators resume sessions, which is
-//! another thing: nobody signs.
+//! A load generator that does a full TLS handshake for each request. The usual generators resume
+//! sessions, which skips the signature.
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -20,19 +20,20 @@ use tokio_rustls::TlsConnector;
 use super::HOST;
 use super::sample::Sample;
 
-/// Asks a port again and again, so many visitors at once, on one thread. How many requests were
-/// answered, and how long they took from the first packet to the end of the connection.
+/// Sends requests from `clients` concurrent clients on one thread. Returns the number of responses
+/// and their latency, from the first packet to the end of the connection.
 ///
 /// # Errors
-/// When one was not answered with success.
-pub(super) fn run(port: u16, visitors: usize, seconds: usize) -> Result<(f64, Sample)> {
+///
+/// Fails if any request fails.
+pub(super) fn run(port: u16, clients: usize, seconds: usize) -> Result<(f64, Sample)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let connector = TlsConnector::from(Arc::new(anybody(&[])?));
+    let connector = TlsConnector::from(Arc::new(insecure_client_config(&[])?));
     let begun = Instant::now();
     let end = begun + Duration::from_secs(seconds as u64);
-    let mut times = runtime.block_on(visit_all(port, visitors, end, &connector))?;
+    let mut times = runtime.block_on(visit_all(port, clients, end, &connector))?;
     let elapsed = begun.elapsed().as_secs_f64();
     times.sort_unstable();
     let at = |share: f64| {
@@ -51,12 +52,12 @@ pub(super) fn run(port: u16, visitors: usize, seconds: usize) -> Result<(f64, Sa
 
 async fn visit_all(
     port: u16,
-    visitors: usize,
+    clients: usize,
     end: Instant,
     connector: &TlsConnector,
 ) -> Result<Vec<Duration>> {
     let mut all = JoinSet::new();
-    for _ in 0..visitors {
+    for _ in 0..clients {
         let connector = connector.clone();
         all.spawn(async move {
             let mut times = Vec::new();
@@ -85,7 +86,7 @@ async fn visit(port: u16, connector: &TlsConnector) -> Result<()> {
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::with_capacity(1024);
     match stream.read_to_end(&mut answer).await {
-        // Not everybody says goodbye within TLS.
+        // Some servers close the connection without a TLS `close_notify`.
         Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error.into()),
         _ => {}
     }
@@ -94,27 +95,30 @@ async fn visit(port: u16, connector: &TlsConnector) -> Result<()> {
     Ok(())
 }
 
-/// Takes whatever certificate it is shown, offers these protocols, and resumes nothing.
+/// Returns a client configuration that accepts any certificate, offers `protocols` and never
+/// resumes a session.
 ///
 /// # Errors
-/// When TLS cannot be configured.
-pub fn anybody(protocols: &[&[u8]]) -> Result<ClientConfig> {
+///
+/// Fails if TLS cannot be configured.
+pub fn insecure_client_config(protocols: &[&[u8]]) -> Result<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyIssuer(provider)))
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     config.alpn_protocols = protocols.iter().map(|it| it.to_vec()).collect();
     Ok(config)
 }
 
-/// Checks signatures, but not whose they are: each front signs its own certificate.
+/// A verifier that checks signatures but not the issuer, because each proxy has a self-signed
+/// certificate.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AcceptAnyIssuer(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyIssuer {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! Load from wrk, h2load and our own client, and what they say about it.
+//! Runs wrk, h2load or the handshake generator, and parses the results.
 
 use std::process::Command;
 use std::time::Duration;
@@ -8,25 +8,25 @@ use anyhow::{Context, Result, ensure};
 use super::sample::Sample;
 use super::{Front, HOST, PLAIN, handshakes};
 
-/// What is asked of a front.
+/// A kind of load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// HTTP/1.1 on connections that stay.
+    /// HTTP/1.1 on keep-alive connections.
     Http,
-    /// The same within TLS.
+    /// HTTP/1.1 on keep-alive TLS connections.
     Https,
     /// A connection with a full handshake for each request.
     Handshakes,
-    /// A connection for each request, with the session of the one before.
+    /// A connection with a resumed session for each request.
     Resumptions,
-    /// HTTP/2 within TLS, ten requests at once on each connection.
+    /// HTTP/2 over TLS, with ten concurrent requests per connection.
     Http2,
-    /// HTTP/1.1 through the port that forwards bytes.
+    /// HTTP/1.1 through a forwarded TCP port.
     Tcp,
 }
 
 impl Load {
-    /// How rows call it.
+    /// Returns the name of this load in result rows.
     pub fn name(self) -> &'static str {
         match self {
             Self::Http => "http",
@@ -38,7 +38,7 @@ impl Load {
         }
     }
 
-    /// Where it goes; nowhere when the front has nothing of the kind.
+    /// Returns the URL to load, or `None` if the proxy does not support this load.
     pub fn url(self, front: &Front) -> Option<String> {
         Some(match self {
             Self::Http => format!("http://{PLAIN}:{}/", front.http),
@@ -50,12 +50,13 @@ impl Load {
     }
 }
 
-/// Loads a front for some seconds.
+/// Puts a proxy under load for `seconds`.
 ///
 /// # Errors
-/// When something was not answered with success.
+///
+/// Fails if any request fails.
 pub fn run(front: &Front, load: Load, connections: usize, seconds: usize) -> Result<Sample> {
-    let url = load.url(front).context("this front has no such port")?;
+    let url = load.url(front).context("this proxy has no such port")?;
     let before = front.cpu()?;
     let (total, mut sample) = match load {
         Load::Http2 => h2load(&url, connections, seconds),
@@ -68,7 +69,8 @@ pub fn run(front: &Front, load: Load, connections: usize, seconds: usize) -> Res
     Ok(sample)
 }
 
-/// What it closes it opens again with the ticket that it got, which spares both ends a signature.
+/// Runs wrk. With `close`, it reconnects with its session ticket, so neither end computes a
+/// signature.
 fn wrk(url: &str, close: bool, connections: usize, seconds: usize) -> Result<(f64, Sample)> {
     let mut command = Command::new("wrk");
     command
@@ -83,7 +85,7 @@ fn wrk(url: &str, close: bool, connections: usize, seconds: usize) -> Result<(f6
         .iter()
         .any(|w| text.contains(w));
     ensure!(output.status.success() && !failed, "{text}");
-    // "120034 requests in 2.00s, …": the words are the other way round here.
+    // In "120034 requests in 2.00s, …", the number comes before its label.
     let summary = text
         .lines()
         .find_map(|line| line.trim().split_once(" requests in"));
@@ -133,14 +135,14 @@ fn h2load(url: &str, connections: usize, seconds: usize) -> Result<(f64, Sample)
     Ok((done, sample))
 }
 
-/// The second word of the line whose first is `label`.
+/// Returns the second word of the line that starts with `label`.
 fn word_after<'a>(text: &'a str, label: &str) -> Result<&'a str> {
     let mut lines = text.lines().map(str::split_whitespace);
     let found = lines.find_map(|mut words| (words.next()? == label).then(|| words.next())?);
     found.with_context(|| format!("no {label} from wrk"))
 }
 
-/// wrk prints `12.34us`, `1.23ms` or `1.23s`.
+/// Parses a duration as wrk prints it: `12.34us`, `1.23ms` or `1.23s`.
 fn microseconds(text: &str) -> Result<f64> {
     let units = [("us", 1.0), ("ms", 1e3), ("s", 1e6)];
     let found = units

@@ -1,5 +1,5 @@
-//! Our ingress and its peers side by side, each in a process of its own with one worker, all in
-//! front of one backend. Everything listens on loopback.
+//! Runs JACO's ingress and its peers on loopback, each in its own process with one worker, in front
+//! of one backend.
 
 mod handshakes;
 pub mod load;
@@ -17,44 +17,44 @@ use rcgen::{CertificateParams, KeyPair};
 use crate::peer::{Running, free_port, start};
 use jaco_testkit::bed::memory_of;
 
-pub use handshakes::anybody;
+pub use handshakes::insecure_client_config;
 pub use ours::{Ours, SERVE, one_worker, serve, start_here, start_with};
 pub use peers::{backend, caddy, haproxy, nginx};
 
-/// The host within TLS. A resolver knows it, so that load generators show it in their handshakes.
+/// The host name for TLS. It must resolve, so that load generators send it as SNI.
 pub const HOST: &str = "localhost";
-/// The host of plain HTTP, which is not sent to TLS.
+/// The host name for plain HTTP, which is not redirected to HTTPS.
 pub const PLAIN: &str = "127.0.0.1";
 
-/// The debian packages of the peers.
+/// The Debian packages of the peers.
 pub const PACKAGES: [&str; 4] = ["nginx-light", "libnginx-mod-stream", "haproxy", "caddy"];
 
-/// Something that listens on loopback.
+/// A running proxy that listens on loopback.
 pub struct Front {
-    /// Whose it is.
+    /// The name of the proxy in result rows.
     pub name: &'static str,
-    /// Plain HTTP.
+    /// The port for plain HTTP.
     pub http: u16,
-    /// HTTP/1.1 and HTTP/2 within TLS.
+    /// The port for HTTP/1.1 and HTTP/2 over TLS.
     pub https: u16,
-    /// The backend as bytes; absent where the program has nothing of the kind.
+    /// The port that forwards TCP to the backend, if the proxy supports that.
     pub tcp: Option<u16>,
     running: Running,
-    /// The only thread that counts; all of them when none is named.
+    /// The thread whose CPU time is measured, or `None` for all threads.
     thread: Option<&'static str>,
 }
 
 impl Front {
-    /// Processor time used until now. Unlike the clock's, it does not depend on who else uses
-    /// the machine.
+    /// Returns the CPU time used so far, which does not depend on other load on the machine.
     ///
     /// # Errors
-    /// When the process has ended.
+    ///
+    /// Fails if the process has exited.
     pub fn cpu(&self) -> Result<Duration> {
         let mut total = 0;
         for task in std::fs::read_dir(format!("/proc/{}/task", self.running.id()))? {
             let task = task?.path();
-            // A thread may end while the list is read.
+            // A thread can exit while the list is being read.
             let name = std::fs::read_to_string(task.join("comm")).unwrap_or_default();
             let time = std::fs::read_to_string(task.join("schedstat")).unwrap_or_default();
             if self.thread.is_none_or(|thread| thread == name.trim()) {
@@ -65,24 +65,26 @@ impl Front {
         Ok(Duration::from_nanos(total))
     }
 
-    /// Memory that it holds, in bytes.
+    /// Returns the resident memory in bytes.
     ///
     /// # Errors
-    /// When the process has ended.
+    ///
+    /// Fails if the process has exited.
     pub fn resident(&self) -> Result<u64> {
         memory_of(self.running.id().cast_signed(), "VmRSS")
     }
 
-    /// The most that it ever held.
+    /// Returns the peak resident memory in bytes.
     ///
     /// # Errors
-    /// When the process has ended.
+    ///
+    /// Fails if the process has exited.
     pub fn peak(&self) -> Result<u64> {
         memory_of(self.running.id().cast_signed(), "VmHWM")
     }
 }
 
-/// The ports of one front, all free.
+/// Free ports for one proxy.
 #[derive(Clone, Copy)]
 struct Ports {
     http: u16,
@@ -100,10 +102,11 @@ impl Ports {
     }
 }
 
-/// A certificate for a name, signed by itself: chain and key, PEM.
+/// Creates a self-signed certificate and returns its chain and key as PEM.
 ///
 /// # Errors
-/// When there is no entropy.
+///
+/// Fails if key generation fails.
 pub fn certificate(name: &str) -> Result<(String, String)> {
     let key = KeyPair::generate()?;
     let certificate = CertificateParams::new(vec![name.to_owned()])?.self_signed(&key)?;

@@ -1,4 +1,4 @@
-//! Our ingress as a process: this program, started again with the word `serve`.
+//! Runs JACO's ingress as a child process: this program with the `serve` subcommand.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -21,33 +21,34 @@ use serde::{Deserialize, Serialize};
 
 use super::{Front, HOST, PLAIN, Ports, certificate, run, write};
 
-/// As in `jacod` (ADR 0013).
+/// The allocator that `jacod` uses (ADR 0013).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The word that makes a program the ingress; the file with what it serves comes after it.
+/// The subcommand that runs this program as the ingress. Its argument is the settings file.
 pub const SERVE: &str = "serve";
 
-/// What an ingress of ours serves.
+/// The settings of a JACO ingress under test.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Ours {
     pub http: u16,
     pub https: u16,
     pub tcp: u16,
     pub backend: u16,
-    /// Routes of other hosts, which all have a certificate.
+    /// The number of additional hosts, each with a route and a certificate.
     pub others: usize,
-    /// Writes the access log to nowhere.
+    /// Enables the access log and discards its output.
     pub logged: bool,
-    /// Counts by route.
+    /// Enables metrics per route.
     pub metered: bool,
 }
 
 impl Ours {
-    /// One route, without log and metrics.
+    /// Creates settings with one route and without access log or metrics.
     ///
     /// # Errors
-    /// When there are no free ports.
+    ///
+    /// Fails if there are no free ports.
     pub fn new(backend: u16) -> Result<Self> {
         let Ports { http, https, tcp } = Ports::free()?;
         Ok(Self {
@@ -61,7 +62,7 @@ impl Ours {
         })
     }
 
-    /// Where it is asked over a scheme.
+    /// Returns the URL of the ingress for a scheme.
     pub fn url(&self, scheme: &str) -> String {
         match scheme {
             "https" => format!("https://{HOST}:{}/", self.https),
@@ -69,10 +70,11 @@ impl Ours {
         }
     }
 
-    /// Starts it.
+    /// Starts the ingress in a child process.
     ///
     /// # Errors
-    /// When it does not come up.
+    ///
+    /// Fails if it does not listen in time.
     pub fn start(&self, name: &'static str, files: &Path) -> Result<Front> {
         let file = write(
             files,
@@ -86,15 +88,16 @@ impl Ours {
             https: self.https,
             tcp: Some(self.tcp),
             running: run(&program, &[SERVE, &file], self.http, &[])?,
-            // With the log, what is written counts too.
+            // With the access log, the writer thread counts too.
             thread: (!self.logged).then_some("ingress-0"),
         })
     }
 
-    /// The table that it serves, with so many other hosts.
+    /// Builds the route table, including the additional hosts.
     ///
     /// # Errors
-    /// When certificates cannot be made.
+    ///
+    /// Fails if a certificate cannot be created.
     pub fn table(&self) -> Result<RouteTable> {
         let upstream = Upstream {
             replica: ReplicaId::from("bench-web-0"),
@@ -159,18 +162,20 @@ fn issued(domain: &Domain) -> Result<Issued> {
     })
 }
 
-/// Starts an ingress with one worker in this process; must be called within a runtime.
+/// Starts an ingress with one worker in this process. Requires a tokio runtime.
 ///
 /// # Errors
-/// When it cannot be configured.
+///
+/// Fails if the ingress cannot be configured.
 pub fn start_here(ours: &Ours) -> Result<HyperIngress> {
     start_with(ours, IngressLimits::default())
 }
 
-/// The same with other limits.
+/// Starts an ingress like [`start_here`], with custom limits.
 ///
 /// # Errors
-/// When it cannot be configured.
+///
+/// Fails if the ingress cannot be configured.
 pub fn start_with(ours: &Ours, limits: IngressLimits) -> Result<HyperIngress> {
     let at = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let settings = IngressSettings {
@@ -182,10 +187,11 @@ pub fn start_with(ours: &Ours, limits: IngressLimits) -> Result<HyperIngress> {
     Ok(HyperIngress::start(settings)?)
 }
 
-/// A runtime with one thread, as each front has one worker.
+/// Creates a single-threaded runtime, because each proxy has one worker.
 ///
 /// # Errors
-/// When the thread cannot be started.
+///
+/// Fails if the thread cannot be started.
 pub fn one_worker() -> io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -193,10 +199,11 @@ pub fn one_worker() -> io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-/// Serves what a file says for as long as the process lives.
+/// Serves the routes of a settings file until the process exits.
 ///
 /// # Errors
-/// When the file cannot be read, or the ingress does not come up.
+///
+/// Fails if the file cannot be read or the ingress does not start.
 pub fn serve(file: &Path) -> Result<()> {
     use_small_pages();
     let ours: Ours = serde_json::from_str(&std::fs::read_to_string(file)?)?;

@@ -1,4 +1,4 @@
-//! nginx, HAProxy and Caddy, set up to do what ours does.
+//! Configures nginx, HAProxy and Caddy to do the same work as JACO's ingress.
 
 use std::path::Path;
 
@@ -7,13 +7,14 @@ use anyhow::Result;
 use super::{Front, HOST, PLAIN, Ports, certificate, run, write};
 use crate::peer::{Running, free_port};
 
-/// Where Debian has the module that forwards bytes.
+/// The path of nginx's TCP forwarding module on Debian.
 const STREAM: &str = "/usr/lib/nginx/modules/ngx_stream_module.so";
 
-/// An nginx that answers everything with a hundred bytes from memory; its port.
+/// Starts an nginx that responds to everything with 100 bytes from memory, and returns its port.
 ///
 /// # Errors
-/// When it does not come up.
+///
+/// Fails if it does not start.
 pub fn backend(files: &Path) -> Result<(Running, u16)> {
     let port = free_port()?;
     let text = "x".repeat(100);
@@ -24,8 +25,9 @@ pub fn backend(files: &Path) -> Result<(Running, u16)> {
     Ok((start_nginx(files, "backend", &server, "", port)?, port))
 }
 
-/// Starts nginx as one process, so that there is one to end. Without being told so, this version
-/// speaks TLS 1.2 at most, whose resumed sessions need no key agreement: the others' are 1.3.
+/// Starts nginx as a single process, which is easy to kill. TLS 1.3 is enabled explicitly: this
+/// version defaults to TLS 1.2, whose resumed sessions skip the key agreement, and the other
+/// proxies use 1.3.
 fn start_nginx(files: &Path, name: &str, server: &str, stream: &str, port: u16) -> Result<Running> {
     let home = files.join(name);
     std::fs::create_dir(&home)?;
@@ -50,10 +52,11 @@ fn start_nginx(files: &Path, name: &str, server: &str, stream: &str, port: u16) 
     run("nginx", &["-p", &home, "-c", &config], port, &[])
 }
 
-/// nginx with keep-alive to the backend, and headers about the client; with so many other hosts.
+/// Starts nginx with keep-alive to the backend, forwarding headers and `others` additional hosts.
 ///
 /// # Errors
-/// When it does not come up.
+///
+/// Fails if it does not start.
 pub fn nginx(files: &Path, backend: u16, others: usize) -> Result<Front> {
     let Ports { http, https, tcp } = Ports::free()?;
     let location = "location / { proxy_pass http://web; proxy_http_version 1.1;\n\
@@ -97,10 +100,11 @@ pub fn nginx(files: &Path, backend: u16, others: usize) -> Result<Front> {
     })
 }
 
-/// HAProxy, the same.
+/// Starts HAProxy with keep-alive to the backend and forwarding headers.
 ///
 /// # Errors
-/// When it does not come up.
+///
+/// Fails if it does not start.
 pub fn haproxy(files: &Path, backend: u16) -> Result<Front> {
     let Ports { http, https, tcp } = Ports::free()?;
     let (chain, key) = certificate(HOST)?;
@@ -132,10 +136,11 @@ pub fn haproxy(files: &Path, backend: u16) -> Result<Front> {
     })
 }
 
-/// Caddy, the same; it forwards no bytes.
+/// Starts Caddy as an HTTP proxy; it cannot forward TCP.
 ///
 /// # Errors
-/// When it does not come up.
+///
+/// Fails if it does not start.
 pub fn caddy(files: &Path, backend: u16) -> Result<Front> {
     let Ports { http, https, .. } = Ports::free()?;
     let (chain, key) = certificate(HOST)?;

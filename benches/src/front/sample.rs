@@ -1,14 +1,14 @@
-//! What a run of load says of a front.
+//! The measurements of one load run.
 
-/// What one run found.
+/// Throughput, latency and CPU time of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// Requests a second.
+    /// Throughput in requests per second.
     pub rate: f64,
-    /// Microseconds; zero where the program does not say.
+    /// Median latency in microseconds, or zero if the generator does not report it.
     pub p50: f64,
-    /// The same.
+    /// 99th percentile latency in microseconds, or zero if the generator does not report it.
     pub p99: f64,
-    /// Microseconds of the front's processor time per request.
+    /// The proxy's CPU time per request, in microseconds.
     pub cpu: f64,
 }

@@ -1,13 +1,13 @@
-//! What an engine says about a container, laid flat: one line of text a field.
+//! Flattens the output of `docker inspect` into one string per field.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-/// Values by field, as `HostConfig.Memory` → `67108864`. What is empty is not there.
+/// Values by field, such as `HostConfig.Memory` → `67108864`. Empty values are omitted.
 pub type Facts = BTreeMap<String, String>;
 
-/// Lists whose order has a meaning; all others are compared as sets.
+/// Lists whose order matters; all others are compared as sets.
 const ORDERED: [&str; 4] = [
     "Config.Cmd",
     "Config.Entrypoint",
@@ -15,16 +15,17 @@ const ORDERED: [&str; 4] = [
     "HostConfig.DnsSearch",
 ];
 
-/// Two ways to write the same mounts; what they come to is in `Mounts` and in the container.
+/// Alternative ways to request the same mounts. Only the result is compared, in `Mounts` and inside
+/// the container.
 const SPELLINGS: [&str; 3] = ["HostConfig.Binds", "HostConfig.Mounts", "HostConfig.Tmpfs"];
 
-/// The facts of one `docker inspect` object.
+/// Flattens one `docker inspect` object.
 pub fn facts(inspected: &Value) -> Facts {
     let mut facts = Facts::new();
-    // The engine names a container after its id where nobody does.
+    // By default, the engine uses the container's short ID as its host name.
     let short = inspected["Id"].as_str().and_then(|id| id.get(..12));
     for part in ["Config", "HostConfig"] {
-        lay(part, &inspected[part], &mut facts);
+        flatten_into(part, &inspected[part], &mut facts);
     }
     if inspected["Config"]["Hostname"].as_str() == short {
         facts.remove("Config.Hostname");
@@ -38,7 +39,7 @@ pub fn facts(inspected: &Value) -> Facts {
         let aliases = network["Aliases"].as_array().into_iter().flatten();
         let given = aliases.filter(|alias| alias.as_str() != short).cloned();
         let given = Value::Array(given.collect());
-        lay(&format!("{at}.Aliases"), &given, &mut facts);
+        flatten_into(&format!("{at}.Aliases"), &given, &mut facts);
     }
     facts
 }
@@ -46,14 +47,14 @@ pub fn facts(inspected: &Value) -> Facts {
 fn networks(inspected: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let networks = inspected["NetworkSettings"]["Networks"].as_object();
     let networks = networks.into_iter().flat_map(Map::iter);
-    // Both sides put the project before the last underscore.
+    // Both tools prefix the network name with the project and an underscore.
     networks.map(|(name, network)| {
         let short = name.rsplit_once('_').map_or(&**name, |(_, short)| short);
         (short, network)
     })
 }
 
-fn lay(at: &str, value: &Value, facts: &mut Facts) {
+fn flatten_into(at: &str, value: &Value, facts: &mut Facts) {
     if SPELLINGS.contains(&at) {
         return;
     }
@@ -62,11 +63,11 @@ fn lay(at: &str, value: &Value, facts: &mut Facts) {
         Value::Object(fields) => {
             for (key, value) in fields {
                 let at = format!("{at}.{key}");
-                // `{"80/tcp": {}}`: the key is all there is to say.
+                // In `{"80/tcp": {}}`, the key carries all the information.
                 if value.as_object().is_some_and(Map::is_empty) && is_inner(&at) {
                     facts.insert(at, "{}".to_owned());
                 } else {
-                    lay(&at, value, facts);
+                    flatten_into(&at, value, facts);
                 }
             }
         }
@@ -84,7 +85,7 @@ fn lay(at: &str, value: &Value, facts: &mut Facts) {
             }
             facts.insert(at.to_owned(), items.join(" "));
         }
-        // A label or variable may be empty on purpose; elsewhere an empty text is none.
+        // A label or variable can be empty on purpose; elsewhere, empty means unset.
         Value::String(text) if text.is_empty() && !at.starts_with("Config.Labels.") => {}
         other => {
             facts.insert(at.to_owned(), other.to_string());
@@ -92,27 +93,29 @@ fn lay(at: &str, value: &Value, facts: &mut Facts) {
     }
 }
 
-/// True below the fields of `Config` and `HostConfig` themselves, where empty means absent.
+/// Returns true for paths nested below the direct fields of `Config` and `HostConfig`, for which
+/// empty means unset.
 fn is_inner(at: &str) -> bool {
     at.matches('.').count() > 1
 }
 
-/// A mount by its place in the container. Paths of volumes are the engine's own affair.
+/// Records a mount under its path in the container. Host paths of volumes are internal to the
+/// engine and skipped.
 fn mounted(mount: &Value, facts: &mut Facts) {
     let target = mount["Destination"].as_str().unwrap_or_default();
     let bind = mount["Type"] == "bind";
     let random = mount["Name"].as_str().is_some_and(is_random);
     for key in ["Type", "RW", "Propagation", "Driver"] {
-        lay(&format!("Mounts.{target}.{key}"), &mount[key], facts);
+        flatten_into(&format!("Mounts.{target}.{key}"), &mount[key], facts);
     }
     if bind {
-        lay(&format!("Mounts.{target}.Source"), &mount["Source"], facts);
+        flatten_into(&format!("Mounts.{target}.Source"), &mount["Source"], facts);
     } else if !random {
-        lay(&format!("Mounts.{target}.Name"), &mount["Name"], facts);
+        flatten_into(&format!("Mounts.{target}.Name"), &mount["Name"], facts);
     }
 }
 
-/// The name of a volume that has none.
+/// Returns true for the generated name of an anonymous volume.
 fn is_random(name: &str) -> bool {
     name.len() == 64 && name.chars().all(|c| c.is_ascii_hexdigit())
 }
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_engine_chose_itself_is_no_fact() {
+    fn engine_generated_values_are_ignored() {
         let id = "0123456789abcdef";
         let inspected = json!({
             "Id": id,
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn mounts_are_told_by_their_place() {
+    fn mounts_are_keyed_by_destination() {
         let inspected = json!({"Mounts": [
             {"Destination": "/a", "Type": "volume", "Name": "n", "Source": "/x", "RW": true},
             {"Destination": "/b", "Type": "bind", "Source": "/x", "RW": false},

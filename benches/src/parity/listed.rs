@@ -1,6 +1,5 @@
-//! The written list: differences that are meant, and keys that cannot be compared.
-//!
-//! Both are tables of `docs/reference/parity.md`, so that the page is the list.
+//! Parses `benches/parity/allowed.md`: the intended differences, and the keys that cannot be
+//! compared.
 
 use std::fs;
 use std::path::Path;
@@ -9,32 +8,33 @@ use anyhow::{Context, Result, ensure};
 
 use super::Difference;
 
-/// The page, from this package's folder.
-const PAGE: &str = "../docs/reference/parity.md";
+/// The path of the list, relative to this package.
+const PAGE: &str = "parity/allowed.md";
 
-/// One row of the differences.
+/// One intended difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// A field, in which one `*` stands for anything.
+    /// A field path, in which one `*` is a wildcard.
     pub field: String,
-    /// `topic/service`, or `all`.
+    /// The affected service as `topic/service`, or `all`.
     pub place: String,
 }
 
-/// The two tables.
+/// The two tables of the list.
 #[derive(Clone, Debug, Default)]
 pub struct Listed {
-    /// Differences that are meant.
+    /// The intended differences.
     pub differences: Vec<Row>,
-    /// Honoured keys that no file can use.
+    /// Honoured keys that no test file can use.
     pub untested: Vec<String>,
 }
 
 impl Listed {
-    /// Reads the page.
+    /// Reads the list.
     ///
     /// # Errors
-    /// When it cannot be read; a row without a reason.
+    ///
+    /// Fails if the file cannot be read or a row has no reason.
     pub fn read() -> Result<Self> {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
         let page = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
@@ -46,7 +46,7 @@ impl Listed {
         for line in page.lines().filter(|line| line.starts_with("| `")) {
             let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
             let reason = cells.last().copied().unwrap_or_default();
-            ensure!(!reason.is_empty(), "a row gives no reason: {line}");
+            ensure!(!reason.is_empty(), "row without a reason: {line}");
             let name = cells[0].trim_matches('`').to_owned();
             match cells[..] {
                 [_, place, _] => listed.differences.push(Row {
@@ -54,7 +54,7 @@ impl Listed {
                     place: place.trim_matches('`').to_owned(),
                 }),
                 [_, _] => listed.untested.push(name),
-                _ => anyhow::bail!("a row has neither two nor three cells: {line}"),
+                _ => anyhow::bail!("row must have two or three cells: {line}"),
             }
         }
         Ok(listed)
@@ -62,7 +62,7 @@ impl Listed {
 }
 
 impl Row {
-    /// True for a difference that this row means.
+    /// Returns true if this row allows the difference.
     pub fn covers(&self, difference: &Difference) -> bool {
         (self.place == "all" || self.place == difference.place)
             && match self.field.split_once('*') {
@@ -82,20 +82,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_is_a_list() {
+    fn list_parses() {
         let listed = Listed::read().unwrap();
         assert!(!listed.differences.is_empty());
         assert!(!listed.untested.is_empty());
     }
 
     #[test]
-    fn a_row_without_a_reason_is_refused() {
+    fn row_without_a_reason_is_rejected() {
         assert!(Listed::parse("| `a` | all | because |\n| `k` | unknown there |").is_ok());
         assert!(Listed::parse("| `a` | all |  |").is_err());
     }
 
     #[test]
-    fn a_star_stands_for_anything() {
+    fn star_is_a_wildcard() {
         let row = |field: &str, place: &str| Row {
             field: field.to_owned(),
             place: place.to_owned(),

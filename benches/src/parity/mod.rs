@@ -1,13 +1,13 @@
-//! Parity with docker-compose: one compose file on two engines, and what the engines made of it.
+//! Compares the containers that docker-compose and JACO create from the same compose file.
 //!
-//! Nothing about a container is chosen for comparison: all of the engine's `Config` and
-//! `HostConfig`, the mounts, the networks and what the container sees of its mounts are laid
-//! flat and compared; what differs must be on the list in `docs/reference/parity.md`.
+//! Everything is compared: the engine's `Config` and `HostConfig`, the mounts, the networks, and
+//! the mounts as seen from inside the container. Each difference must be listed in
+//! `benches/parity/allowed.md`.
 
 mod inspect;
 mod listed;
+pub mod real_world;
 mod sides;
-pub mod street;
 
 pub use inspect::{Facts, facts};
 pub use listed::{Listed, Row};
@@ -15,23 +15,23 @@ pub use sides::{Topic, topics};
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The facts of containers, by service.
+/// Flattened container settings, by service.
 pub type Services = BTreeMap<String, Facts>;
 
-/// One fact of one service that is not the same on both sides.
+/// A field of one service that differs between the two tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// `topic/service`.
+    /// The service, as `topic/service`.
     pub place: String,
-    /// `HostConfig.Init`.
+    /// The field path, such as `HostConfig.Init`.
     pub field: String,
-    /// What docker-compose's container has, if anything.
+    /// The value in docker-compose's container, if set.
     pub theirs: Option<String>,
-    /// What ours has.
+    /// The value in JACO's container, if set.
     pub ours: Option<String>,
 }
 
-/// What differs between two containers of one service.
+/// Returns the differences between two containers of one service.
 pub fn differences(place: &str, theirs: &Facts, ours: &Facts) -> Vec<Difference> {
     let fields: BTreeSet<&String> = theirs.keys().chain(ours.keys()).collect();
     let differing = fields

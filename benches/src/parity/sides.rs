@@ -1,4 +1,4 @@
-//! One topic brought up by docker-compose on one host and by JACO on another.
+//! Runs one topic with docker-compose on one host and with JACO on another.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,10 +13,10 @@ use serde_json::Value;
 
 use super::{Facts, Services, facts};
 
-/// The profile that both sides switch on.
+/// The profile that both tools enable.
 const PROFILE: &str = "parity";
 
-/// The folder of one compose file, copied to where it is filled in.
+/// A temporary copy of the folder of one compose file.
 #[derive(Debug)]
 pub struct Topic {
     name: String,
@@ -24,25 +24,28 @@ pub struct Topic {
     _parent: tempfile::TempDir,
 }
 
-/// The folders of this package's `parity/`, in order of name.
+/// Returns the folders in this package's `parity/`, sorted by name.
 ///
 /// # Errors
-/// When the folder cannot be read.
+///
+/// Fails if the folder cannot be read.
 pub fn topics() -> Result<Vec<PathBuf>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("parity");
     let entries = fs::read_dir(&root).with_context(|| format!("read {}", root.display()))?;
     let mut folders = entries
         .map(|entry| Ok(entry?.path()))
         .collect::<Result<Vec<_>>>()?;
+    folders.retain(|path| path.is_dir());
     folders.sort();
     Ok(folders)
 }
 
 impl Topic {
-    /// Copies a topic and writes its variables: `IMAGE`, and `WORK`, a folder to mount.
+    /// Copies a topic and sets its variables: `IMAGE`, and `WORK`, a folder to mount.
     ///
     /// # Errors
-    /// When files cannot be written.
+    ///
+    /// Fails if the files cannot be written.
     pub fn new(source: &Path, image: &str, work: &Path) -> Result<Self> {
         let topic = Self::copied(source)?;
         let variables = format!("IMAGE={image}\nWORK={}\n", work.display());
@@ -50,7 +53,7 @@ impl Topic {
         Ok(topic)
     }
 
-    /// Copies a folder as it is.
+    /// Copies a folder without changing it.
     pub(super) fn copied(source: &Path) -> Result<Self> {
         let name = source.file_name().context("a topic has a name")?;
         let parent = tempfile::tempdir()?;
@@ -68,15 +71,17 @@ impl Topic {
         &self.folder
     }
 
-    /// The folder's name.
+    /// Returns the name of the folder.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The honoured keys that the file uses: `image`, `deploy.mode`, `volumes:` for top level.
+    /// Returns the honoured keys that the file uses, such as `image` and `deploy.mode`. Top-level
+    /// keys end with a colon.
     ///
     /// # Errors
-    /// When `jaco validate` finds anything.
+    ///
+    /// Fails if `jaco validate` reports an error.
     pub fn keys(&self, host: &Host) -> Result<BTreeSet<String>> {
         let answer = host.jaco_json(&[
             "validate",
@@ -93,10 +98,11 @@ impl Topic {
         Ok(honoured.map(|used| short(&used.path)).collect())
     }
 
-    /// Brings the file up with docker-compose; facts by service.
+    /// Starts the services with docker-compose and inspects them.
     ///
     /// # Errors
-    /// With what docker-compose or the engine said.
+    ///
+    /// Returns the error of docker-compose or the engine.
     pub fn theirs(&self, host: &Host) -> Result<Services> {
         self.compose(host, &["up", "--detach", "--quiet-pull"])?;
         let seen = seen(host, "com.docker.compose.service");
@@ -104,10 +110,11 @@ impl Topic {
         seen
     }
 
-    /// Brings the file up with JACO; facts by service.
+    /// Starts the services with JACO and inspects them.
     ///
     /// # Errors
-    /// With what `jaco` or the engine said.
+    ///
+    /// Returns the error of `jaco` or the engine.
     pub fn ours(&self, host: &Host) -> Result<Services> {
         host.jaco_text(&["apply", &self.jaco_yaml(), "--wait", "--profile", PROFILE])?;
         let seen = seen(host, "jaco.service");
@@ -123,7 +130,7 @@ impl Topic {
         self.folder.join("jaco.yaml").display().to_string()
     }
 
-    /// Runs docker-compose in the folder; what it prints.
+    /// Runs docker-compose in the folder and returns its output.
     pub(super) fn compose(&self, host: &Host, words: &[&str]) -> Result<String> {
         let mut command = Command::new("docker-compose");
         command
@@ -143,7 +150,7 @@ impl Topic {
     }
 }
 
-/// What the engine says of every container that has the label, with its value.
+/// Inspects every container that has the label, and returns each with the label's value.
 pub(super) fn inspected(host: &Host, label: &str) -> Result<Vec<(String, Value)>> {
     let filter = format!("label={label}");
     let ids = host.docker_text(&["ps", "--all", "--quiet", "--filter", &filter])?;
@@ -156,12 +163,15 @@ pub(super) fn inspected(host: &Host, label: &str) -> Result<Vec<(String, Value)>
     ids.lines().map(inspect).collect()
 }
 
-/// The facts of every running container that has the label, by its value.
+/// Returns the settings of every running container that has the label, by the label's value.
 fn seen(host: &Host, label: &str) -> Result<Services> {
     let mut services = Services::new();
     for (service, inspected) in inspected(host, label)? {
         let state = &inspected["State"];
-        ensure!(state["Running"] == true, "{service} does not run: {state}");
+        ensure!(
+            state["Running"] == true,
+            "{service} is not running: {state}"
+        );
         let mut facts = facts(&inspected);
         let id = inspected["Id"].as_str().unwrap_or_default();
         look_inside(host, id, &mut facts)?;
@@ -173,7 +183,7 @@ fn seen(host: &Host, label: &str) -> Result<Services> {
     Ok(services)
 }
 
-/// What inspection does not tell: options of memory mounts, and files with owner and mode.
+/// Adds what `docker inspect` does not show: tmpfs options, and files with owner and mode.
 fn look_inside(host: &Host, id: &str, facts: &mut Facts) -> Result<()> {
     const MEMORY: &str = "grep -E '^tmpfs /(memory|scratch|plain|one) ' /proc/mounts || true";
     const FILES: &str = "for d in /run/secrets /motd /tree; do [ -e $d ] && find $d -type f \
@@ -195,7 +205,7 @@ fn look_inside(host: &Host, id: &str, facts: &mut Facts) -> Result<()> {
     Ok(())
 }
 
-/// `services.web.deploy.mode` → `deploy.mode`; top-level keys get a colon.
+/// Shortens `services.web.deploy.mode` to `deploy.mode`; top-level keys get a colon.
 fn short(path: &str) -> String {
     let parts: Vec<&str> = path.split('.').collect();
     match parts[..] {

@@ -1,4 +1,4 @@
-//! A container engine on paper: the port that the core wants, over a list in memory.
+//! An in-memory container engine that implements the core's `ContainerRuntime` port.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -15,13 +15,13 @@ use jaco_core::ports::container_runtime::{
 };
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 
-/// Every container of one machine, by id.
+/// The containers of one machine, by ID.
 #[derive(Default)]
-pub(crate) struct Paper {
+pub(crate) struct MemoryEngine {
     containers: Mutex<BTreeMap<String, ObservedContainer>>,
 }
 
-impl Paper {
+impl MemoryEngine {
     fn containers(&self) -> MutexGuard<'_, BTreeMap<String, ObservedContainer>> {
         self.containers
             .lock()
@@ -30,7 +30,7 @@ impl Paper {
 }
 
 #[async_trait]
-impl ContainerRuntime for Paper {
+impl ContainerRuntime for MemoryEngine {
     async fn describe(&self) -> Result<Engine, RuntimeError> {
         Ok(Engine {
             version: "paper".to_owned(),
@@ -56,11 +56,15 @@ impl ContainerRuntime for Paper {
         _image: &str,
         _login: Option<&RegistryLogin>,
     ) -> Result<String, RuntimeError> {
-        Err(RuntimeError::Pull("paper has no registry".to_owned()))
+        Err(RuntimeError::Pull(
+            "the in-memory engine has no registry".to_owned(),
+        ))
     }
 
     async fn check_login(&self, _login: &RegistryLogin) -> Result<(), RuntimeError> {
-        Err(RuntimeError::Pull("paper has no registry".to_owned()))
+        Err(RuntimeError::Pull(
+            "the in-memory engine has no registry".to_owned(),
+        ))
     }
 
     async fn images(&self) -> Result<Vec<LocalImage>, RuntimeError> {
@@ -85,9 +89,10 @@ impl ContainerRuntime for Paper {
         Ok(())
     }
 
-    /// Runs and is healthy from the first moment on.
     async fn load(&self, _: Box<dyn Archive>) -> Result<(), RuntimeError> {
-        Err(RuntimeError::Refused("paper has every image".to_owned()))
+        Err(RuntimeError::Refused(
+            "the in-memory engine already has every image".to_owned(),
+        ))
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
@@ -122,16 +127,16 @@ impl ContainerRuntime for Paper {
         Ok(())
     }
 
-    /// Nothing changes on paper but by `start` and `remove`, whose caller knows.
+    /// Never reports an event: containers change only through `start` and `remove`.
     async fn watch(&self, _cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError> {
-        Ok(Box::new(Silence))
+        Ok(Box::new(NoEvents))
     }
 }
 
-struct Silence;
+struct NoEvents;
 
 #[async_trait]
-impl RuntimeEvents for Silence {
+impl RuntimeEvents for NoEvents {
     async fn changed(&mut self) -> Result<(), RuntimeError> {
         std::future::pending().await
     }

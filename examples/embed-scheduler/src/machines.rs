@@ -1,4 +1,4 @@
-//! The node's half of the loop, for each machine: compare, act, report.
+//! The node's half of the control loop, for each machine: compare, act, report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -9,25 +9,25 @@ use std::task::{Context, Poll, Waker};
 use jaco_core::cluster::node::Engine;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{ClusterId, NodeName, ReplicaId};
-use jaco_core::node::containers::{self, ContainerAction, Desired};
+use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
 use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::node::workloads::Workloads;
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
 
-use crate::engine::Paper;
+use crate::engine::MemoryEngine;
 
-/// The machines with their engines, and those that nobody hears from.
+/// The machines with their engines, and the set of unreachable machines.
 pub(crate) struct Machines {
     engines: BTreeMap<NodeName, Arc<dyn ContainerRuntime>>,
     lost: BTreeSet<NodeName>,
 }
 
 impl Machines {
-    /// One engine for each name.
+    /// Creates one engine for each name.
     pub(crate) fn of(names: &[&str]) -> Self {
         let engine = |name: &&str| {
-            let engine: Arc<dyn ContainerRuntime> = Arc::new(Paper::default());
+            let engine: Arc<dyn ContainerRuntime> = Arc::new(MemoryEngine::default());
             (NodeName::new(name), engine)
         };
         Self {
@@ -36,26 +36,26 @@ impl Machines {
         }
     }
 
-    /// What each engine says of itself.
+    /// Returns the description of each engine.
     pub(crate) fn describe(&self) -> Result<BTreeMap<NodeName, Engine>, RuntimeError> {
         let engines = self.engines.iter();
         engines
-            .map(|(node, engine)| Ok((node.clone(), at_once(engine.describe())?)))
+            .map(|(node, engine)| Ok((node.clone(), poll_ready(engine.describe())?)))
             .collect()
     }
 
-    /// Nobody hears from the machine any more.
+    /// Marks a machine as unreachable.
     pub(crate) fn lose(&mut self, node: &NodeName) {
         self.lost.insert(node.clone());
     }
 
-    /// All machines are heard again.
+    /// Marks all machines as reachable again.
     pub(crate) fn find(&mut self) {
         self.lost.clear();
     }
 
-    /// Brings each machine to what the state wants of it; gives what they saw.
-    pub(crate) fn obey(
+    /// Reconciles each machine with the state, and returns their observations.
+    pub(crate) fn reconcile(
         &self,
         state: &ClusterState,
         now: Timestamp,
@@ -70,7 +70,7 @@ impl Machines {
                 continue;
             }
             let desired = containers::desired(state, node);
-            let observed = at_once(engine.observe(&cluster.id)).map_err(io::Error::other)?;
+            let observed = poll_ready(engine.observe(&cluster.id)).map_err(io::Error::other)?;
             for action in containers::diff(&desired, &observed) {
                 let verb = match &action {
                     ContainerAction::Start { .. } => "starts",
@@ -79,8 +79,8 @@ impl Machines {
                 writeln!(out, "   {node:5} {verb} {}", action.replica())?;
                 act(&**engine, &cluster.id, &desired, &action).map_err(io::Error::other)?;
             }
-            let seen = at_once(engine.observe(&cluster.id)).map_err(io::Error::other)?;
-            if let Some(index) = containers::swept(state, node, &desired, &seen) {
+            let seen = poll_ready(engine.observe(&cluster.id)).map_err(io::Error::other)?;
+            if let Some(index) = containers::cleanup_report_index(state, node, &desired, &seen) {
                 let node = node.clone();
                 reports.push(Command::Swept { node, index });
             }
@@ -102,24 +102,24 @@ impl Machines {
 fn act(
     engine: &dyn ContainerRuntime,
     cluster: &ClusterId,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     action: &ContainerAction,
 ) -> Result<(), RuntimeError> {
     match action {
-        ContainerAction::Remove { container_id, .. } => at_once(engine.remove(container_id)),
+        ContainerAction::Remove { container_id, .. } => poll_ready(engine.remove(container_id)),
         ContainerAction::Start { replica } => {
             match containers::request(cluster, desired, replica, &Workloads::default()) {
-                Some(request) => at_once(engine.start(&request)).map(drop),
+                Some(request) => poll_ready(engine.start(&request)).map(drop),
                 None => Ok(()),
             }
         }
     }
 }
 
-/// The outcome of a call that never waits; a program with real engines has an async runtime.
-fn at_once<T>(call: impl Future<Output = T>) -> T {
+/// Polls a future that is always ready. A program with real engines would use an async runtime.
+fn poll_ready<T>(call: impl Future<Output = T>) -> T {
     match pin!(call).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(outcome) => outcome,
-        Poll::Pending => unreachable!("paper does not make anybody wait"),
+        Poll::Pending => unreachable!("the in-memory engine never blocks"),
     }
 }

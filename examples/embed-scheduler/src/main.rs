@@ -1,7 +1,7 @@
-//! The scheduler core in a program of its own: own data, own clock, own machines.
+//! Embeds the scheduler in another program, which brings its own data, clock and machines.
 //!
-//! The core is functions from data to data, so that embedding it takes a log (here: a list in
-//! memory), a clock and something that obeys. See README.md for what it prints.
+//! The core consists of pure functions, so embedding it needs only a log (here, a list in memory),
+//! a clock, and machines that carry out the plan. README.md shows the output.
 
 mod engine;
 mod machines;
@@ -20,7 +20,7 @@ fn main() -> io::Result<()> {
     story(&mut io::stdout())
 }
 
-/// Places a service and a database on three machines, and loses the machine with the database.
+/// Places a service and a database on three machines, then loses the machine with the database.
 fn story(out: &mut impl Write) -> io::Result<()> {
     let mut machines = Machines::of(&["oslo", "lima", "kyiv"]);
     let mut world = World::of(&machines.describe().map_err(io::Error::other)?);
@@ -44,19 +44,19 @@ fn story(out: &mut impl Write) -> io::Result<()> {
     settle(&mut world, &machines, out)
 }
 
-/// The whole control loop: plan, commit, obey, report, until there is nothing to do.
+/// Runs the control loop (plan, commit, reconcile, report) until there is nothing left to do.
 fn settle(world: &mut World, machines: &Machines, out: &mut impl Write) -> io::Result<()> {
     loop {
         let steps = world.plan();
         for step in &steps {
-            writeln!(out, "   plan  {}", world::tell(step))?;
+            writeln!(out, "   plan  {}", world::describe(step))?;
         }
         let planned = !steps.is_empty();
         if planned {
             let after = world.state.index;
             world.write(Command::Schedule { after, steps });
         }
-        let reports = machines.obey(&world.state, world.now(), out)?;
+        let reports = machines.reconcile(&world.state, world.now(), out)?;
         if !planned && reports.is_empty() {
             return Ok(());
         }
@@ -66,7 +66,7 @@ fn settle(world: &mut World, machines: &Machines, out: &mut impl Write) -> io::R
     }
 }
 
-/// What the core says about each machine, for one more replica of each service.
+/// Prints for each service and machine whether the machine could run another replica.
 fn why(state: &ClusterState, out: &mut impl Write) -> io::Result<()> {
     for deployment in state.deployments.values() {
         for (name, service) in &deployment.spec().services {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_story_ends_with_everything_running_and_the_database_at_home() {
+    fn database_returns_to_its_node_and_everything_runs() {
         let mut out = Vec::new();
         story(&mut out).unwrap();
         let text = String::from_utf8(out).unwrap();

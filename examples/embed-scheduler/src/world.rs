@@ -1,4 +1,5 @@
-//! The replicated half: a state, a list of entries in place of a log, and a clock that counts.
+//! The replicated half of the control loop: a state, a list of entries as the log, and a logical
+//! clock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use jaco_core::ports::Clock;
 use jaco_core::scheduler::plan;
 use jaco_core::time::Timestamp;
 
-/// A clock of our own: one second a look.
+/// A clock that advances by one second each time it is read.
 #[derive(Default)]
 struct Counting(AtomicU64);
 
@@ -26,17 +27,18 @@ impl Clock for Counting {
     }
 }
 
-/// The state and the time.
+/// The cluster state and its clock.
 pub(crate) struct World {
     pub(crate) state: ClusterState,
     clock: Arc<dyn Clock>,
 }
 
 impl World {
-    /// A cluster of these machines, all ready.
+    /// Creates a cluster in which all machines are ready.
     ///
     /// # Panics
-    /// When there is none.
+    ///
+    /// Panics if `machines` is empty.
     pub(crate) fn of(machines: &BTreeMap<NodeName, Engine>) -> Self {
         let mut names = machines.keys();
         let first = names.next().expect("at least one machine");
@@ -71,7 +73,7 @@ impl World {
         world
     }
 
-    /// The time: every look at the clock moves it.
+    /// Returns the current time and advances the clock.
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
     }
@@ -89,7 +91,7 @@ impl World {
         self.write(Command::NodeJoin { token_hash, node });
     }
 
-    /// Commits a command; a program with several copies would replicate it first.
+    /// Commits a command. A program with several replicas of the state would replicate it first.
     pub(crate) fn write(&mut self, command: Command) {
         let (at, identity) = (self.clock.now(), Identity::new("example"));
         let proposal = Proposal {
@@ -99,15 +101,16 @@ impl World {
             command,
         };
         let index = self.state.index + 1;
-        apply(&mut self.state, &Entry { index, proposal }).expect("the story has no refusals");
+        apply(&mut self.state, &Entry { index, proposal })
+            .expect("the example sends only valid commands");
     }
 
-    /// The next steps of the scheduler.
+    /// Returns the scheduler's next steps.
     pub(crate) fn plan(&self) -> Vec<Step> {
         plan(&self.state, self.clock.now())
     }
 
-    /// Where the first replica of a service is.
+    /// Returns the node of a service's first replica.
     pub(crate) fn home_of(&self, service: &str) -> NodeName {
         let mut replicas = self.state.replicas();
         let first = replicas.find(|replica| replica.service.as_str() == service);
@@ -125,7 +128,7 @@ fn new_node(name: &NodeName) -> NewNode {
     }
 }
 
-/// The deployment of the story, from manifests.
+/// Builds the example's deployment from its manifests.
 pub(crate) fn shop() -> Command {
     let compose = "services:\n  web: {image: web, deploy: {replicas: 4}}\n  \
                    db: {image: db, volumes: ['data:/data']}\nvolumes: {data: }\n";
@@ -143,8 +146,8 @@ pub(crate) fn shop() -> Command {
     }
 }
 
-/// A step in words.
-pub(crate) fn tell(step: &Step) -> String {
+/// Formats a step for display.
+pub(crate) fn describe(step: &Step) -> String {
     match step {
         Step::Place { service, node, .. } => format!("place {service} on {node}"),
         Step::Move { replica, to, .. } | Step::Relocate { replica, to, .. } => {

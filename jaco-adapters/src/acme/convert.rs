@@ -1,4 +1,4 @@
-//! Keys, requests and certificates, between what a CA takes and gives and what the core knows.
+//! Converts keys, requests and certificates between the CA's formats and the types of `jaco_core`.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Error};
 
 use crate::transport::pki;
 
-/// A new P-256 key, PEM.
+/// Generates a P-256 key in PEM format.
 pub(super) fn new_key() -> Result<String, rcgen::Error> {
     Ok(KeyPair::generate()?.serialize_pem())
 }
 
-/// The request for a certificate of one domain, DER.
+/// Creates a DER-encoded certificate signing request for one domain.
 pub(super) fn request(domain: &Domain, key: &str) -> Result<Vec<u8>, rcgen::Error> {
     let key = KeyPair::from_pem(key)?;
     let mut params = CertificateParams::new(vec![domain.to_string()])?;
@@ -37,7 +37,7 @@ pub(super) enum LeafError {
     Extension(#[from] X509Error),
 }
 
-/// What the first certificate of a chain says.
+/// Parses the first certificate of a chain.
 pub(super) fn leaf(chain: &str) -> Result<Leaf, LeafError> {
     let chain = pki::certificates(chain)?;
     let (_, leaf) = X509Certificate::from_der(&chain[0])?;
@@ -55,7 +55,7 @@ pub(super) fn leaf(chain: &str) -> Result<Leaf, LeafError> {
     })
 }
 
-/// A CA's window for renewal.
+/// Converts the renewal window that a CA suggests.
 pub(super) fn renewal_advice(info: &RenewalInfo, again: Duration) -> RenewalAdvice {
     let window = &info.suggested_window;
     RenewalAdvice::Window {
@@ -65,7 +65,7 @@ pub(super) fn renewal_advice(info: &RenewalInfo, again: Duration) -> RenewalAdvi
     }
 }
 
-/// A moment in seconds since the epoch; the epoch for any before.
+/// Converts seconds since the epoch to a timestamp. Earlier times are clamped to the epoch.
 fn to_timestamp(seconds: i64) -> Timestamp {
     Timestamp(
         u64::try_from(seconds)

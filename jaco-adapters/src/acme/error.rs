@@ -1,4 +1,4 @@
-//! Converts errors of a CA.
+//! Converts errors from a CA into refusals.
 
 use std::error::Error as _;
 use std::fmt::Display;
@@ -13,10 +13,11 @@ use jaco_core::ports::certificate_authority::Refusal;
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 
-/// A reason is shown in tables and kept in the state; a CA may send more.
+/// Maximum length of a reason. Reasons are shown in tables and stored in the state, so longer ones
+/// are truncated.
 const MAX_REASON_CHARS: usize = 500;
 
-/// What the last answer that was no success said beside its body.
+/// The status and `Retry-After` header of the last response, if it was an error.
 #[derive(Clone, Default)]
 pub(super) struct LastProblem(Arc<Mutex<Option<FailedResponse>>>);
 
@@ -27,18 +28,18 @@ struct FailedResponse {
 }
 
 impl LastProblem {
-    /// Notes the head of an answer.
-    pub(super) fn note(&self, head: &Parts) {
+    /// Records the status and headers of a response.
+    pub(super) fn record(&self, head: &Parts) {
         let refused = head.status.is_client_error() || head.status.is_server_error();
         let text = head
             .headers
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok());
-        let noted = refused.then(|| FailedResponse {
+        let recorded = refused.then(|| FailedResponse {
             status: head.status,
             retry_at: text.and_then(|text| parse_retry_after(text, SystemTime::now())),
         });
-        *self.0.lock() = noted;
+        *self.0.lock() = recorded;
     }
 
     fn get(&self) -> Option<FailedResponse> {
@@ -46,7 +47,7 @@ impl LastProblem {
     }
 }
 
-/// Reads seconds or a date (RFC 9110, 10.2.3).
+/// Parses a `Retry-After` value: seconds or a date (RFC 9110, 10.2.3).
 fn parse_retry_after(text: &str, now: SystemTime) -> Option<SystemTime> {
     match text.trim().parse() {
         Ok(seconds) => now.checked_add(Duration::from_secs(seconds)),
@@ -54,17 +55,17 @@ fn parse_retry_after(text: &str, now: SystemTime) -> Option<SystemTime> {
     }
 }
 
-/// Translates what went wrong at a CA.
+/// Converts an error from a CA into a refusal.
 pub(super) fn refusal(stage: Stage, error: &Error, seen: &LastProblem) -> Refusal {
-    let noted = seen.get();
-    let status = noted.map(|noted| noted.status);
+    let recorded = seen.get();
+    let status = recorded.map(|recorded| recorded.status);
     let reason = match (error, status) {
-        (Error::Api(problem), _) => words(problem),
-        // A gateway in front of it speaks no JSON.
-        (Error::Json(_), Some(status)) => format!("the CA answers with status {status}"),
+        (Error::Api(problem), _) => describe(problem),
+        // A gateway in front of the CA may return errors that are not JSON.
+        (Error::Json(_), Some(status)) => format!("the CA returned HTTP {status}"),
         (error, _) => chain(error),
     };
-    let retry_at = noted.and_then(|noted| noted.retry_at);
+    let retry_at = recorded.and_then(|recorded| recorded.retry_at);
     let since_epoch = |at: SystemTime| at.duration_since(SystemTime::UNIX_EPOCH).ok();
     let retry_at = retry_at.and_then(since_epoch);
     let too_many = status == Some(http::StatusCode::TOO_MANY_REQUESTS);
@@ -76,13 +77,13 @@ pub(super) fn refusal(stage: Stage, error: &Error, seen: &LastProblem) -> Refusa
     }
 }
 
-/// Something that went wrong here.
+/// Creates a refusal for a local error.
 pub(super) fn own(stage: Stage, reason: impl Display) -> Refusal {
     let reason: String = reason.to_string().chars().take(MAX_REASON_CHARS).collect();
     Refusal::new(stage, reason)
 }
 
-/// True when the CA only wants the same request with another nonce.
+/// Returns true if the CA rejected only the nonce, so that the request can be retried.
 pub(super) fn is_bad_nonce(error: &Error) -> bool {
     is_problem(error, "badNonce")
 }
@@ -95,30 +96,30 @@ fn is_problem(error: &Error, name: &str) -> bool {
     kind.strip_prefix("urn:ietf:params:acme:error:") == Some(name)
 }
 
-fn words(problem: &Problem) -> String {
-    let mut words = problem.detail.clone().unwrap_or_default();
-    if words.is_empty() {
-        words = problem.r#type.clone().unwrap_or_default();
+fn describe(problem: &Problem) -> String {
+    let mut message = problem.detail.clone().unwrap_or_default();
+    if message.is_empty() {
+        message = problem.r#type.clone().unwrap_or_default();
     }
     let details = problem
         .subproblems
         .iter()
         .filter_map(|sub| sub.detail.as_deref());
-    details.fold(words, |words, detail| format!("{words}; {detail}"))
+    details.fold(message, |message, detail| format!("{message}; {detail}"))
 }
 
-/// An error with its causes, each said once.
+/// Formats an error with its causes, skipping repeated text.
 fn chain(error: &Error) -> String {
-    let mut words = error.to_string();
+    let mut message = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {
         let text = inner.to_string();
-        if !words.contains(&text) {
-            words = format!("{words}: {text}");
+        if !message.contains(&text) {
+            message = format!("{message}: {text}");
         }
         cause = inner.source();
     }
-    words
+    message
 }
 
 #[cfg(test)]
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_is_given_in_seconds_or_as_a_date() {
+    fn retry_after_accepts_seconds_and_dates() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
         assert_eq!(
             parse_retry_after("90", now),
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_limit_is_told_apart() {
+    fn rate_limit_is_a_distinct_error() {
         let problem = |kind: &str| {
             let text =
                 format!("{{\"type\":\"urn:ietf:params:acme:error:{kind}\",\"detail\":\"no\"}}");

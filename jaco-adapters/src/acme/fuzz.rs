@@ -1,4 +1,4 @@
-//! Bytes of certificate authorities: no answer brings the daemon down.
+//! Fuzzes the parsers of CA responses.
 
 use http::Response;
 use instant_acme::{Error, Problem};
@@ -10,7 +10,7 @@ use super::error::{LastProblem, refusal};
 use crate::transport::pki;
 
 #[test]
-fn no_answer_of_a_ca_brings_the_daemon_down() {
+fn ca_response_parsing_never_panics() {
     let key = rcgen::KeyPair::generate().expect("a key");
     let params = rcgen::CertificateParams::new(vec!["a.test".to_owned()]).expect("a name");
     let chain = params.self_signed(&key).expect("a certificate").pem();
@@ -30,16 +30,16 @@ fn no_answer_of_a_ca_brings_the_daemon_down() {
         let _ = pki::certificates(&text);
         let seen = LastProblem::default();
         let head = Response::builder().status(429).header("retry-after", bytes);
-        let noted = head
+        let recorded = head
             .body(())
-            .map(|answer| seen.note(&answer.into_parts().0));
+            .map(|answer| seen.record(&answer.into_parts().0));
         let error = match serde_json::from_slice::<Problem>(bytes) {
             Ok(problem) => Error::Api(problem),
             Err(error) => Error::Json(error),
         };
         let refused = refusal(Stage::Order, &error, &seen);
-        // What no header can hold has not come.
-        assert!(refused.rate_limited || noted.is_err());
+        // Bytes that are invalid in a header never produce a response.
+        assert!(refused.rate_limited || recorded.is_err());
         assert!(refused.reason.chars().count() <= 500);
     });
 }

@@ -21,12 +21,12 @@ use tower::Service;
 use super::error::LastProblem;
 use crate::transport::web::{self, Schemes, WebClient};
 
-/// Until an answer has begun.
+/// Maximum time to wait for the response headers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longer than any chain or problem.
+/// Size limit for a response, larger than any certificate chain or problem document.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// HTTP/1.1 over TLS only.
+/// An HTTP/1.1 client that accepts only HTTPS URLs.
 pub(super) struct AcmeHttpClient {
     pooled: WebClient<BodyWrapper<Bytes>, CaResolver>,
     seen: LastProblem,
@@ -58,22 +58,24 @@ impl HttpClient for AcmeHttpClient {
         let seen = self.seen.clone();
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.pooled.request(request));
         Box::pin(async move {
-            let answer = answer.await.map_err(|_| other("the CA does not answer"))?;
+            let answer = answer
+                .await
+                .map_err(|_| other("request to the CA timed out"))?;
             let (head, body) = answer.map_err(|error| failed(&error))?.into_parts();
-            seen.note(&head);
+            seen.record(&head);
             let body: Limited<Incoming> = Limited::new(body, MAX_RESPONSE_BYTES);
             Ok(BytesResponse::from(Response::from_parts(head, body)))
         })
     }
 }
 
-/// Says what the innermost cause is; the outer ones only say that it is a client.
+/// Converts a client error, using its innermost cause. The outer errors add no information.
 fn failed(error: &hyper_util::client::legacy::Error) -> Error {
     let cause = web::innermost(error);
     if error.is_connect() {
-        other(format!("the CA cannot be reached: {cause}"))
+        other(format!("cannot connect to the CA: {cause}"))
     } else {
-        other(format!("the CA gave no answer: {cause}"))
+        other(format!("no response from the CA: {cause}"))
     }
 }
 
@@ -81,7 +83,7 @@ fn other(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::Other(error.into())
 }
 
-/// Looks names up with the node's resolvers, and where they find nothing as the host does.
+/// A resolver that uses the node's upstreams and falls back to the system resolver.
 #[derive(Clone)]
 struct CaResolver(Arc<dyn HostLookup>);
 

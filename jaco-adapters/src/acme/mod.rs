@@ -1,9 +1,9 @@
-//! Certificate authorities, over instant-acme (spec 08, Certificates).
+//! ACME client, built on instant-acme. See `docs/concepts/certificates.md`.
 //!
-//! `jaco_core::certs` decides when to ask a CA and what its answers mean; this module sends one
-//! request and converts the answer. The HTTP client is our own: it supports a private root and the
-//! node's resolvers, limits answers, and reads the `Retry-After` of refusals, which instant-acme
-//! does not expose.
+//! `jaco_core::certs` decides when to contact a CA and how to interpret its responses; this module
+//! sends one request and converts the response. It uses our own HTTP client, which supports a
+//! private root and the node's resolvers, limits the response size and reads the `Retry-After`
+//! header of errors, which instant-acme does not expose.
 
 mod convert;
 mod error;
@@ -36,33 +36,34 @@ use rustls::RootCertStore;
 use crate::transport::pki;
 use error::{LastProblem, is_bad_nonce, refusal};
 
-/// A CA that has not decided by then is asked again later.
+/// Maximum time to poll an order. If it is still pending, it is checked again later.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(8);
-/// How often a step is tried in all when the CA refuses its nonces. In each attempt, instant-acme
-/// tries three nonces per request.
+/// Maximum number of attempts of a step when the CA rejects its nonces. In each attempt,
+/// instant-acme tries three nonces per request.
 const MAX_NONCE_ATTEMPTS: usize = 4;
 
-/// Orders from any CA that speaks ACME.
+/// A client that orders certificates from any ACME CA.
 pub struct AcmeAuthority {
     roots: Arc<RootCertStore>,
     lookup: Arc<dyn HostLookup>,
-    customer: Option<ExternalAccountKey>,
+    external_account: Option<ExternalAccountKey>,
 }
 
 impl AcmeAuthority {
-    /// Trusts the roots of this host, and those in `root` (PEM). Names are looked up with
-    /// `lookup`, and where that finds nothing, as this host does.
+    /// Creates a client that trusts the system roots and those in the PEM file `root`. It resolves
+    /// names with `lookup` and falls back to the system resolver.
     ///
     /// # Errors
-    /// When the file of the private root cannot be read or holds no certificate.
+    ///
+    /// Fails if `root` cannot be read or contains no certificate.
     pub fn new(root: Option<&Path>, lookup: Arc<dyn HostLookup>) -> std::io::Result<Self> {
         let mut roots = RootCertStore::empty();
-        // A host without any can still have a private one.
+        // Missing system roots are not an error, since a private root may be configured.
         let (found, _) =
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        tracing::debug!(subsystem = "acme", found, "roots of this host");
+        tracing::debug!(subsystem = "acme", found, "loaded system root certificates");
         if let Some(path) = root {
             let pem = std::fs::read_to_string(path)?;
             for root in pki::certificates(&pem).map_err(std::io::Error::other)? {
@@ -72,26 +73,27 @@ impl AcmeAuthority {
         Ok(Self {
             roots: Arc::new(roots),
             lookup,
-            customer: None,
+            external_account: None,
         })
     }
 
-    /// Uses external account binding for new accounts: the key identifier and the base64url key
-    /// that the CA issued.
+    /// Enables external account binding for new accounts, with the key identifier and the base64url
+    /// key that the CA issued.
     ///
     /// # Errors
-    /// When the key is not base64.
+    ///
+    /// Fails if the key is not valid base64.
     pub fn bound_to(mut self, kid: &str, hmac_key: &str) -> std::io::Result<Self> {
-        // Some CAs hand it out with the other alphabet, or with padding.
+        // Some CAs issue the key in the standard base64 alphabet, or with padding.
         let plain = hmac_key.trim_end_matches('=');
         let plain = plain.replace('+', "-").replace('/', "_");
         let key = BASE64_URL_SAFE_NO_PAD.decode(plain);
         let key = key.map_err(std::io::Error::other)?;
-        self.customer = Some(ExternalAccountKey::new(kid.to_owned(), &key));
+        self.external_account = Some(ExternalAccountKey::new(kid.to_owned(), &key));
         Ok(self)
     }
 
-    /// A client that notes what refusals say beside their body.
+    /// Creates an HTTP client and the record of its last error response.
     fn client(&self) -> (Box<http::AcmeHttpClient>, LastProblem) {
         let seen = LastProblem::default();
         let client = http::AcmeHttpClient::new(&self.roots, Arc::clone(&self.lookup), seen.clone());
@@ -134,7 +136,7 @@ impl CertificateAuthority for AcmeAuthority {
             let created = async {
                 let builder = Account::builder_with_http(client);
                 let directory = account.directory.clone();
-                let created = builder.create(&wanted, directory, self.customer.as_ref());
+                let created = builder.create(&wanted, directory, self.external_account.as_ref());
                 let (_, credentials) = created.await?;
                 Ok::<_, Error>(serde_json::to_vec(&credentials)?)
             };
@@ -194,7 +196,7 @@ impl CertificateAuthority for AcmeAuthority {
         let chain = pki::certificates(chain);
         let chain = chain.map_err(|error| error::own(Stage::Check, error))?;
         let id = CertificateIdentifier::try_from(&chain[0]);
-        // Without the name of its issuer's key a CA cannot find it.
+        // Without an authority key identifier, the CA cannot look up the certificate.
         let Ok(id) = id else {
             return Ok(RenewalAdvice::None);
         };
@@ -206,7 +208,7 @@ impl CertificateAuthority for AcmeAuthority {
     }
 }
 
-/// Repeats a step while the CA refuses its nonces; at most [`MAX_NONCE_ATTEMPTS`] attempts in all.
+/// Retries a step while the CA rejects its nonces, for at most [`MAX_NONCE_ATTEMPTS`] attempts.
 async fn retry_bad_nonce<T, E, F>(
     step: impl Fn() -> F,
     has_bad_nonce: impl Fn(&E) -> bool,
@@ -223,7 +225,8 @@ where
     step().await
 }
 
-/// Places an order that names the certificate which it replaces (RFC 9773), or else a plain one.
+/// Places an order that identifies the certificate that it replaces (RFC 9773). Falls back to a
+/// plain order.
 async fn place_renewal(
     account: &Account,
     domain: &Domain,
@@ -233,7 +236,8 @@ async fn place_renewal(
         && let Ok(replaced) = CertificateIdentifier::try_from(&chain[0])
     {
         match place(account, domain, Some(replaced.into_owned())).await {
-            // Most often the CA lacks the extension, or another order has replaced the certificate.
+            // Usually the CA does not support the extension, or another order has already replaced
+            // the certificate.
             Err(error) if !is_bad_nonce(&error) => {
                 tracing::debug!(subsystem = "acme", %domain, %error, "failed to order a renewal");
             }
@@ -262,7 +266,7 @@ async fn place(
             continue;
         }
         let offered = authorization.challenge(ChallengeType::Http01);
-        let offered = offered.ok_or("the CA offers no validation over HTTP (http-01)")?;
+        let offered = offered.ok_or("the CA does not offer the http-01 challenge")?;
         challenge = Some(Challenge {
             token: offered.token.clone(),
             answer: offered.key_authorization().as_str().to_owned(),
@@ -274,14 +278,14 @@ async fn place(
     })
 }
 
-/// What ended an order, and at which stage.
+/// The stage at which an order failed, and the error.
 struct OrderFailure(Stage, Error);
 
 fn at(stage: Stage) -> impl Fn(Error) -> OrderFailure {
     move |error| OrderFailure(stage, error)
 }
 
-/// Takes an order as far as it goes now; gives the chain once there is one.
+/// Advances an order as far as currently possible. Returns the chain once it is issued.
 async fn advance(
     account: &Account,
     url: &str,
@@ -295,7 +299,7 @@ async fn advance(
         .initial_delay(MIN_POLL_INTERVAL)
         .timeout(POLL_TIMEOUT);
     if order.state().status == OrderStatus::Pending {
-        tell_ready(&mut order)
+        mark_ready(&mut order)
             .await
             .map_err(at(Stage::Validation))?;
         let validated = validated(&mut order).await;
@@ -319,8 +323,8 @@ async fn advance(
     }
 }
 
-/// Tells the CA that its question will be answered, unless it asks already.
-async fn tell_ready(order: &mut Order) -> Result<(), Error> {
+/// Notifies the CA that the challenge is ready, unless validation has already started.
+async fn mark_ready(order: &mut Order) -> Result<(), Error> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
@@ -328,7 +332,7 @@ async fn tell_ready(order: &mut Order) -> Result<(), Error> {
             continue;
         }
         let challenge = authorization.challenge(ChallengeType::Http01);
-        let mut challenge = challenge.ok_or("the CA offers no validation over HTTP (http-01)")?;
+        let mut challenge = challenge.ok_or("the CA does not offer the http-01 challenge")?;
         if challenge.status == ChallengeStatus::Pending {
             challenge.set_ready().await?;
         }
@@ -336,8 +340,8 @@ async fn tell_ready(order: &mut Order) -> Result<(), Error> {
     Ok(())
 }
 
-/// Waits for the CA's word on the domain. False when the challenge has failed: some CAs leave the
-/// order pending then, for as long as it lasts.
+/// Waits for the CA to validate the domain. Returns false if the challenge failed, because some CAs
+/// then leave the order pending until it expires.
 async fn validated(order: &mut Order) -> Result<bool, Error> {
     let mut waited = Duration::ZERO;
     let mut pause = MIN_POLL_INTERVAL;
@@ -360,7 +364,7 @@ async fn validated(order: &mut Order) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The reason stands with the challenge, not with the order.
+/// Fetches the reason why an order failed, which is usually attached to the challenge.
 async fn why_invalid(account: &Account, url: &str) -> OrderFailure {
     let reason = async {
         let mut order = account.order(url.to_owned()).await?;
@@ -379,7 +383,7 @@ async fn why_invalid(account: &Account, url: &str) -> OrderFailure {
     };
     let error = match reason.await {
         Ok(Some(problem)) => Error::Api(problem),
-        Ok(None) => Error::Str("the CA gives no reason"),
+        Ok(None) => Error::Str("the CA gave no reason"),
         Err(error) => error,
     };
     OrderFailure(Stage::Validation, error)

@@ -1,4 +1,5 @@
-//! Behaviour of CAs that Pebble lacks: renewals, and pending orders whose challenge has failed.
+//! Tests for CA behaviour that Pebble cannot show: renewals, and pending orders whose challenge has
+//! failed.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,15 +20,15 @@ use serde_json::{Value, json};
 use super::error::{LastProblem, refusal};
 use super::{OrderFailure, advance, place_renewal};
 
-/// Looks at a challenge once it is told to, and is not content.
+/// A fake CA that fails a challenge once it is marked as ready.
 #[derive(Default)]
-struct Strict {
-    has_looked: AtomicBool,
+struct FailingCa {
+    has_validated: AtomicBool,
     /// The payloads of new orders.
     orders: Arc<Mutex<Vec<Value>>>,
 }
 
-impl HttpClient for Strict {
+impl HttpClient for FailingCa {
     fn request(
         &self,
         request: Request<BodyWrapper<Bytes>>,
@@ -40,11 +41,11 @@ impl HttpClient for Strict {
             "token": "t",
             "status": "pending",
         });
-        // The answer to the one who says that it is ready comes before the look.
-        let has_looked = &self.has_looked;
-        if has_looked.fetch_or(path == "/challenge", Ordering::Relaxed) {
+        // The response to the ready request still shows the challenge as pending.
+        let has_validated = &self.has_validated;
+        if has_validated.fetch_or(path == "/challenge", Ordering::Relaxed) {
             challenge["status"] = json!("invalid");
-            challenge["error"] = json!({ "detail": "a.test answers with 404" });
+            challenge["error"] = json!({ "detail": "a.test returned 404" });
         }
         let body = match path {
             "/directory" => json!({
@@ -93,7 +94,7 @@ fn payload(body: BodyWrapper<Bytes>) -> Value {
     serde_json::from_slice(&payload.unwrap()).unwrap()
 }
 
-async fn account_at(ca: Strict) -> Account {
+async fn account_at(ca: FailingCa) -> Account {
     let wanted = NewAccount {
         contact: &[],
         terms_of_service_agreed: true,
@@ -105,13 +106,13 @@ async fn account_at(ca: Strict) -> Account {
 }
 
 #[tokio::test]
-async fn renewal_names_the_certificate_that_it_replaces() {
+async fn renewal_order_names_replaced_certificate() {
     let mut params = CertificateParams::default();
     params.use_authority_key_identifier_extension = true;
     params.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(b"key".to_vec());
     params.serial_number = Some(vec![1, 2, 3].into());
     let served = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-    let ca = Strict::default();
+    let ca = FailingCa::default();
     let orders = Arc::clone(&ca.orders);
     let account = account_at(ca).await;
     for chain in [&served.pem(), "damaged"] {
@@ -125,13 +126,13 @@ async fn renewal_names_the_certificate_that_it_replaces() {
 }
 
 #[tokio::test]
-async fn regression_a_failed_challenge_ends_its_order_with_the_words_of_the_ca() {
-    let account = account_at(Strict::default()).await;
+async fn regression_failed_challenge_reports_ca_error() {
+    let account = account_at(FailingCa::default()).await;
     let Err(OrderFailure(stage, error)) = advance(&account, "https://ca.test/order", &[]).await
     else {
-        panic!("the order goes on")
+        panic!("the order should have failed")
     };
     let refused = refusal(stage, &error, &LastProblem::default());
     assert_eq!(refused.stage, Stage::Validation);
-    assert_eq!(refused.reason, "a.test answers with 404");
+    assert_eq!(refused.reason, "a.test returned 404");
 }

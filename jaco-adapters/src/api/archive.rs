@@ -1,4 +1,4 @@
-//! Archives of images and volumes, to a daemon and from one member to another.
+//! Streams image and volume archives to a daemon and between members.
 
 use async_trait::async_trait;
 use jaco_core::images::push::Part;
@@ -11,21 +11,21 @@ use tonic::Streaming;
 use super::convert::root_cause;
 use crate::transport::proto::{internal, v1};
 
-/// An archive that arrives in messages. The last one is empty: a call that is cut off looks like
-/// one that has ended.
+/// An archive received as a stream of messages. An empty message marks the end, because an aborted
+/// call is otherwise indistinguishable from a finished one.
 pub(super) struct ReceivedArchive<T>(pub(super) Streaming<T>);
 
-/// The part that comes last.
-const END: Result<Part, String> = Ok(Part::Sent(Vec::new()));
+/// The empty part that marks the end of an archive.
+const END_MARKER: Result<Part, String> = Ok(Part::Sent(Vec::new()));
 
-/// A message with a part of an archive.
-pub(super) trait Piece: Send + 'static {
+/// A message that carries a chunk of an archive.
+pub(super) trait ArchiveChunk: Send + 'static {
     fn data(self) -> Vec<u8>;
 }
 
-macro_rules! pieces {
+macro_rules! chunks {
     ($($message:ty),* $(,)?) => {$(
-        impl Piece for $message {
+        impl ArchiveChunk for $message {
             fn data(self) -> Vec<u8> {
                 self.data
             }
@@ -33,7 +33,7 @@ macro_rules! pieces {
     )*};
 }
 
-pieces!(
+chunks!(
     v1::ArchivePiece,
     v1::VolumePiece,
     internal::ImagePiece,
@@ -41,11 +41,11 @@ pieces!(
 );
 
 #[async_trait]
-impl<T: Piece> Archive for ReceivedArchive<T> {
+impl<T: ArchiveChunk> Archive for ReceivedArchive<T> {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         match self.0.message().await {
-            Ok(Some(piece)) => Some(Ok(piece.data())).filter(|data| *data != Ok(Vec::new())),
-            Ok(None) => Some(Err("the archive broke off".to_owned())),
+            Ok(Some(chunk)) => Some(Ok(chunk.data())).filter(|data| *data != Ok(Vec::new())),
+            Ok(None) => Some(Err("archive stream ended early".to_owned())),
             Err(status) => Some(Err(root_cause(&status))),
         }
     }
@@ -55,34 +55,36 @@ impl<T: Piece> Archive for ReceivedArchive<T> {
 impl Parts for ReceivedArchive<v1::ImagePiece> {
     async fn next(&mut self) -> Option<Result<Part, String>> {
         match self.0.message().await {
-            Ok(Some(piece)) if !piece.kept.is_empty() => Some(Ok(Part::Kept(piece.kept))),
-            Ok(Some(piece)) => Some(Ok(Part::Sent(piece.data))).filter(|part| *part != END),
-            Ok(None) => Some(Err("the archive broke off".to_owned())),
+            Ok(Some(chunk)) if !chunk.kept.is_empty() => Some(Ok(Part::Kept(chunk.kept))),
+            Ok(Some(chunk)) => Some(Ok(Part::Sent(chunk.data))).filter(|part| *part != END_MARKER),
+            Ok(None) => Some(Err("archive stream ended early".to_owned())),
             Err(status) => Some(Err(root_cause(&status))),
         }
     }
 }
 
-/// Makes a call that takes an archive, after a `first` message. An archive that breaks off aborts
-/// the call, so that nobody takes a part for the whole.
+/// Streams `first` and then an archive to a call. If reading the archive fails, aborts the call so
+/// that the receiver cannot mistake a partial archive for a complete one.
 ///
 /// # Errors
-/// Why it broke off.
+///
+/// Returns the reason why reading the archive failed.
 pub(super) async fn send<T: Send + 'static, A>(
     first: T,
     mut archive: Box<dyn Archive>,
     message: impl Fn(Vec<u8>) -> T + Send + 'static,
     call: impl AsyncFnOnce(ReceiverStream<T>) -> A,
 ) -> Result<A, String> {
-    let (sender, pieces) = mpsc::channel(1);
+    let (sender, chunks) = mpsc::channel(1);
     let (breaks, broken) = oneshot::channel();
     tokio::spawn(async move {
-        let mut piece = first;
-        while sender.send(piece).await.is_ok() {
-            piece = match archive.next().await {
+        let mut chunk = first;
+        while sender.send(chunk).await.is_ok() {
+            chunk = match archive.next().await {
                 Some(Ok(data)) => message(data),
                 Some(Err(reason)) => {
-                    // While there is a sender, the messages have no end.
+                    // Keep the sender alive, so that the stream is aborted instead of ending
+                    // normally.
                     let _ = breaks.send((reason, sender));
                     return;
                 }
@@ -94,7 +96,7 @@ pub(super) async fn send<T: Send + 'static, A>(
         }
     });
     tokio::select! {
-        answer = call(ReceiverStream::new(pieces)) => Ok(answer),
+        answer = call(ReceiverStream::new(chunks)) => Ok(answer),
         Ok((reason, _sender)) = broken => Err(reason),
     }
 }

@@ -1,13 +1,14 @@
-//! The table of API calls: `client method = service::rpc(request) -> answer`.
+//! The table of API calls: `client method = service::rpc(request) -> response`.
 //!
-//! `build.rs` puts each answer type into the generated gRPC client and server trait, and `stubs.rs`
-//! turns each row into a method of [`Client`](super::Client). A caller or a handler that uses
-//! another type does not compile. Paths of answers start in `jaco_core`.
+//! `build.rs` puts each response type into the generated gRPC client and server trait, and
+//! `stubs.rs` turns each row into a method of [`Client`](super::Client). A caller or handler that
+//! uses a different type does not compile. Paths of response types are relative to `jaco_core`.
 //!
-//! Calls that carry bytes (archives, logs, exec) have protobuf answers; they are in `client.rs`.
+//! Calls that carry bytes (archives, logs and exec) have protobuf responses and are defined in
+//! `client.rs`.
 
 calls! {
-    // One JSON answer.
+    // Calls with a single JSON response.
     documents {
         /// Joins the daemon to a cluster.
         join = ClusterClient::join(JoinRequest) -> view::receipt::NodeJoined;
@@ -40,7 +41,7 @@ calls! {
         /// Returns the backup schedule.
         backup_schedule = ClusterClient::backup_schedule(ReadRequest)
             -> view::backup::ScheduledBackups;
-        /// Sets the backup schedule.
+        /// Creates or replaces the backup schedule.
         schedule_backups = ClusterClient::schedule_backups(ScheduleBackupsRequest)
             -> view::receipt::BackupScheduleSet;
         /// Removes the backup schedule.
@@ -50,7 +51,7 @@ calls! {
         images = ClusterClient::images(Empty) -> view::image::ImageList;
         /// Removes unused images now.
         prune_images = ClusterClient::prune_images(Empty) -> view::image::ImageList;
-        /// Starts or ends the drain of a node.
+        /// Starts or cancels the drain of a node.
         drain_node = ClusterClient::drain_node(DrainNodeRequest) -> view::receipt::NodeDraining;
         /// Sets or removes labels of a node.
         label_node = ClusterClient::label_node(LabelNodeRequest) -> view::receipt::NodeLabels;
@@ -59,18 +60,18 @@ calls! {
         /// Starts the rotation of cluster keys.
         rotate_keys = ClusterClient::rotate_keys(RotateKeysRequest)
             -> view::receipt::RotationsStarted;
-        /// Checks and commits manifests.
+        /// Validates and commits manifests.
         apply = DeployClient::apply(ApplyRequest) -> view::changes::AppliedRevision;
         /// Predicts the effect of an apply, or of losing a node.
         plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
-        /// Deletes a deployment.
+        /// Stops and deletes a deployment.
         delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
         /// Restores an older revision.
         rollback = DeployClient::rollback(RollbackRequest) -> view::changes::AppliedRevision;
         /// Orders a certificate now.
         renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest)
             -> view::receipt::CertificateOrdering;
-        /// Changes a replica count.
+        /// Changes the replica count of a service.
         scale = DeployClient::scale(ScaleRequest) -> view::changes::AppliedRevision;
         /// Replaces replicas with new ones.
         restart = DeployClient::restart(RestartRequest) -> view::changes::AppliedRevision;
@@ -78,7 +79,7 @@ calls! {
         run_now = DeployClient::run_now(RestartRequest) -> view::receipt::RunStarted;
         /// Returns deployments, replicas, routes and certificates.
         status = DeployClient::status(StatusRequest) -> view::status::Status;
-        /// Lists the kept revisions.
+        /// Lists the retained revisions of a deployment.
         history = DeployClient::history(NameRequest) -> view::deployment::History;
         /// Lists the secrets or configs of the cluster.
         files = FileClient::list(FileRequest) -> view::file::FileList;
@@ -88,11 +89,11 @@ calls! {
         remove_file = FileClient::remove(FileRequest) -> view::receipt::FileRemoved;
         /// Lists the receivers of notifications.
         receivers = NotifyClient::list(ReadRequest) -> view::receiver::ReceiverList;
-        /// Adds a receiver.
+        /// Adds a notification receiver.
         add_receiver = NotifyClient::add(ReceiverRequest) -> view::receipt::ReceiverAdded;
-        /// Removes a receiver.
+        /// Removes a notification receiver.
         remove_receiver = NotifyClient::remove(NameRequest) -> view::receipt::ReceiverRemoved;
-        /// Sends test messages.
+        /// Sends a test message to one or all receivers.
         test_receivers = NotifyClient::test(NameRequest) -> view::receiver::ReceiverTests;
         /// Lists the volumes of deployments.
         volumes = VolumeClient::list(ReadRequest) -> view::volume::VolumeList;
@@ -107,29 +108,29 @@ calls! {
         /// Returns the audit log.
         audit = AuditClient::list(AuditRequest) -> view::cluster::AuditLog;
     }
-    // A stream of JSON answers.
+    // Calls with a stream of JSON responses.
     streams {
-        /// Streams the status, now and after each change.
+        /// Streams the current status, then the status after each change.
         watch_status = WatchClient::status(StatusRequest) -> view::status::Status;
-        /// Streams the matching events, including new ones.
+        /// Streams matching audit events, including future ones.
         follow_audit = AuditClient::follow(AuditRequest) -> cluster::audit::Event;
     }
-    // A stream of requests, then one JSON answer.
+    // Calls with a stream of requests and a single JSON response.
     uploads {
         /// Uploads an image to the nodes.
         upload_image = DeployClient::push_image(ImagePiece) -> view::image::ImagePush;
         /// Uploads an archive into a volume.
         upload_volume = VolumeClient::restore(VolumePiece) -> view::volume::VolumeRow;
     }
-    // The kinds of `Deploy.Get`.
+    // Calls of `Deploy.Get`, one for each kind.
     kinds {
-        /// Lists the deployments.
+        /// Lists the deployments visible to the caller.
         get_deployments = "deployments" -> view::status::DeploymentList;
-        /// Lists the replicas.
+        /// Lists the replicas visible to the caller.
         get_replicas = "replicas" -> view::status::ReplicaList;
-        /// Lists the routes.
+        /// Lists the routes visible to the caller.
         get_routes = "routes" -> view::status::RouteList;
-        /// Lists the certificates.
+        /// Lists the certificates visible to the caller.
         get_certs = "certs" -> view::cert::CertList;
         /// Returns a deployment with its manifests.
         get_deployment = "deployment" -> view::deployment::DeploymentDetail;
@@ -140,9 +141,9 @@ calls! {
         /// Returns a network with its addresses.
         get_network = "network" -> view::network::NetworkDetail;
     }
-    // One protobuf answer.
+    // Calls with a single protobuf response.
     messages {
-        /// Creates a cluster.
+        /// Creates a cluster with this daemon as its first member.
         init = ClusterClient::init(InitRequest) -> InitAnswer;
         /// Issues a join token.
         issue_join_token = ClusterClient::issue_join_token(IssueJoinTokenRequest)

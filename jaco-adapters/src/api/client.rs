@@ -1,4 +1,4 @@
-//! A client for a daemon's API, over its unix socket or over TLS.
+//! A client for the daemon's API, over its Unix socket, SSH or TLS.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::archive::{Piece, send};
+use super::archive::{ArchiveChunk, send};
 use super::convert::{WRITE_ID, from_status};
 use super::exec::inputs;
 use crate::system::SystemIds;
@@ -39,38 +39,39 @@ use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply, connect, tls};
 use super::convert::root_cause;
 pub use crate::transport::proto::v1 as messages;
 
-/// Why a call gave no answer.
+/// The reason why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// The daemon refused, in the words of the closed set.
+    /// The daemon rejected the call with one of JACO's error codes.
     #[error(transparent)]
     Refused(#[from] Error),
-    /// No daemon answered.
+    /// No daemon could be reached.
     #[error("cannot reach {target}: {reason}")]
     Unreachable { target: String, reason: String },
-    /// Only this daemon failed: repeated, the call goes to another one. A write happens once.
+    /// Only this daemon failed, and a retry will go to another one. Retried writes are
+    /// deduplicated.
     #[error(transparent)]
-    Elsewhere(Box<CallError>),
+    RetryOnOtherNode(Box<CallError>),
 }
 
-/// How a daemon shows that it belongs to the cluster.
+/// The way in which a daemon's certificate is verified.
 #[derive(Clone, Copy, Debug)]
 pub enum Trust<'a> {
-    /// Its certificate is of this CA, PEM.
+    /// The certificate must be issued by this PEM-encoded CA.
     Certificate(&'a str),
-    /// Its certificate is of the CA whose public key has this hash, hex SHA-256.
+    /// The certificate must be issued by the CA whose public key has this hex SHA-256 hash.
     KeyHash(&'a str),
-    /// Its certificate is of a CA that this host trusts.
+    /// The certificate must be issued by a CA that the system trusts.
     Host,
 }
 
-/// After so many seconds without an answer, the next host is tried.
+/// `ssh` option that sets the connection timeout, after which the next host is tried.
 const SSH_TIMEOUT: &str = "-oConnectTimeout=5";
 
 /// The arguments of the `get_` calls.
 #[derive(Clone, Debug, Default)]
 pub struct GetQuery {
-    /// Empty for a list.
+    /// Name of the object, or empty for a list.
     pub name: String,
     pub show_secrets: bool,
     pub consistent: bool,
@@ -95,7 +96,7 @@ impl GetQuery {
     }
 }
 
-/// A connection to one daemon; made when first used. Each call has one answer type:
+/// A client for a cluster's API. It connects on first use. Each call has a fixed response type:
 ///
 /// ```no_run
 /// # use jaco_adapters::api::client::{CallError, Client};
@@ -114,17 +115,18 @@ impl GetQuery {
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    /// One for each daemon that can take its calls.
+    /// One channel for each daemon that can serve calls.
     channels: Arc<[Channel]>,
-    /// Counts up when a daemon fails that others can replace.
+    /// Selects the current channel. Incremented on each failover.
     next: Arc<AtomicUsize>,
     bearer: Option<MetadataValue<Ascii>>,
     target: String,
-    /// What the ids of its writes are made from.
+    /// Random value from which this client's write IDs are derived.
     nonce: Arc<str>,
 }
 
-/// What a call is a part of: of this program's trace, or of that which it was started in.
+/// Returns the trace context for a call: the current span, or else the one inherited through
+/// `TRACEPARENT`.
 fn trace() -> Option<TraceParent> {
     let inherited = || std::env::var(TRACEPARENT.to_uppercase()).ok();
     let own = parent_of_calls(&tracing::Span::current());
@@ -142,22 +144,22 @@ impl Client {
         }
     }
 
-    /// To the daemon of this host.
+    /// Creates a client for the daemon at a local socket.
     pub fn local(socket: PathBuf) -> Self {
         let target = socket.display().to_string();
         Self::over([connect::unix(socket)], &target)
     }
 
-    /// To the daemon of any host that the system's `ssh` logs in to; `urls` are what it takes, and
-    /// the first is preferred. With `may_ask`, it may ask for a passphrase or about a host's key.
+    /// Creates a client that connects through the system's `ssh`, trying `urls` in order. If
+    /// `may_ask` is set, `ssh` may prompt for a passphrase or to confirm a host key.
     pub fn ssh(urls: &[String], may_ask: bool) -> Self {
         let mut options = Vec::new();
         options.extend((!may_ask).then_some("-oBatchMode=yes"));
         options.extend((urls.len() > 1).then_some(SSH_TIMEOUT));
-        let words = |url| [&options[..], &[url, "jaco", "dial-stdio"]].concat();
+        let arguments = |url| [&options[..], &[url, "jaco", "dial-stdio"]].concat();
         let commands = urls
             .iter()
-            .map(|url| words(url).into_iter().map(str::to_owned).collect());
+            .map(|url| arguments(url).into_iter().map(str::to_owned).collect());
         let commands: Vec<Vec<String>> = commands.collect();
         let channels = (0..urls.len()).map(|first| {
             let mut commands = commands.clone();
@@ -167,11 +169,12 @@ impl Client {
         Self::over(channels.collect::<Vec<_>>(), &urls.join(", "))
     }
 
-    /// To any daemon of a cluster; the first address is preferred. The token is sent only to a
-    /// daemon with a certificate of the cluster's CA.
+    /// Creates a client that connects over TLS, trying `addresses` in order. The token is sent only
+    /// to a daemon whose certificate satisfies `trust`.
     ///
     /// # Errors
-    /// `validation_failed` for an address, CA or token that cannot be one.
+    ///
+    /// Returns `validation_failed` if an address, the CA or the token is malformed.
     pub fn remote(addresses: &[String], trust: Trust<'_>, token: &str) -> Result<Self, Error> {
         let invalid = |what: &str, reason: String| {
             Error::new(ErrorCode::ValidationFailed, format!("{what}: {reason}")).with("field", what)
@@ -192,21 +195,22 @@ impl Client {
         let channels: Result<Arc<[Channel]>, _> = channels.collect();
         let channels = channels.map_err(|error| invalid("server", error.to_string()))?;
         if channels.is_empty() {
-            return Err(invalid("server", "an address is needed".to_owned()));
+            return Err(invalid("server", "missing server address".to_owned()));
         }
         let bearer = format!("Bearer {token}")
             .parse()
-            .map_err(|_| invalid("token", "a token has letters and digits only".to_owned()))?;
+            .map_err(|_| invalid("token", "may contain only letters and digits".to_owned()))?;
         Ok(Self {
             bearer: Some(bearer),
             ..Self::over(channels, &addresses.join(", "))
         })
     }
 
-    /// To a member, for a host that wants to join and knows only the CA's hash.
+    /// Creates a client for a joining host, which has only the hash of the cluster's CA.
     ///
     /// # Errors
-    /// `validation_failed` for an address that cannot be one.
+    ///
+    /// Returns `validation_failed` if the address is malformed.
     pub fn joining(address: &str, ca_hash: &str) -> Result<Self, Error> {
         let config = tls::joining_client(ca_hash).map_err(Error::internal)?;
         let channel = connect::tls(address, &[], Arc::new(config.into())).map_err(|error| {
@@ -215,12 +219,12 @@ impl Client {
         Ok(Self::over([channel], address))
     }
 
-    /// A request with the caller's credentials. Equal requests have the same id, so that a repeated
-    /// write happens only once.
+    /// Builds a request with the caller's credentials and a write ID. Identical requests get the
+    /// same ID, so a retried write is applied only once.
     pub(super) fn request<T: Message>(&self, message: T) -> Request<T> {
-        let said = message.encode_to_vec();
+        let encoded = message.encode_to_vec();
         let kind = std::any::type_name::<T>();
-        let id = [self.nonce.as_bytes(), kind.as_bytes(), &said].concat();
+        let id = [self.nonce.as_bytes(), kind.as_bytes(), &encoded].concat();
         let mut request = self.signed(message);
         if let Ok(id) = sha256_hex(&id).parse() {
             request.metadata_mut().insert(WRITE_ID, id);
@@ -241,7 +245,7 @@ impl Client {
         request
     }
 
-    /// To the daemon whose turn it is.
+    /// Returns the channel to the currently selected daemon.
     pub(super) fn channel(&self) -> Channel {
         let turn = self.next.load(Ordering::Relaxed);
         self.channels[turn % self.channels.len()].clone()
@@ -249,20 +253,20 @@ impl Client {
 
     fn failed(&self, status: &Status) -> CallError {
         let error = self.reason(status);
-        let is_its_own = match &error {
-            // It may be cut off from those that have a leader, or no member any more.
+        let is_node_specific = match &error {
+            // This daemon may be partitioned from the leader, or may no longer be a member.
             CallError::Refused(error) => matches!(
                 error.code,
                 ErrorCode::NoLeader | ErrorCode::QuorumLost | ErrorCode::ClusterUninitialized
             ),
-            // Else all have been tried.
+            // If no connection was established, all addresses have already been tried.
             _ => connect::was_reached(status),
         };
-        if self.channels.len() == 1 || !is_its_own {
+        if self.channels.len() == 1 || !is_node_specific {
             return error;
         }
         self.next.fetch_add(1, Ordering::Relaxed);
-        CallError::Elsewhere(Box::new(error))
+        CallError::RetryOnOtherNode(Box::new(error))
     }
 
     fn reason(&self, status: &Status) -> CallError {
@@ -304,11 +308,15 @@ impl Client {
         }))
     }
 
-    /// Presents a join token.
+    /// Presents a join token and requests admission to the cluster.
     ///
     /// # Errors
-    /// [`CallError`].
-    pub async fn enter(&self, request: AdmissionRequest) -> Result<Admission, CallError> {
+    ///
+    /// Fails if the member is unreachable or rejects the request.
+    pub async fn present_join_token(
+        &self,
+        request: AdmissionRequest,
+    ) -> Result<Admission, CallError> {
         let mut client = ClusterClient::new(self.channel());
         let message = proto::EnterRequest {
             secret: request.secret.to_string(),
@@ -328,20 +336,24 @@ impl Client {
         })
     }
 
-    /// Checks that the daemon responds. Does not parse the answer, which may be of a newer version.
+    /// Checks that the daemon responds. Does not parse the response, which may come from a newer
+    /// version.
     ///
     /// # Errors
-    /// [`CallError`].
+    ///
+    /// Fails if the daemon is unreachable or rejects the call.
     pub async fn ping(&self) -> Result<(), CallError> {
         let mut client = ClusterClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE);
         let request = self.request(proto::ReadRequest { consistent: false });
         self.message(client.status(request).await).map(drop)
     }
 
-    /// Sends those of a bundle's contents that the cluster lacks, so that an apply can name them.
+    /// Uploads the blobs of a bundle that the cluster does not have, so that an apply can refer to
+    /// them.
     ///
     /// # Errors
-    /// [`CallError`].
+    ///
+    /// Fails if the daemon is unreachable or rejects the upload.
     pub async fn send_contents(
         &self,
         deployment: &str,
@@ -358,19 +370,21 @@ impl Client {
         let missing = client.missing(self.request(list)).await;
         let missing = self.message(missing)?;
         let bytes = missing.hashes.iter().filter_map(|hash| contents.get(hash));
-        let pieces: Vec<proto::ContentPiece> = bytes.flat_map(|bytes| pieces(bytes)).collect();
-        if pieces.is_empty() {
+        let chunks: Vec<proto::ContentPiece> = bytes.flat_map(|bytes| chunks(bytes)).collect();
+        if chunks.is_empty() {
             return Ok(());
         }
-        let sent = client.send(self.signed(futures::stream::iter(pieces)));
+        let sent = client.send(self.signed(futures::stream::iter(chunks)));
         self.message(sent.await).map(drop)
     }
 
-    /// Pushes an image to the nodes, from an archive as `docker save` writes it. Sends only the
-    /// parts that the daemon lacks. Calls `progress` with each size, and true if the part was sent.
+    /// Pushes an image to the nodes, from an archive written by `docker save`. Sends only the parts
+    /// that the daemon has not cached. Calls `progress` with the size of each part, and true if it
+    /// was sent.
     ///
     /// # Errors
-    /// [`CallError`].
+    ///
+    /// Fails if the call fails or the archive cannot be read.
     pub async fn push_image(
         &self,
         image: PushedImage,
@@ -387,7 +401,7 @@ impl Client {
             to: image.to.iter().map(ToString::to_string).collect(),
             ..proto::ImagePiece::default()
         };
-        let piece = move |data: Vec<u8>| {
+        let chunk = move |data: Vec<u8>| {
             let hash = Some(&data).filter(|data| is_kept(data));
             let kept = hash.map(|data| sha256_hex(data));
             let kept = kept.filter(|hash| held.contains(hash));
@@ -398,16 +412,17 @@ impl Client {
                 ..proto::ImagePiece::default()
             }
         };
-        let pushed = send(first, archive, piece, async |pieces| {
-            self.upload_image(pieces).await
+        let pushed = send(first, archive, chunk, async |chunks| {
+            self.upload_image(chunks).await
         });
-        pushed.await.map_err(broke_off)?
+        pushed.await.map_err(archive_interrupted)?
     }
 
-    /// Everything in a volume, as a tar archive.
+    /// Streams the contents of a volume as a tar archive.
     ///
     /// # Errors
-    /// [`CallError`], also when the archive breaks off.
+    ///
+    /// Fails if the call fails. The stream yields an error if the archive is truncated.
     pub async fn backup_volume(
         &self,
         request: proto::VolumeRequest,
@@ -416,10 +431,11 @@ impl Client {
         self.archive(client.backup(self.signed(request)).await)
     }
 
-    /// The state of the cluster, sealed, as a tar archive.
+    /// Streams the cluster state as an encrypted tar archive.
     ///
     /// # Errors
-    /// [`CallError`], also when the archive breaks off.
+    ///
+    /// Fails if the call fails. The stream yields an error if the archive is truncated.
     pub async fn back_up(
         &self,
     ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<>, CallError> {
@@ -427,21 +443,22 @@ impl Client {
         self.archive(client.backup(self.signed(proto::Empty {})).await)
     }
 
-    fn archive<T: Piece>(
+    fn archive<T: ArchiveChunk>(
         &self,
         answer: Reply<Streaming<T>>,
     ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<T>, CallError> {
-        let (pieces, client) = (self.message(answer)?, self.clone());
-        Ok(pieces.map(move |piece| match piece {
-            Ok(piece) => Ok(piece.data()),
+        let (chunks, client) = (self.message(answer)?, self.clone());
+        Ok(chunks.map(move |chunk| match chunk {
+            Ok(chunk) => Ok(chunk.data()),
             Err(status) => Err(client.failed(&status)),
         }))
     }
 
-    /// Fills a volume from a tar archive, which may be compressed.
+    /// Restores a volume from a tar archive, which may be compressed.
     ///
     /// # Errors
-    /// [`CallError`]; why the archive broke off.
+    ///
+    /// Fails if the call fails or the archive cannot be read.
     pub async fn restore_volume(
         &self,
         request: proto::VolumeRequest,
@@ -451,27 +468,29 @@ impl Client {
             volume: Some(request),
             data: Vec::new(),
         };
-        let piece = |data| proto::VolumePiece { volume: None, data };
-        let restored = send(first, archive, piece, async |pieces| {
-            self.upload_volume(pieces).await
+        let chunk = |data| proto::VolumePiece { volume: None, data };
+        let restored = send(first, archive, chunk, async |chunks| {
+            self.upload_volume(chunks).await
         });
-        restored.await.map_err(broke_off)?
+        restored.await.map_err(archive_interrupted)?
     }
 
-    /// The one document of an answer that began long before.
+    /// Returns the only document of a streamed response, which may arrive long after the headers.
     pub(super) async fn last_document<T: DeserializeOwned + 'static>(
         &self,
         answer: Reply<Streaming<Json<T>>>,
     ) -> Result<T, CallError> {
         let mut answers = std::pin::pin!(self.documents(answer)?);
-        let broke_off = || Err(Error::internal("the daemon ended without an answer").into());
-        answers.next().await.unwrap_or_else(broke_off)
+        let archive_interrupted =
+            || Err(Error::internal("the daemon closed the connection without a response").into());
+        answers.next().await.unwrap_or_else(archive_interrupted)
     }
 
-    /// The log lines of a service.
+    /// Streams the log lines of a service.
     ///
     /// # Errors
-    /// [`CallError`].
+    ///
+    /// Fails if the daemon is unreachable or rejects the call.
     pub async fn logs(
         &self,
         request: proto::LogsRequest,
@@ -483,10 +502,11 @@ impl Client {
         Ok(stream.map(move |item| item.map_err(|status| client.failed(&status))))
     }
 
-    /// Runs a command in a container, or in a one-off container.
+    /// Runs a command in an existing or one-off container.
     ///
     /// # Errors
-    /// [`CallError`].
+    ///
+    /// Fails if the daemon is unreachable or rejects the call.
     pub async fn exec(
         &self,
         start: proto::ExecStart,
@@ -512,23 +532,23 @@ pub(super) fn parse<T: DeserializeOwned>(document: &Json<T>) -> Result<T, CallEr
         .map_err(|error| Error::internal(error).into())
 }
 
-/// An archive that this machine did not give to its end.
-fn broke_off(reason: String) -> Error {
+/// Returns the error for a local archive that could not be read to the end.
+fn archive_interrupted(reason: String) -> Error {
     Error::new(ErrorCode::ValidationFailed, reason)
 }
 
-/// A content as messages; an empty one is a message as well.
-fn pieces(bytes: &[u8]) -> Vec<proto::ContentPiece> {
-    let piece = |data: &[u8]| proto::ContentPiece {
+/// Splits a blob into messages. An empty blob produces one empty message.
+fn chunks(bytes: &[u8]) -> Vec<proto::ContentPiece> {
+    let chunk = |data: &[u8]| proto::ContentPiece {
         data: data.to_vec(),
         last: false,
     };
-    let mut pieces: Vec<_> = bytes.chunks(CHUNK_BYTES).map(piece).collect();
-    if pieces.is_empty() {
-        pieces.push(piece(&[]));
+    let mut chunks: Vec<_> = bytes.chunks(CHUNK_BYTES).map(chunk).collect();
+    if chunks.is_empty() {
+        chunks.push(chunk(&[]));
     }
-    if let Some(end) = pieces.last_mut() {
+    if let Some(end) = chunks.last_mut() {
         end.last = true;
     }
-    pieces
+    chunks
 }

@@ -1,4 +1,4 @@
-//! Errors and documents to and from gRPC.
+//! Converts errors and JSON documents to and from gRPC.
 
 use jaco_core::error::{Error, ErrorCode, RpcStatus};
 use serde::Serialize;
@@ -8,13 +8,13 @@ use tonic::{Code, Response, Status};
 use crate::transport::Reply;
 use crate::transport::json::Json;
 
-/// The metadata key of a write's id: 64 hex digits that only its sender knows.
+/// Metadata key of the write ID, which is 64 hex digits known only to its sender.
 pub(super) const WRITE_ID: &str = "jaco-write-id";
 
 /// The metadata key of the JSON error object.
 const ERROR_KEY: &str = "jaco-error-bin";
 
-/// An error as a gRPC status that carries it whole.
+/// Converts an error to a gRPC status that carries the complete error in its metadata.
 pub(super) fn to_status(error: &Error) -> Status {
     let code = match error.code.rpc_status() {
         RpcStatus::InvalidArgument => Code::InvalidArgument,
@@ -35,26 +35,26 @@ pub(super) fn to_status(error: &Error) -> Status {
     Status::with_metadata(code, error.to_string(), metadata)
 }
 
-/// What a status says, when a daemon of ours made it; `None` for a failure of the transport.
+/// Extracts the error that a daemon attached to a status. Returns `None` for transport failures.
 pub(super) fn from_status(status: &Status) -> Option<Error> {
     let json = status.metadata().get_bin(ERROR_KEY)?.to_bytes().ok()?;
     serde_json::from_slice(&json).ok()
 }
 
-/// Serializes an answer.
+/// Serializes a response as JSON.
 pub(super) fn document<T: Serialize>(value: &T) -> Result<Json<T>, Status> {
     Json::new(value).map_err(|error| to_status(&Error::internal(error)))
 }
 
-/// The result of a call with one JSON answer.
+/// The result of a call with a single JSON response.
 pub(super) type JsonReply<T> = Reply<Json<T>>;
 
-/// Returns `value` as the answer of a call.
+/// Returns `value` as the response of a call.
 pub(super) fn answer<T: Serialize>(value: &T) -> JsonReply<T> {
     document(value).map(Response::new)
 }
 
-/// A request that breaks its schema.
+/// Returns the status for a request with an invalid field.
 pub(super) fn invalid(field: &str, message: impl Into<String>) -> Status {
     to_status(&Error::new(ErrorCode::ValidationFailed, message).with("field", field))
 }

@@ -1,4 +1,4 @@
-//! The messages of `exec`, which are the same to a daemon and between members.
+//! The `exec` message streams, shared by the public API and the member API.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ use super::convert::root_cause;
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::v1 as proto;
 
-/// Messages that wait for a slow reader.
+/// Number of messages buffered for a slow reader.
 const BUFFERED_MESSAGES: usize = 16;
 /// The interval at which an open stream checks that its token is still valid.
 pub(super) const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) type Outputs = ReceiverStream<Result<proto::ExecOutput, Status>>;
 
-/// The input of a command, as it arrives.
+/// The input of a command, received from a gRPC stream.
 pub(super) struct ReceivedInput(pub(super) Streaming<proto::ExecInput>);
 
 #[async_trait]
@@ -33,13 +33,13 @@ impl ExecInputs for ReceivedInput {
     async fn next(&mut self) -> Option<ExecInput> {
         let input = self.0.message().await.ok()??;
         Some(match input.resize {
-            Some(size) => ExecInput::Resize(sized(size)),
+            Some(size) => ExecInput::Resize(size_from_proto(size)),
             None => ExecInput::Data(input.data),
         })
     }
 }
 
-fn sized(size: proto::TerminalSize) -> TerminalSize {
+fn size_from_proto(size: proto::TerminalSize) -> TerminalSize {
     let cells = |count: u32| u16::try_from(count).unwrap_or(u16::MAX);
     TerminalSize {
         rows: cells(size.rows),
@@ -47,14 +47,14 @@ fn sized(size: proto::TerminalSize) -> TerminalSize {
     }
 }
 
-fn told(size: TerminalSize) -> proto::TerminalSize {
+fn size_to_proto(size: TerminalSize) -> proto::TerminalSize {
     proto::TerminalSize {
         rows: size.rows.into(),
         columns: size.columns.into(),
     }
 }
 
-/// What the first message asks for.
+/// Converts the first message of a call into an exec request.
 pub(super) fn request(start: &proto::ExecStart) -> ExecRequest {
     ExecRequest {
         process: match (start.one_off, u16::try_from(start.port)) {
@@ -63,25 +63,25 @@ pub(super) fn request(start: &proto::ExecStart) -> ExecRequest {
             (true, _) => Process::Own,
         },
         command: start.command.clone(),
-        terminal: start.terminal.map(sized),
+        terminal: start.terminal.map(size_from_proto),
         user: Some(start.user.clone()).filter(|user| !user.is_empty()),
     }
 }
 
-/// The output of a command as messages. `may_go_on` is asked all the time; its refusal is the last
-/// message.
+/// Streams the output of a command as messages. `still_authorized` is polled periodically; if it
+/// fails, its error ends the stream.
 pub(super) fn outputs<F>(
     mut outputs: Box<dyn ExecOutputs>,
-    may_go_on: impl Fn() -> F + Send + Sync + 'static,
+    still_authorized: impl Fn() -> F + Send + Sync + 'static,
 ) -> Outputs
 where
     F: Future<Output = Result<(), Status>> + Send,
 {
     let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
     tokio::spawn(async move {
-        // The command runs. Nobody need wait for it to say something.
+        // Send an empty message to signal that the command has started, even if it prints nothing.
         let _ = sender.send(Ok(proto::ExecOutput::default())).await;
-        let mut refused = std::pin::pin!(refusal(&may_go_on));
+        let mut refused = std::pin::pin!(refusal(&still_authorized));
         loop {
             let next = tokio::select! {
                 next = outputs.next() => next,
@@ -93,7 +93,7 @@ where
             };
             let Some(output) = next else { return };
             let output = output.map_err(|error| Status::unavailable(error.to_string()));
-            // A client that does not read is no reason to let it stay.
+            // Keep checking authorization while the client is not reading.
             let is_sent = tokio::select! {
                 sent = sender.send(output.map(message)) => sent.is_ok(),
                 _ = &mut refused => false,
@@ -106,11 +106,13 @@ where
     ReceiverStream::new(receiver)
 }
 
-/// Ends when the caller may not go on.
-async fn refusal<F: Future<Output = Result<(), Status>>>(may_go_on: &impl Fn() -> F) -> Status {
+/// Completes when the caller is no longer authorized.
+async fn refusal<F: Future<Output = Result<(), Status>>>(
+    still_authorized: &impl Fn() -> F,
+) -> Status {
     loop {
         tokio::time::sleep(RIGHTS_CHECK_INTERVAL).await;
-        if let Err(refused) = may_go_on().await {
+        if let Err(refused) = still_authorized().await {
             return refused;
         }
     }
@@ -129,7 +131,7 @@ fn message(output: ExecOutput) -> proto::ExecOutput {
     }
 }
 
-/// The engine of another member.
+/// Runs commands in the containers of another member.
 pub struct RemoteExec(pub Channel);
 
 #[async_trait]
@@ -143,7 +145,7 @@ impl ContainerExec for RemoteExec {
         let start = proto::ExecStart {
             target: replica.to_string(),
             command: request.command.clone(),
-            terminal: request.terminal.map(told),
+            terminal: request.terminal.map(size_to_proto),
             user: request.user.clone().unwrap_or_default(),
             one_off: request.process == Process::Own,
             port: match request.process {
@@ -155,11 +157,11 @@ impl ContainerExec for RemoteExec {
             .exec(inputs(start, input))
             .await;
         let outputs = outputs.map_err(|status| RuntimeError::Refused(root_cause(&status)))?;
-        Ok(Box::new(Answered(outputs.into_inner())))
+        Ok(Box::new(RemoteOutputs(outputs.into_inner())))
     }
 }
 
-/// The messages of a call: what to run, then its input.
+/// Builds the request stream of a call: the start message, followed by the input.
 pub(super) fn inputs(
     start: proto::ExecStart,
     mut input: Box<dyn ExecInputs>,
@@ -179,7 +181,7 @@ pub(super) fn inputs(
                     ..proto::ExecInput::default()
                 },
                 ExecInput::Resize(size) => proto::ExecInput {
-                    resize: Some(told(size)),
+                    resize: Some(size_to_proto(size)),
                     ..proto::ExecInput::default()
                 },
             };
@@ -188,10 +190,10 @@ pub(super) fn inputs(
     ReceiverStream::new(receiver)
 }
 
-struct Answered(Streaming<proto::ExecOutput>);
+struct RemoteOutputs(Streaming<proto::ExecOutput>);
 
 #[async_trait]
-impl ExecOutputs for Answered {
+impl ExecOutputs for RemoteOutputs {
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>> {
         let output = self.0.message().await.transpose()?;
         Some(match output {

@@ -1,4 +1,4 @@
-//! The gRPC interface: the server of a daemon, and the client of the command line (spec 09).
+//! The gRPC API: the daemon's server and the CLI's client.
 
 #[macro_use]
 mod stubs;

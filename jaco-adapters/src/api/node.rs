@@ -1,5 +1,5 @@
-//! What members ask each other for besides consensus: a replica's logs, a network check, a page as
-//! they see it, contents of deployments, a state key, their images.
+//! The member-to-member API other than consensus: logs, exec, network checks, page probes, blobs,
+//! state keys and images.
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -41,15 +41,15 @@ type NodeLogStream = ReceiverStream<Result<proto::LogLine, Status>>;
 type BlobChunks = Pin<Box<dyn Stream<Item = Result<proto::ContentPiece, Status>> + Send>>;
 
 const BUFFERED_MESSAGES: usize = 64;
-/// More than a node needs for everything that it tries.
+/// Timeout of a node's network check, long enough for all of its probes.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a member may take to list its images; an apply may wait for it.
+/// Timeout for listing a member's images. It is short because an apply may be waiting.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it may take to remove some.
+/// Timeout for pruning a member's images.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(100);
-/// The time limit for fetching a blob or a key.
+/// Timeout for fetching a blob or a key.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
-/// The time limit for a member to fetch the blobs of an apply.
+/// Timeout for a member to fetch the blobs of an apply.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The gRPC service that exposes this node to the other members.
@@ -58,7 +58,7 @@ pub struct NodeService {
     storage: Arc<dyn NodeStorage>,
 }
 
-/// Returns the service for the raft listener.
+/// Creates the service for the raft listener.
 pub fn service(node: Arc<dyn NodeApi>, storage: Arc<dyn NodeStorage>) -> NodeServer<NodeService> {
     NodeServer::new(NodeService { node, storage })
 }
@@ -125,7 +125,7 @@ impl Node for NodeService {
     async fn fetch(&self, request: Request<proto::FetchRequest>) -> Reply<proto::Frame> {
         let request = request.into_inner();
         let address = request.address.parse();
-        let address = address.map_err(|_| Status::invalid_argument("not an address"))?;
+        let address = address.map_err(|_| Status::invalid_argument("invalid IP address"))?;
         let host = Domain::new(request.host);
         frame(&self.node.fetch_page(address, &host, &request.path).await)
     }
@@ -136,11 +136,11 @@ impl Node for NodeService {
             .blob(&request.into_inner().hash)
             .await
             .map_err(to_status)?;
-        let pieces: Vec<_> = bytes.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();
-        let pieces = pieces
+        let chunks: Vec<_> = bytes.chunks(CHUNK_BYTES).map(<[u8]>::to_vec).collect();
+        let chunks = chunks
             .into_iter()
             .map(|data| Ok(proto::ContentPiece { data }));
-        Ok(Response::new(Box::pin(futures::stream::iter(pieces))))
+        Ok(Response::new(Box::pin(futures::stream::iter(chunks))))
     }
 
     async fn keep(&self, request: Request<proto::KeepRequest>) -> Reply<proto::KeepReply> {
@@ -159,11 +159,11 @@ impl Node for NodeService {
         &self,
         request: Request<Streaming<proto::ImagePiece>>,
     ) -> Reply<proto::KeepReply> {
-        let mut pieces = request.into_inner();
-        let first = pieces.next().await.transpose()?.unwrap_or_default();
+        let mut chunks = request.into_inner();
+        let first = chunks.next().await.transpose()?.unwrap_or_default();
         let loaded = self
             .node
-            .load_image(&first.name, Box::new(ReceivedArchive(pieces)))
+            .load_image(&first.name, Box::new(ReceivedArchive(chunks)))
             .await;
         loaded.map_err(to_status)?;
         Ok(Response::new(proto::KeepReply {}))
@@ -181,7 +181,7 @@ impl Node for NodeService {
 
 fn frame(answer: &impl Serialize) -> Reply<proto::Frame> {
     let json = serde_json::to_vec(answer)
-        .map_err(|error| Status::internal(format!("encode answer: {error}")))?;
+        .map_err(|error| Status::internal(format!("cannot encode response: {error}")))?;
     Ok(Response::new(proto::Frame { json }))
 }
 
@@ -199,14 +199,14 @@ fn from_status(status: &Status) -> NodeError {
     }
 }
 
-/// Another member, reached over gRPC.
+/// A gRPC client for another member.
 pub struct RemoteNode {
     channel: Channel,
     containers: RemoteExec,
 }
 
 impl RemoteNode {
-    /// Uses a channel to the member's raft listener.
+    /// Creates a client from a channel to the member's raft listener.
     pub fn new(channel: Channel) -> Self {
         Self {
             containers: RemoteExec(channel.clone()),
@@ -268,7 +268,7 @@ impl NodeApi for RemoteNode {
         within(CHECK_TIMEOUT, self.client().fetch(request))
             .await
             .and_then(|frame| parse(&frame))
-            .unwrap_or_else(|why| Probed::Silent(format!("the node that was to ask: {why}")))
+            .unwrap_or_else(|why| Probed::Silent(format!("forwarding node failed: {why}")))
     }
 }
 
@@ -308,7 +308,7 @@ impl NodeStorage for RemoteNode {
         let answer = within(FETCH_TIMEOUT, self.client().state_key(request)).await?;
         let key = <[u8; 32]>::try_from(Zeroizing::new(answer.key).as_slice());
         key.map(Zeroizing::new)
-            .map_err(|_| NodeError::InvalidAnswer("a key must have 32 bytes".to_owned()))
+            .map_err(|_| NodeError::InvalidAnswer("response is not a 32-byte key".to_owned()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The macros that turn the table in `calls.rs` into code, one for each section.
+//! Macros that generate code from the table in `calls.rs`, one for each section.
 
 macro_rules! calls {
     ($($section:ident { $($rows:tt)* })*) => {
@@ -120,7 +120,7 @@ macro_rules! kinds {
                 let refuse = |error| to_status(&error);
                 match kind {
                     $($kind => Ok(document(&self.$name().await.map_err(refuse)?)?.into_untyped()),)*
-                    other => Err(invalid("kind", format!("there is no kind \"{other}\""))),
+                    other => Err(invalid("kind", format!("unknown kind \"{other}\""))),
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What members do with each other's volumes.
+//! The member-to-member API for volumes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,17 +23,17 @@ use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::volumes_client::VolumesClient;
 use crate::transport::proto::internal::volumes_server::{Volumes, VolumesServer};
 
-type Pieces = ReceiverStream<Result<proto::VolumePiece, Status>>;
+type VolumeChunks = ReceiverStream<Result<proto::VolumePiece, Status>>;
 
-/// How long a member may take to list its volumes.
+/// Timeout for listing a member's volumes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The service for the raft listener.
+/// Creates the service for the raft listener.
 pub fn service(volumes: Arc<dyn NodeVolumes>) -> VolumesServer<impl Volumes> {
-    VolumesServer::new(Served(volumes))
+    VolumesServer::new(VolumesService(volumes))
 }
 
-struct Served(Arc<dyn NodeVolumes>);
+struct VolumesService(Arc<dyn NodeVolumes>);
 
 fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, Status> {
     serde_json::from_slice(json).map_err(|error| Status::invalid_argument(error.to_string()))
@@ -44,8 +44,8 @@ fn written(value: &impl Serialize) -> Vec<u8> {
 }
 
 #[tonic::async_trait]
-impl Volumes for Served {
-    type ReadStream = Pieces;
+impl Volumes for VolumesService {
+    type ReadStream = VolumeChunks;
 
     async fn list(&self, _: Request<proto::VolumesRequest>) -> Reply<proto::Frame> {
         let volumes = self.0.list().await.map_err(Status::unavailable)?;
@@ -53,7 +53,7 @@ impl Volumes for Served {
         Ok(Response::new(proto::Frame { json }))
     }
 
-    async fn read(&self, request: Request<proto::VolumeRequest>) -> Reply<Pieces> {
+    async fn read(&self, request: Request<proto::VolumeRequest>) -> Reply<VolumeChunks> {
         let request = request.into_inner();
         let archive = self.0.read(&read(&request.id)?, request.live).await;
         let mut archive = archive.map_err(Status::unavailable)?;
@@ -63,9 +63,9 @@ impl Volumes for Served {
                 data,
                 ..proto::VolumePiece::default()
             };
-            while let Some(piece) = archive.next().await {
-                let piece = piece.map(message).map_err(Status::aborted);
-                if sender.send(piece).await.is_err() {
+            while let Some(chunk) = archive.next().await {
+                let chunk = chunk.map(message).map_err(Status::aborted);
+                if sender.send(chunk).await.is_err() {
                     return;
                 }
             }
@@ -78,13 +78,13 @@ impl Volumes for Served {
         &self,
         request: Request<Streaming<proto::VolumePiece>>,
     ) -> Reply<proto::KeepReply> {
-        let mut pieces = request.into_inner();
-        let first = pieces.next().await.transpose()?.unwrap_or_default();
+        let mut chunks = request.into_inner();
+        let first = chunks.next().await.transpose()?.unwrap_or_default();
         let (id, volume): (_, VolumeSpec) = (read(&first.id)?, read(&first.spec)?);
         let volumes = Arc::clone(&self.0);
-        // On a task of its own: a caller who leaves ends this call, and not the clean-up after it.
+        // Use a separate task, so that a disconnecting caller does not cancel the cleanup.
         let filled = tokio::spawn(async move {
-            let archive = Box::new(ReceivedArchive(pieces));
+            let archive = Box::new(ReceivedArchive(chunks));
             volumes.fill(&id, &volume, archive).await
         });
         let filled = filled.await.unwrap_or_else(|error| Err(error.to_string()));
@@ -99,7 +99,7 @@ impl Volumes for Served {
     }
 }
 
-/// The volumes of another member.
+/// A client for the volumes of another member.
 pub struct RemoteVolumes(pub Channel);
 
 impl RemoteVolumes {
@@ -114,7 +114,7 @@ impl NodeVolumes for RemoteVolumes {
         let mut client = self.client();
         let answer = client.list(proto::VolumesRequest {});
         let answer = tokio::time::timeout(LIST_TIMEOUT, answer).await;
-        let answer = answer.map_err(|_| "it does not answer".to_owned())?;
+        let answer = answer.map_err(|_| "no response".to_owned())?;
         let frame = answer.map_err(|status| root_cause(&status))?.into_inner();
         read(&frame.json).map_err(|status| status.message().to_owned())
     }
@@ -122,9 +122,9 @@ impl NodeVolumes for RemoteVolumes {
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String> {
         let id = written(id);
         let request = proto::VolumeRequest { id, live };
-        let pieces = self.client().read(request).await;
-        let pieces = pieces.map_err(|status| root_cause(&status))?;
-        Ok(Box::new(ReceivedArchive(pieces.into_inner())))
+        let chunks = self.client().read(request).await;
+        let chunks = chunks.map_err(|status| root_cause(&status))?;
+        Ok(Box::new(ReceivedArchive(chunks.into_inner())))
     }
 
     async fn fill(
@@ -138,12 +138,12 @@ impl NodeVolumes for RemoteVolumes {
             spec: written(volume),
             data: Vec::new(),
         };
-        let piece = |data| proto::VolumePiece {
+        let chunk = |data| proto::VolumePiece {
             data,
             ..proto::VolumePiece::default()
         };
         let mut client = self.client();
-        let filled = send(first, archive, piece, async |it| client.fill(it).await).await?;
+        let filled = send(first, archive, chunk, async |it| client.fill(it).await).await?;
         filled.map(drop).map_err(|status| root_cause(&status))
     }
 

@@ -1,4 +1,4 @@
-//! Scheduled backups in an S3-compatible store (ADR 0019).
+//! Stores scheduled backups in an S3-compatible store (ADR 0019).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,44 +25,46 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
 use crate::transport::web;
 
-/// For connecting, and for an answer to a request without a body.
+/// Timeout for connecting, and for a request without a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes that have to go over the wire in a second.
+/// Minimum upload rate in bytes per second, used to extend the timeout for large bodies.
 const MIN_RATE: u64 = 50_000;
-/// How long a signature counts. It is made for each request.
-const SIGNED_FOR: Duration = Duration::from_secs(3_600);
-/// Bytes of a list, or of the words for a refusal.
+/// Validity period of a presigned URL. Each request gets a new one.
+const URL_VALIDITY: Duration = Duration::from_secs(3_600);
+/// Maximum size of a listing page or an error body, in bytes.
 const MAX_TEXT_BYTES: usize = 4 << 20;
-/// Pages of one list; stores return up to 1,000 objects on each.
+/// Maximum number of pages in a listing. Stores return up to 1,000 objects per page.
 const MAX_LIST_PAGES: usize = 1_000;
-/// Bytes of all pages of one list.
+/// Maximum total size of a listing, in bytes.
 const MAX_LIST_BYTES: usize = 128 << 20;
-/// Bytes that are read from the disk at once.
-const PIECE_BYTES: usize = 256 << 10;
+/// Number of bytes per read from disk.
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// The header with the MD5 checksum of the body. It is signed, and so its name is in lower case.
+/// Header with the MD5 checksum of the body. The name is in lower case because the header is
+/// signed.
 const CONTENT_MD5: &str = "content-md5";
 
 type Body = BoxBody<Bytes, io::Error>;
 
-/// A bucket, or a folder of one.
+/// A backup store in a bucket, or in a folder of a bucket.
 pub struct ObjectStore {
     bucket: Bucket,
     credentials: Credentials,
-    /// Empty, or with a slash at its end.
+    /// Key prefix, which is either empty or ends with a slash.
     folder: String,
-    /// Where archives are on their way.
+    /// Directory for temporary copies of archives during transfers.
     scratch: PathBuf,
     client: web::WebClient<Body>,
-    /// The size of each archive that was written, which is the limit for reading it back.
+    /// The size of each uploaded archive, which limits how much is read back.
     written: Mutex<BTreeMap<String, u64>>,
 }
 
 impl ObjectStore {
-    /// `scratch` is a directory with room for a backup on its way.
+    /// Creates a store. `scratch` must be a directory with enough space for one backup.
     ///
     /// # Errors
-    /// When the settings give no URL.
+    ///
+    /// Fails if the settings do not form a valid URL.
     pub fn new(
         settings: &Settings,
         secret_key: &str,
@@ -72,7 +74,8 @@ impl ObjectStore {
             .url()
             .parse()
             .map_err(|_| BackupStoreError::InvalidUrl)?;
-        // Certificates of stores are for names with one more part, not two.
+        // Wildcard certificates cover only one label, so a bucket name with dots needs path-style
+        // URLs.
         let is_one_part = !settings.name.contains('.');
         let style = if settings.is_virtual_host && is_one_part {
             UrlStyle::VirtualHost
@@ -99,13 +102,13 @@ impl ObjectStore {
         format!("{}{name}", self.folder)
     }
 
-    /// Sends a signed request. Its URL is as good as a password for a while, and in no error.
+    /// Sends a signed request. The URL is a temporary credential and must never appear in an error.
     async fn send<'a, A: S3Action<'a>>(
         &self,
         mut action: A,
         (body, size): (Body, u64),
     ) -> Result<Response<Incoming>, BackupStoreError> {
-        let url = action.sign(SIGNED_FOR);
+        let url = action.sign(URL_VALIDITY);
         let request = Request::builder().method(A::METHOD.to_str());
         let mut request = request.uri(url.as_str());
         if let Some(checksum) = action.headers_mut().get(CONTENT_MD5) {
@@ -114,7 +117,7 @@ impl ObjectStore {
         let request = request.header(header::CONTENT_LENGTH, size).body(body);
         let request = request.map_err(|_| BackupStoreError::InvalidUrl)?;
         let timeout = TIMEOUT + Duration::from_secs(size / MIN_RATE);
-        let answer = web::timely(timeout, self.client.request(request))
+        let answer = web::with_timeout(timeout, self.client.request(request))
             .await
             .map_err(connection_failed)?;
         let status = answer.status();
@@ -135,12 +138,12 @@ impl ObjectStore {
         })
     }
 
-    /// A file that nobody else finds, and that is gone once it is closed.
+    /// Creates an unlinked temporary file, which is deleted when it is closed.
     async fn spool(&self) -> io::Result<tokio::fs::File> {
         static FILES: AtomicU64 = AtomicU64::new(0);
         let number = FILES.fetch_add(1, Ordering::Relaxed);
         let path = self.scratch.join(format!("backup-{number}.partial"));
-        // Of a daemon that was killed between the next two steps.
+        // Remove any file left by a daemon that was killed between the next two steps.
         let _ = tokio::fs::remove_file(&path).await;
         let mut options = tokio::fs::OpenOptions::new();
         let options = options.read(true).write(true).create_new(true).mode(0o600);
@@ -157,21 +160,21 @@ impl BackupStore for ObjectStore {
         name: &str,
         mut archive: Box<dyn Archive>,
     ) -> Result<u64, BackupStoreError> {
-        // The store wants to know the size first.
+        // Spool the archive to disk, because the store needs its size in advance.
         let mut file = self.spool().await?;
         let mut size = 0;
         let mut checksum = Md5::new();
-        while let Some(piece) = archive.next().await {
-            let piece = piece.map_err(io::Error::other)?;
-            checksum.update(&piece);
-            file.write_all(&piece).await?;
-            size += piece.len() as u64;
+        while let Some(chunk) = archive.next().await {
+            let chunk = chunk.map_err(io::Error::other)?;
+            checksum.update(&chunk);
+            file.write_all(&chunk).await?;
+            size += chunk.len() as u64;
         }
         file.flush().await?;
         file.rewind().await?;
         let key = self.key(name);
         let mut put = self.bucket.put_object(Some(&self.credentials), &key);
-        // Buckets that protect objects against deletion take none without a checksum.
+        // Buckets with object lock require a checksum.
         let checksum = BASE64_STANDARD.encode(checksum.finalize());
         put.headers_mut().insert(CONTENT_MD5, checksum);
         self.send(put, (content(file), size)).await?;
@@ -188,19 +191,19 @@ impl BackupStore for ObjectStore {
         let mut received = 0;
         let key = self.key(name);
         let get = self.bucket.get_object(Some(&self.credentials), &key);
-        let mut body = self.send(get, nothing()).await?.into_body();
+        let mut body = self.send(get, empty_body()).await?.into_body();
         let mut file = self.spool().await?;
         loop {
             let frame = tokio::time::timeout(TIMEOUT, body.frame()).await;
-            let Some(frame) = frame.map_err(|_| connection_failed("it breaks off"))? else {
+            let Some(frame) = frame.map_err(|_| connection_failed("response timed out"))? else {
                 break;
             };
-            if let Ok(piece) = frame.map_err(connection_failed)?.into_data() {
-                received += piece.len() as u64;
+            if let Ok(chunk) = frame.map_err(connection_failed)?.into_data() {
+                received += chunk.len() as u64;
                 if received > size {
                     return Err(BackupStoreError::Oversized { written: size });
                 }
-                file.write_all(&piece).await?;
+                file.write_all(&chunk).await?;
             }
         }
         file.flush().await?;
@@ -209,7 +212,7 @@ impl BackupStore for ObjectStore {
     }
 
     async fn keep(&self, _name: &str) -> Result<(), BackupStoreError> {
-        // An object has its name from the beginning.
+        // Objects are uploaded under their final name, so there is nothing to rename.
         Ok(())
     }
 
@@ -220,7 +223,7 @@ impl BackupStore for ObjectStore {
         list.with_delimiter("/");
         let mut bytes = 0;
         for _ in 0..MAX_LIST_PAGES {
-            let answer = self.send(list.clone(), nothing()).await?;
+            let answer = self.send(list.clone(), empty_body()).await?;
             let text = text(answer).await?;
             bytes += text.len();
             if bytes > MAX_LIST_BYTES {
@@ -243,16 +246,16 @@ impl BackupStore for ObjectStore {
     async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
         let key = self.key(name);
         let delete = self.bucket.delete_object(Some(&self.credentials), &key);
-        match self.send(delete, nothing()).await {
+        match self.send(delete, empty_body()).await {
             Ok(_) | Err(BackupStoreError::NotFound) => Ok(()),
             Err(error) => Err(error),
         }
     }
 }
 
-/// Parses a page of a list of objects.
+/// Parses one page of an object listing.
 fn parse_list(text: &str) -> Result<ListObjectsV2Response, BackupStoreError> {
-    // Google Cloud Storage has another name for the XML namespace.
+    // Google Cloud Storage uses a different XML namespace.
     let text = text.replace(
         "http://doc.s3.amazonaws.com/2006-03-01",
         "http://s3.amazonaws.com/doc/2006-03-01/",
@@ -265,23 +268,23 @@ fn connection_failed(error: impl std::fmt::Display) -> BackupStoreError {
     BackupStoreError::Connection(error.to_string())
 }
 
-fn nothing() -> (Body, u64) {
+fn empty_body() -> (Body, u64) {
     (Empty::new().map_err(|never| match never {}).boxed(), 0)
 }
 
-/// A file, piece by piece.
+/// Streams a file as a request body.
 fn content(file: tokio::fs::File) -> Body {
-    let pieces = stream::try_unfold(file, |mut file| async move {
-        let mut piece = vec![0; PIECE_BYTES];
-        let count = file.read(&mut piece).await?;
-        piece.truncate(count);
-        Ok((count > 0).then(|| (Frame::data(Bytes::from(piece)), file)))
+    let chunks = stream::try_unfold(file, |mut file| async move {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        let count = file.read(&mut chunk).await?;
+        chunk.truncate(count);
+        Ok((count > 0).then(|| (Frame::data(Bytes::from(chunk)), file)))
     });
-    BodyExt::boxed(StreamBody::new(pieces))
+    BodyExt::boxed(StreamBody::new(chunks))
 }
 
 async fn text(answer: Response<Incoming>) -> Result<String, BackupStoreError> {
-    let body = web::whole(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES)
+    let body = web::read_body(answer.into_body(), TIMEOUT, MAX_TEXT_BYTES)
         .await
         .map_err(connection_failed)?;
     Ok(String::from_utf8_lossy(&body).into_owned())
@@ -292,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_of_amazon_and_google_are_read() {
+    fn parses_amazon_and_google_listings() {
         for namespace in [
             "http://s3.amazonaws.com/doc/2006-03-01/",
             "http://doc.s3.amazonaws.com/2006-03-01",

@@ -1,4 +1,4 @@
-//! Scheduled backups in a directory.
+//! Stores scheduled backups in a local directory.
 
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -11,20 +11,20 @@ use jaco_core::ports::container_runtime::Archive;
 use tokio::fs;
 use tokio::io::AsyncWriteExt;
 
-/// A directory of this host. Nothing follows a symbolic link there.
+/// A backup store in a local directory. It never follows symlinks.
 pub struct Directory(PathBuf);
 
 impl Directory {
-    /// Is made when it is missing and its parent is there: below an absent mount point, backups
-    /// would fill the wrong disk.
+    /// Creates a store for `path`. A missing directory is created on first use, but its parent is
+    /// not: under a missing mount point, backups would fill the wrong disk.
     pub fn new(path: impl AsRef<Path>) -> Self {
         Self(path.as_ref().to_owned())
     }
 
     async fn ensure(&self) -> io::Result<()> {
         match fs::symlink_metadata(&self.0).await {
-            Ok(there) if there.is_dir() => Ok(()),
-            Ok(_) => Err(io::Error::other("it is not a directory")),
+            Ok(metadata) if metadata.is_dir() => Ok(()),
+            Ok(_) => Err(io::Error::other("not a directory")),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let path = self.0.clone();
                 let make = move || std::fs::DirBuilder::new().mode(0o700).create(path);
@@ -39,17 +39,17 @@ impl Directory {
     async fn write(&self, name: &str, mut archive: Box<dyn Archive>) -> io::Result<u64> {
         self.ensure().await?;
         let partial = self.partial(name);
-        // Of an attempt that was cut off.
+        // Remove any file left by an interrupted attempt.
         delete(&partial).await?;
         let mut options = fs::OpenOptions::new();
         let options = options.write(true).create_new(true).mode(0o600);
         let mut file = options.open(&partial).await?;
         let mut bytes = 0;
         let written = async {
-            while let Some(piece) = archive.next().await {
-                let piece = piece.map_err(io::Error::other)?;
-                file.write_all(&piece).await?;
-                bytes += piece.len() as u64;
+            while let Some(chunk) = archive.next().await {
+                let chunk = chunk.map_err(io::Error::other)?;
+                file.write_all(&chunk).await?;
+                bytes += chunk.len() as u64;
             }
             file.flush().await?;
             file.sync_all().await

@@ -1,5 +1,5 @@
-//! Contents of deployments on this node's disk: a file for each, named by its hash and sealed
-//! (spec 02, Large contents; ADR 0015).
+//! Stores the blobs of deployments on this node's disk, each in an encrypted file named by its hash
+//! (ADR 0015).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,26 +16,27 @@ use jaco_core::ports::{BlobStore, Sealer};
 use jaco_core::time::Timestamp;
 
 const PARTIAL: &str = "partial";
-/// Bytes that sealing adds to a content.
-const SEAL: u64 = 88;
+/// Number of bytes that encryption adds to a blob.
+const SEAL_OVERHEAD: u64 = 88;
 
-/// The contents of one node. Clones share the directory.
+/// The blob store of one node. Clones share the directory.
 #[derive(Clone)]
 pub struct ContentStore {
     directory: PathBuf,
     sealer: Arc<dyn Sealer>,
-    /// Whether a content must be on the disk before anybody relies on it.
+    /// True if writes are synced to disk before they return.
     is_durable: bool,
 }
 
 impl ContentStore {
-    /// Keeps contents in `directory`, which is made when it is missing.
+    /// Opens the store in `directory`, creating the directory if it is missing.
     ///
     /// # Errors
-    /// When the disk fails.
+    ///
+    /// Fails on a disk error.
     pub fn open(directory: &Path, sealer: Arc<dyn Sealer>) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
-        // What was being written when the daemon ended.
+        // Remove partial files left by the previous process.
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
             if path.extension().is_some_and(|it| it == PARTIAL) {
@@ -49,7 +50,7 @@ impl ContentStore {
         })
     }
 
-    /// The same for contents that may be lost: it does not wait for the disk.
+    /// Disables syncing to disk, for blobs that are safe to lose.
     #[must_use]
     pub fn volatile(self) -> Self {
         Self {
@@ -58,20 +59,23 @@ impl ContentStore {
         }
     }
 
-    /// Hashes come from other machines: one that is none leads nowhere.
+    /// Returns the path of a blob. Rejects malformed hashes, since hashes come from other machines.
     fn path(&self, hash: &str) -> io::Result<PathBuf> {
         let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_hash {
             Ok(self.directory.join(hash))
         } else {
-            Err(io::Error::new(io::ErrorKind::InvalidInput, "not a hash"))
+            Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "invalid blob hash",
+            ))
         }
     }
 
     fn write(&self, hash: &str, bytes: &[u8]) -> io::Result<()> {
         static WRITES: AtomicU64 = AtomicU64::new(0);
         let path = self.path(hash)?;
-        // Two may write the same content at once.
+        // Use a unique temporary name, because two tasks may write the same blob concurrently.
         let number = WRITES.fetch_add(1, Ordering::Relaxed);
         let partial = self.directory.join(format!("{number}.{PARTIAL}"));
         let written = fs::write(&partial, self.sealer.seal(&name(hash), bytes))
@@ -114,7 +118,7 @@ impl ContentStore {
             let since = file.modified()?.duration_since(UNIX_EPOCH);
             let millis = since.unwrap_or_default().as_millis();
             let known = StoredContent {
-                size: file.len().saturating_sub(SEAL),
+                size: file.len().saturating_sub(SEAL_OVERHEAD),
                 since: Timestamp(u64::try_from(millis).unwrap_or(u64::MAX)),
             };
             held.insert(name, known);
@@ -172,7 +176,7 @@ impl BlobStore for ContentStore {
                 match store.read(&hash) {
                     Ok(Some(bytes)) => store.write(&hash, &bytes)?,
                     Ok(None) => {}
-                    // It is fetched again from another member.
+                    // Delete an unreadable blob, so that it is fetched again from another member.
                     Err(_) => fs::remove_file(store.path(&hash)?)?,
                 }
             }
@@ -201,7 +205,7 @@ mod tests {
     use crate::seal::AesSealer;
 
     #[tokio::test]
-    async fn a_content_is_kept_once_sealed_and_whole() {
+    async fn blob_is_stored_once_encrypted() {
         let directory = std::env::temp_dir().join(format!("jaco-contents-{}", std::process::id()));
         let sealer = Arc::new(AesSealer::new(&[7; 32]));
         let store = ContentStore::open(&directory, Arc::clone(&sealer) as _).unwrap();
@@ -217,7 +221,10 @@ mod tests {
         sealer.use_keys(&[8; 32], &[]);
         assert_eq!(store.get(&hash).await.unwrap().unwrap(), b"battery-staple");
         fs::write(&file, &sealed[1..]).unwrap();
-        assert!(store.get(&hash).await.is_err(), "it was changed");
+        assert!(
+            store.get(&hash).await.is_err(),
+            "a modified blob must be rejected"
+        );
         assert!(store.get("../../etc/passwd").await.is_err());
         store.remove(&hash).await.unwrap();
         store.remove(&hash).await.unwrap();

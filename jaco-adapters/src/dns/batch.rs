@@ -1,4 +1,4 @@
-//! Many datagrams per system call, in and out.
+//! Receives and sends datagrams in batches, with one system call per batch.
 
 use std::io::{ErrorKind, IoSlice, IoSliceMut};
 use std::net::SocketAddrV4;
@@ -9,17 +9,18 @@ use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-use super::pending::{Handled, Pending};
+use super::pending::{Disposition, Pending};
 
-/// Datagrams of one call. The first one's reply waits for the last one's.
+/// Maximum number of datagrams per batch. No reply is sent until the entire batch is handled.
 const SIZE: usize = 16;
 
-/// A question is much shorter; a longer datagram is cut off and then malformed.
-const QUESTION: usize = 1232;
+/// Receive buffer size per query. Real queries are much shorter; longer ones are truncated and
+/// treated as malformed.
+const MAX_QUERY_BYTES: usize = 1232;
 
-/// Room for the datagrams of one call.
+/// Buffers for one batch of datagrams.
 pub(super) struct Batch {
-    questions: Vec<[u8; QUESTION]>,
+    questions: Vec<[u8; MAX_QUERY_BYTES]>,
     replies: Vec<Vec<u8>>,
     incoming: MultiHeaders<SockaddrIn>,
     outgoing: MultiHeaders<SockaddrIn>,
@@ -28,19 +29,19 @@ pub(super) struct Batch {
 impl Batch {
     pub(super) fn new() -> Self {
         Self {
-            questions: vec![[0; QUESTION]; SIZE],
+            questions: vec![[0; MAX_QUERY_BYTES]; SIZE],
             replies: vec![Vec::new(); SIZE],
             incoming: MultiHeaders::preallocate(SIZE, None),
             outgoing: MultiHeaders::preallocate(SIZE, None),
         }
     }
 
-    /// Takes what has come, has each handled, and sends the replies that are ready. Gives the
-    /// questions whose replies are not.
+    /// Receives a batch of queries, handles each and sends the replies that are ready. Returns the
+    /// queries whose replies are still pending.
     pub(super) fn exchange(
         &mut self,
         socket: &UdpSocket,
-        mut handle: impl FnMut(&[u8], SocketAddrV4, &mut Vec<u8>) -> Handled,
+        mut handle: impl FnMut(&[u8], SocketAddrV4, &mut Vec<u8>) -> Disposition,
     ) -> Vec<(SocketAddrV4, Pending)> {
         let Self {
             questions,
@@ -57,8 +58,8 @@ impl Batch {
         let _ = socket.try_io(Interest::READABLE, || {
             let flags = MsgFlags::MSG_DONTWAIT;
             received = recvmmsg(fd, incoming, buffers.iter_mut(), flags, None)?.collect();
-            // Less than there is room for is all there was: no call is needed to learn that
-            // there is no more. What comes now rings anew.
+            // A short read means that the socket is drained, which saves one system call. The next
+            // datagram triggers a new readiness event.
             if received.len() < SIZE {
                 return Err(ErrorKind::WouldBlock.into());
             }
@@ -73,9 +74,9 @@ impl Batch {
             let reply = &mut replies[peers.len()];
             reply.clear();
             match handle(bytes, peer.into(), reply) {
-                Handled::Replied => peers.push(Some(peer)),
-                Handled::Pending(pending) => later.push((peer.into(), pending)),
-                Handled::Ignored => {}
+                Disposition::Replied => peers.push(Some(peer)),
+                Disposition::Pending(pending) => later.push((peer.into(), pending)),
+                Disposition::Ignored => {}
             }
         }
         send(fd, outgoing, &replies[..peers.len()], &peers);
@@ -83,7 +84,7 @@ impl Batch {
     }
 }
 
-/// Sends as much as the socket takes; who gets nothing asks again.
+/// Sends as many replies as the socket accepts. Clients whose reply is dropped will retry.
 fn send(
     fd: i32,
     headers: &mut MultiHeaders<SockaddrIn>,
@@ -104,7 +105,7 @@ fn send(
         match sent.map(Iterator::count) {
             Ok(sent) => done += sent.max(1),
             Err(Errno::EAGAIN) => return,
-            // This one cannot be sent; the next one may go elsewhere.
+            // Skip this reply; the next one may have a different destination.
             Err(_) => done += 1,
         }
     }

@@ -1,4 +1,4 @@
-//! Answers of upstreams, until their time is over or the space is needed.
+//! A cache of upstream answers, bounded by their TTL and by its size.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use hickory_proto::op::{Message, Query};
 use jaco_core::node::forward::MAX_CACHED_ANSWERS;
 
-/// A longer answer is not kept.
+/// Maximum size of a cached answer, in bytes.
 const MAX_ANSWER_BYTES: usize = 4096;
 
-/// What an answer depends on. Names are equal in any case.
+/// The parts of a query that determine its answer. Names are compared case-insensitively.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
     query: Query,
@@ -28,29 +28,30 @@ impl CacheKey {
     }
 }
 
-/// When an answer ends, and a number, because many end at once.
-type End = (Instant, u64);
+/// The expiry time of an answer, with a sequence number to break ties.
+type Expiry = (Instant, u64);
 
 struct CachedAnswer {
     since: Instant,
-    end: End,
-    /// Encoded, which takes a fraction of the space.
+    expiry: Expiry,
+    /// The answer in wire format, which needs a fraction of the memory.
     answer: Box<[u8]>,
 }
 
-/// At most [`MAX_CACHED_ANSWERS`] answers; the one that ends first makes room.
+/// A cache of at most [`MAX_CACHED_ANSWERS`] answers. When it is full, the answer that expires
+/// first is evicted.
 #[derive(Default)]
 pub(super) struct Cache {
     answers: HashMap<CacheKey, CachedAnswer>,
-    ends: BTreeMap<End, CacheKey>,
+    expiries: BTreeMap<Expiry, CacheKey>,
     inserted: u64,
 }
 
 impl Cache {
-    /// The answer with its TTLs as they are now.
+    /// Returns a cached answer, with its TTLs reduced by its age.
     pub(super) fn get(&mut self, key: &CacheKey, now: Instant) -> Option<Message> {
         let kept = self.answers.get(key)?;
-        if kept.end.0 <= now {
+        if kept.expiry.0 <= now {
             self.remove(key);
             return None;
         }
@@ -68,7 +69,7 @@ impl Cache {
         Some(answer)
     }
 
-    /// Keeps an answer for so long.
+    /// Caches an answer for the duration `time`.
     pub(super) fn insert(&mut self, key: CacheKey, answer: &Message, now: Instant, time: Duration) {
         let Ok(bytes) = answer.to_vec() else {
             return;
@@ -78,17 +79,17 @@ impl Cache {
         }
         self.remove(&key);
         while self.answers.len() >= MAX_CACHED_ANSWERS {
-            let Some((_, first)) = self.ends.pop_first() else {
+            let Some((_, first)) = self.expiries.pop_first() else {
                 break;
             };
             self.answers.remove(&first);
         }
         self.inserted += 1;
-        let end = (now + time, self.inserted);
-        self.ends.insert(end, key.clone());
+        let expiry = (now + time, self.inserted);
+        self.expiries.insert(expiry, key.clone());
         let kept = CachedAnswer {
             since: now,
-            end,
+            expiry,
             answer: bytes.into(),
         };
         self.answers.insert(key, kept);
@@ -96,7 +97,7 @@ impl Cache {
 
     fn remove(&mut self, key: &CacheKey) {
         if let Some(kept) = self.answers.remove(key) {
-            self.ends.remove(&kept.end);
+            self.expiries.remove(&kept.expiry);
         }
     }
 }

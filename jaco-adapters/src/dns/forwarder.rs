@@ -1,7 +1,7 @@
-//! Asks upstreams, in order, until one gives a final answer, and caches the answers.
+//! Queries upstreams in order until one returns a final answer, and caches the answers.
 //!
-//! Equal queries are sent once: many copies in flight would make it that much easier to forge an
-//! answer to one of them. No client may have more than its share of queries waiting.
+//! Identical queries are merged, because each extra copy in flight would make it easier to forge an
+//! answer. Each client is limited to its share of the pending queries.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{RData, RecordType};
-use jaco_core::node::forward::{ForwardOutcome, Next, after, is_dead, kept_for, order};
+use jaco_core::node::forward::{ForwardOutcome, Next, after, kept_for, order, should_deprioritise};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -18,23 +18,25 @@ use super::cache::{Cache, CacheKey};
 use super::exchange::{self, NameCase};
 use super::message;
 
-/// Queries to upstreams at once. Each needs a socket. More get SERVFAIL.
+/// Maximum number of concurrent upstream queries, each of which needs a socket. Further queries get
+/// SERVFAIL.
 const MAX_IN_FLIGHT: usize = 512;
-/// Queries of one client that wait at once. More get SERVFAIL.
+/// Maximum number of pending queries per client. Further queries get SERVFAIL.
 const MAX_PER_CLIENT: usize = 64;
 
-/// What the upstreams say to a question, once they have: nothing when none answers.
+/// The result of a shared query: `None` while it is pending, and `Some(None)` if no upstream
+/// answered.
 type SharedAnswer = watch::Receiver<Option<Option<Message>>>;
 
 pub(super) struct DnsForwarder {
     upstreams: Vec<SocketAddr>,
     timeout: Duration,
-    /// When each upstream failed, unless it answered since.
+    /// The time of each upstream's last failure, cleared when it answers again.
     failed: RefCell<Vec<Option<Instant>>>,
     name_case: RefCell<Vec<NameCase>>,
     cache: RefCell<Cache>,
     in_flight: RefCell<HashMap<CacheKey, SharedAnswer>>,
-    /// How many questions of each asker wait.
+    /// Number of pending queries for each client.
     waiting: RefCell<BTreeMap<Ipv4Addr, usize>>,
 }
 
@@ -51,21 +53,21 @@ impl DnsForwarder {
         }
     }
 
-    /// A reply from an earlier answer.
+    /// Builds a reply from the cache, if it has an answer.
     pub(super) fn cached(&self, request: &Message) -> Option<Message> {
         let mut cache = self.cache.borrow_mut();
         let answer = cache.get(&CacheKey::of(request), Instant::now())?;
-        Some(passed_on(request, answer))
+        Some(forwarded_reply(request, answer))
     }
 
-    /// A reply from the upstreams: SERVFAIL when there is none that answers, or the asker waits for
-    /// too many.
-    pub(super) async fn resolve(&self, request: &Message, asker: Ipv4Addr) -> Message {
-        let Some(_place) = QuerySlot::take(&self.waiting, asker) else {
+    /// Resolves a query through the upstreams. Replies with SERVFAIL if none answers or the client
+    /// has too many pending queries.
+    pub(super) async fn resolve(&self, request: &Message, client: Ipv4Addr) -> Message {
+        let Some(_slot) = QuerySlot::take(&self.waiting, client) else {
             return message::reply(request, ResponseCode::ServFail);
         };
         match self.answer(request).await {
-            Some(answer) => passed_on(request, answer),
+            Some(answer) => forwarded_reply(request, answer),
             None => message::reply(request, ResponseCode::ServFail),
         }
     }
@@ -75,27 +77,27 @@ impl DnsForwarder {
         loop {
             let known = self.in_flight.borrow().get(&key).cloned();
             let Some(mut answered) = known else {
-                return self.ask_for_all(key, request).await;
+                return self.query_shared(key, request).await;
             };
             if let Ok(answer) = answered.wait_for(Option::is_some).await {
                 return answer.clone().flatten();
             }
-            // Who asked first has left; somebody else does.
+            // The task that owned the shared query was cancelled, so take over.
         }
     }
 
-    /// Sends one query on behalf of all clients that ask the same meanwhile.
-    async fn ask_for_all(&self, key: CacheKey, request: &Message) -> Option<Message> {
+    /// Sends one query on behalf of all clients that ask the same question while it is pending.
+    async fn query_shared(&self, key: CacheKey, request: &Message) -> Option<Message> {
         if self.in_flight.borrow().len() >= MAX_IN_FLIGHT {
             return None;
         }
-        let (tell, answered) = watch::channel(None);
+        let (sender, answered) = watch::channel(None);
         self.in_flight.borrow_mut().insert(key.clone(), answered);
         let flight = PendingQuery {
             all: &self.in_flight,
             key,
         };
-        let answer = self.ask_all(request).await;
+        let answer = self.query_upstreams(request).await;
         if let Some(answer) = &answer {
             let kept = Duration::from_secs(lifetime(answer).into());
             if !kept.is_zero() {
@@ -103,11 +105,11 @@ impl DnsForwarder {
                 cache.insert(flight.key.clone(), answer, Instant::now(), kept);
             }
         }
-        tell.send_replace(Some(answer.clone()));
+        sender.send_replace(Some(answer.clone()));
         answer
     }
 
-    async fn ask_all(&self, request: &Message) -> Option<Message> {
+    async fn query_upstreams(&self, request: &Message) -> Option<Message> {
         let ago = |failed: &Option<Instant>| failed.map(|at| at.elapsed());
         let failed: Vec<_> = self.failed.borrow().iter().map(ago).collect();
         for at in order(&failed) {
@@ -116,18 +118,18 @@ impl DnsForwarder {
             let asked = timeout(self.timeout, ask(request, upstream, &mut name_case)).await;
             let (outcome, answer) = asked.unwrap_or((ForwardOutcome::Failed, None));
             self.name_case.borrow_mut()[at] = name_case;
-            let dead = is_dead(outcome);
+            let dead = should_deprioritise(outcome);
             self.failed.borrow_mut()[at] = dead.then(Instant::now);
             if after(outcome) == Next::Final {
                 return answer;
             }
-            tracing::debug!(subsystem = "dns", %upstream, ?outcome, "next upstream");
+            tracing::debug!(subsystem = "dns", %upstream, ?outcome, "trying next upstream");
         }
         None
     }
 }
 
-/// A question under way; gone with whoever asks it.
+/// A guard that removes a query from the in-flight table when its task ends.
 struct PendingQuery<'a> {
     all: &'a RefCell<HashMap<CacheKey, SharedAnswer>>,
     key: CacheKey,
@@ -139,63 +141,63 @@ impl Drop for PendingQuery<'_> {
     }
 }
 
-/// One of the places that an asker has.
+/// A guard for one of a client's pending-query slots.
 struct QuerySlot<'a> {
     waiting: &'a RefCell<BTreeMap<Ipv4Addr, usize>>,
-    asker: Ipv4Addr,
+    client: Ipv4Addr,
 }
 
 impl<'a> QuerySlot<'a> {
-    fn take(waiting: &'a RefCell<BTreeMap<Ipv4Addr, usize>>, asker: Ipv4Addr) -> Option<Self> {
+    fn take(waiting: &'a RefCell<BTreeMap<Ipv4Addr, usize>>, client: Ipv4Addr) -> Option<Self> {
         let mut taken = waiting.borrow_mut();
-        // Some are left however many ask for all they may.
+        // A client may take at most half of the free slots, so that some always remain for others.
         let free = MAX_IN_FLIGHT.saturating_sub(taken.values().sum());
-        let count = taken.entry(asker).or_default();
+        let count = taken.entry(client).or_default();
         if *count >= MAX_PER_CLIENT.min(free.div_ceil(2)) {
             return None;
         }
         *count += 1;
-        Some(Self { waiting, asker })
+        Some(Self { waiting, client })
     }
 }
 
 impl Drop for QuerySlot<'_> {
     fn drop(&mut self) {
         let mut waiting = self.waiting.borrow_mut();
-        if let Some(count) = waiting.get_mut(&self.asker) {
+        if let Some(count) = waiting.get_mut(&self.client) {
             *count -= 1;
             if *count == 0 {
-                waiting.remove(&self.asker);
+                waiting.remove(&self.client);
             }
         }
     }
 }
 
-/// One try: a datagram, and a connection when the answer is too long for one.
+/// Queries one upstream over UDP, and retries over TCP if the answer is truncated.
 pub(super) async fn ask(
     request: &Message,
     upstream: SocketAddr,
     name_case: &mut NameCase,
 ) -> (ForwardOutcome, Option<Message>) {
     let mut question = question(request);
-    let (mut outcome, mut answer) = judged(exchange::udp(&question, upstream, name_case).await);
+    let (mut outcome, mut answer) = classify(exchange::udp(&question, upstream, name_case).await);
     if outcome == ForwardOutcome::Answered(ResponseCode::FormErr.into()) && question.edns.is_some()
     {
-        // A server from before EDNS.
+        // The server does not support EDNS, so retry without it.
         question.edns = None;
-        (outcome, answer) = judged(exchange::udp(&question, upstream, name_case).await);
+        (outcome, answer) = classify(exchange::udp(&question, upstream, name_case).await);
     }
     if after(outcome) == Next::OverTcp {
-        (outcome, answer) = judged(exchange::tcp(&question, upstream).await);
+        (outcome, answer) = classify(exchange::tcp(&question, upstream).await);
         if outcome == ForwardOutcome::Truncated {
-            // Nothing is longer than what a connection carries.
+            // A truncated answer over TCP cannot be retried, so treat it as a failure.
             (outcome, answer) = (ForwardOutcome::Failed, None);
         }
     }
     (outcome, answer)
 }
 
-fn judged(answer: std::io::Result<Message>) -> (ForwardOutcome, Option<Message>) {
+fn classify(answer: std::io::Result<Message>) -> (ForwardOutcome, Option<Message>) {
     match answer {
         Ok(answer) if answer.truncation => (ForwardOutcome::Truncated, None),
         Ok(answer) => {
@@ -206,7 +208,7 @@ fn judged(answer: std::io::Result<Message>) -> (ForwardOutcome, Option<Message>)
     }
 }
 
-/// The request as we send it: an id of our own, and nothing that is meant for us alone.
+/// Builds the upstream query for a request, with a fresh ID and without the client's EDNS options.
 fn question(request: &Message) -> Message {
     let mut question = Message::new(exchange::id(), request.message_type, OpCode::Query);
     question.metadata.recursion_desired = request.recursion_desired;
@@ -217,8 +219,9 @@ fn question(request: &Message) -> Message {
     question
 }
 
-/// The reply that hands on what an upstream said, with the name as the client wrote it.
-fn passed_on(request: &Message, mut answer: Message) -> Message {
+/// Builds the reply from an upstream's answer, restoring the case that the client used for the
+/// name.
+fn forwarded_reply(request: &Message, mut answer: Message) -> Message {
     let asked = &request.queries[0].name;
     for record in &mut answer.answers {
         if record.name == *asked {
@@ -233,7 +236,7 @@ fn passed_on(request: &Message, mut answer: Message) -> Message {
     reply
 }
 
-/// How long an answer may be kept, in seconds.
+/// Returns the number of seconds for which an answer may be cached.
 fn lifetime(answer: &Message) -> u32 {
     let denies = answer.response_code == ResponseCode::NXDomain || answer.answers.is_empty();
     let soa = answer.authorities.iter();
@@ -243,7 +246,7 @@ fn lifetime(answer: &Message) -> u32 {
         _ => None,
     });
     if denies && denial.is_none() {
-        // Without an SOA record, nobody says for how long the name is absent (RFC 2308).
+        // A negative answer without an SOA record has no TTL and must not be cached (RFC 2308).
         return 0;
     }
     kept_for(answer.answers.iter().map(|record| record.ttl), denial)

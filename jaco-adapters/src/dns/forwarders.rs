@@ -1,4 +1,4 @@
-//! The forwarder of this node, and those for the `dns` lists of services.
+//! The node's default forwarder, and the forwarders for services with their own `dns` list.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use super::forwarder::DnsForwarder;
 
-/// Lists of services that are kept at once. Each has a cache of its own.
+/// Maximum number of per-service forwarders. Each has its own cache.
 const MAX_LISTS: usize = 16;
 
 pub(super) struct Forwarders {
     common: Rc<DnsForwarder>,
     own: RefCell<BTreeMap<Vec<IpAddr>, Rc<DnsForwarder>>>,
-    /// Where upstreams of services listen.
+    /// Port of the upstreams in the `dns` lists of services.
     port: u16,
     timeout: Duration,
 }
@@ -29,7 +29,7 @@ impl Forwarders {
         }
     }
 
-    /// The forwarder for these upstreams; an empty list means the node's own.
+    /// Returns the forwarder for `upstreams`. An empty list selects the node's default forwarder.
     pub(super) fn of(&self, upstreams: &[IpAddr]) -> Rc<DnsForwarder> {
         if upstreams.is_empty() {
             return Rc::clone(&self.common);

@@ -1,4 +1,4 @@
-//! The sockets of one gateway, UDP and TCP, and the loops that serve them.
+//! The UDP and TCP sockets of one gateway, and the loops that serve them.
 
 use std::cell::Cell;
 use std::io;
@@ -13,17 +13,17 @@ use tokio::time::timeout;
 
 use super::exchange::{read_message, write_message};
 use super::message::Transport;
-use super::pending::{Handled, Pending};
+use super::pending::{Disposition, Pending};
 use super::responder::Responder;
 
 const BACKLOG: i32 = 128;
-/// Room for bursts: a container that starts sends many queries at once.
+/// Size of the UDP receive buffer. It must absorb the burst of queries from a starting container.
 const RECEIVE_BUFFER: usize = 1 << 20;
 /// A TCP connection that is idle for this long is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// TCP connections of one gateway at once; more wait in the kernel's queue.
+/// Maximum number of TCP connections per gateway. Further connections wait in the kernel's queue.
 const MAX_CONNECTIONS: usize = 128;
-/// After `accept` failed, most likely because file descriptors have run out.
+/// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The sockets of one gateway.
@@ -35,7 +35,7 @@ pub(super) struct GatewaySockets {
 }
 
 impl GatewaySockets {
-    /// Opens both. The bridge may come up later: the address need not exist yet.
+    /// Binds both sockets. The address need not exist yet, since the bridge may come up later.
     pub(super) fn bind(address: SocketAddrV4, closing: watch::Receiver<bool>) -> io::Result<Self> {
         let udp = bound(Type::DGRAM, Protocol::UDP, address)?;
         let tcp = bound(Type::STREAM, Protocol::TCP, address)?;
@@ -48,7 +48,7 @@ impl GatewaySockets {
         })
     }
 
-    /// Serves until the gateway is closed.
+    /// Spawns the tasks that serve the sockets until the gateway is closed.
     pub(super) fn serve(self, responder: &Rc<Responder>) {
         let gateway = self.gateway;
         let sockets = (
@@ -56,7 +56,7 @@ impl GatewaySockets {
             TcpListener::from_std(self.tcp),
         );
         let (Ok(udp), Ok(tcp)) = sockets else {
-            return tracing::error!(subsystem = "dns", %gateway, "listener lost");
+            return tracing::error!(subsystem = "dns", %gateway, "failed to register DNS sockets");
         };
         let (closing, responder) = (self.closing, Rc::clone(responder));
         let datagrams = datagrams(Rc::clone(&responder), gateway, udp, closing.clone());
@@ -69,8 +69,8 @@ fn bound(kind: Type, protocol: Protocol, address: SocketAddrV4) -> io::Result<So
     let socket = Socket::new(Domain::IPV4, kind, Some(protocol))?;
     socket.set_freebind_v4(true)?;
     if kind == Type::STREAM {
-        // Connections of an earlier listener may linger. Datagrams have no such state, and
-        // there the option would let somebody else share the address.
+        // Connections of an earlier listener may linger. UDP has no such state, and there the
+        // option would let another process share the address.
         socket.set_reuse_address(true)?;
     } else {
         socket.set_recv_buffer_size(RECEIVE_BUFFER)?;
@@ -92,16 +92,16 @@ async fn datagrams(
         _ = closing.changed() => {}
         () = answer_datagrams(&responder, gateway, &socket) => {}
     }
-    // In this order: whoever sees the receiver gone may open the address again.
+    // Drop the socket first: once the receiver is dropped, the address may be bound again.
     drop(socket);
     drop(closing);
 }
 
-/// Ends only when the socket has failed.
+/// Answers UDP queries until the socket fails.
 async fn answer_datagrams(responder: &Rc<Responder>, gateway: Ipv4Addr, socket: &Rc<UdpSocket>) {
     while socket.readable().await.is_ok() {
-        let later = responder.batch().exchange(socket, |bytes, asker, reply| {
-            responder.handle(gateway, *asker.ip(), bytes, Transport::Udp, reply)
+        let later = responder.batch().exchange(socket, |bytes, client, reply| {
+            responder.handle(gateway, *client.ip(), bytes, Transport::Udp, reply)
         });
         for (peer, pending) in later {
             // A query that waits for an upstream must not keep the address in use.
@@ -158,7 +158,7 @@ async fn connections(
 async fn connection(
     responder: &Responder,
     gateway: Ipv4Addr,
-    asker: Ipv4Addr,
+    client: Ipv4Addr,
     mut stream: TcpStream,
 ) -> io::Result<()> {
     let mut question = Vec::new();
@@ -166,10 +166,10 @@ async fn connection(
     loop {
         timeout(IDLE_TIMEOUT, read_message(&mut stream, &mut question)).await??;
         reply.clear();
-        match responder.handle(gateway, asker, &question, Transport::Tcp, &mut reply) {
-            Handled::Replied => {}
-            Handled::Ignored => return Ok(()),
-            Handled::Pending(pending) => reply = responder.forward(pending).await,
+        match responder.handle(gateway, client, &question, Transport::Tcp, &mut reply) {
+            Disposition::Replied => {}
+            Disposition::Ignored => return Ok(()),
+            Disposition::Pending(pending) => reply = responder.forward(pending).await,
         }
         timeout(IDLE_TIMEOUT, write_message(&mut stream, &reply)).await??;
     }

@@ -1,4 +1,4 @@
-//! Addresses of names in the world, for the daemon itself.
+//! Resolves external names for the daemon's own use.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::exchange::{self, NameCase};
 use super::forwarder;
 
-/// Asks upstreams in order until one answers.
+/// A resolver that queries upstreams in order until one answers.
 #[derive(Clone, Debug)]
 pub struct UpstreamLookup {
     upstreams: Vec<SocketAddr>,
@@ -22,7 +22,7 @@ pub struct UpstreamLookup {
 }
 
 impl UpstreamLookup {
-    /// Asks these, each for so long at most.
+    /// Creates a resolver that waits at most `timeout_each` for each upstream.
     pub fn new(upstreams: Vec<SocketAddr>, timeout_each: Duration) -> Self {
         Self {
             upstreams,
@@ -43,7 +43,9 @@ impl UpstreamLookup {
                 return Ok(addresses(&answer));
             }
         }
-        Err(HostError::Failed("no resolver answers".to_owned()))
+        Err(HostError::Failed(
+            "no upstream resolver responded".to_owned(),
+        ))
     }
 }
 

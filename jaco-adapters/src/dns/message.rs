@@ -1,4 +1,4 @@
-//! Messages: from bytes to a question of the core, and from its answer to bytes.
+//! Parses DNS queries for `jaco_core` and encodes its answers.
 
 use std::net::Ipv4Addr;
 
@@ -9,11 +9,11 @@ use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 use jaco_core::node::dns::{DnsAnswer, QueryKind, TTL};
 
-/// What we send in one datagram at most, and say that we take: it passes without fragments.
-pub(super) const DATAGRAM: u16 = 1232;
+/// Maximum UDP payload that we send and advertise. It avoids IP fragmentation.
+pub(super) const MAX_UDP_PAYLOAD: u16 = 1232;
 
-/// What everybody takes (RFC 1035).
-const PLAIN_DATAGRAM: u16 = 512;
+/// Maximum UDP payload for clients without EDNS (RFC 1035).
+const MAX_PLAIN_UDP_PAYLOAD: u16 = 512;
 
 /// The transport of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,22 +22,22 @@ pub(super) enum Transport {
     Tcp,
 }
 
-/// A request that can be answered, or what to say to one that cannot.
+/// The result of parsing a received message.
 pub(super) enum ReceivedQuery {
     Request(Message),
-    /// Malformed, or of a sort that is not served.
+    /// A malformed or unsupported request, with the response code to return.
     Refused(Message, ResponseCode),
-    /// Not even a header, or itself a reply.
-    Noise,
+    /// A message that gets no reply: it is shorter than a header, or is itself a response.
+    Ignored,
 }
 
-/// Reads a request.
+/// Parses and classifies a received message.
 pub(super) fn receive(bytes: &[u8]) -> ReceivedQuery {
     let Ok(request) = Message::from_vec(bytes) else {
         return malformed(bytes);
     };
     let refused = match &request {
-        request if request.message_type == MessageType::Response => return ReceivedQuery::Noise,
+        request if request.message_type == MessageType::Response => return ReceivedQuery::Ignored,
         request if request.op_code != OpCode::Query => ResponseCode::NotImp,
         request if request.queries.len() != 1 => ResponseCode::FormErr,
         request if request.version() > 0 => ResponseCode::BADVERS,
@@ -47,7 +47,8 @@ pub(super) fn receive(bytes: &[u8]) -> ReceivedQuery {
     ReceivedQuery::Refused(request, refused)
 }
 
-/// The id is enough for a reply; the flag tells whether one is due.
+/// Classifies an unparsable message. A FORMERR reply needs only the ID, and is sent only if the
+/// message is a query.
 fn malformed(bytes: &[u8]) -> ReceivedQuery {
     const RESPONSE: u8 = 0x80;
     match bytes {
@@ -56,7 +57,7 @@ fn malformed(bytes: &[u8]) -> ReceivedQuery {
             let empty = Message::new(id, MessageType::Query, OpCode::Query);
             ReceivedQuery::Refused(empty, ResponseCode::FormErr)
         }
-        _ => ReceivedQuery::Noise,
+        _ => ReceivedQuery::Ignored,
     }
 }
 
@@ -65,8 +66,8 @@ fn is_served(query: &Query) -> bool {
     query.query_class == DNSClass::IN && !transfer
 }
 
-/// The name that is asked for, as the core takes it. A label with a dot in it, or with anything
-/// that no name of ours has, is escaped, and so equal to none.
+/// Returns the queried name as text. Dots and backslashes inside a label are escaped, so that such
+/// a name cannot match one of ours.
 pub(super) fn name_of(query: &Query) -> String {
     let mut text = String::with_capacity(query.name.len());
     for label in query.name.iter() {
@@ -84,7 +85,7 @@ pub(super) fn name_of(query: &Query) -> String {
     text
 }
 
-/// The kind that is asked for.
+/// Returns the kind of record that a query requests.
 pub(super) fn kind_of(query: &Query) -> QueryKind {
     match query.query_type {
         RecordType::A => QueryKind::A,
@@ -93,8 +94,8 @@ pub(super) fn kind_of(query: &Query) -> QueryKind {
     }
 }
 
-/// The reply to a request that the zones answer.
-pub(super) fn own(request: &Message, answer: DnsAnswer<'_>) -> Message {
+/// Builds the authoritative reply for an answer from the zones.
+pub(super) fn authoritative(request: &Message, answer: DnsAnswer<'_>) -> Message {
     let code = match &answer {
         DnsAnswer::NxDomain => ResponseCode::NXDomain,
         DnsAnswer::Forward => ResponseCode::ServFail,
@@ -113,7 +114,7 @@ pub(super) fn own(request: &Message, answer: DnsAnswer<'_>) -> Message {
         }
         DnsAnswer::Pointer(target) => match Name::from_ascii(format!("{target}.")) {
             Ok(target) => reply.answers = vec![record(RData::PTR(PTR(target)))],
-            // A replica's id that is too long for a label has no name.
+            // A replica ID that is too long for a label has no name.
             Err(_) => reply.metadata.response_code = ResponseCode::NXDomain,
         },
         DnsAnswer::Empty | DnsAnswer::NxDomain | DnsAnswer::Forward => {}
@@ -121,7 +122,7 @@ pub(super) fn own(request: &Message, answer: DnsAnswer<'_>) -> Message {
     reply
 }
 
-/// An empty reply with the request's id and question.
+/// Builds an empty reply with the request's ID and question.
 pub(super) fn reply(request: &Message, code: ResponseCode) -> Message {
     let mut reply = Message::response(request.id, request.op_code);
     reply.metadata.recursion_desired = request.recursion_desired;
@@ -133,16 +134,17 @@ pub(super) fn reply(request: &Message, code: ResponseCode) -> Message {
     reply
 }
 
-/// Our EDNS options for a request or its reply; `None` if the request has none.
+/// Returns our EDNS options for a request or its reply, or `None` if the request does not use EDNS.
 pub(super) fn edns(request: &Message) -> Option<Edns> {
     let asked = request.edns.as_ref()?;
     let mut edns = Edns::new();
-    edns.set_max_payload(DATAGRAM);
+    edns.set_max_payload(MAX_UDP_PAYLOAD);
     edns.set_dnssec_ok(asked.flags().dnssec_ok);
     Some(edns)
 }
 
-/// Writes a reply within what the asker takes; what does not fit is left out and said so.
+/// Encodes a reply within the client's size limit. Records that do not fit are omitted and the TC
+/// flag is set.
 pub(super) fn write(
     reply: &Message,
     request: &Message,
@@ -152,8 +154,10 @@ pub(super) fn write(
     let mut encoder = BinEncoder::new(into);
     encoder.set_max_size(match (transport, &request.edns) {
         (Transport::Tcp, _) => u16::MAX,
-        (Transport::Udp, None) => PLAIN_DATAGRAM,
-        (Transport::Udp, Some(edns)) => edns.max_payload().clamp(PLAIN_DATAGRAM, DATAGRAM),
+        (Transport::Udp, None) => MAX_PLAIN_UDP_PAYLOAD,
+        (Transport::Udp, Some(edns)) => edns
+            .max_payload()
+            .clamp(MAX_PLAIN_UDP_PAYLOAD, MAX_UDP_PAYLOAD),
     });
     reply.emit(&mut encoder)
 }

@@ -1,20 +1,21 @@
-//! The responder on the gateway of every bridge, and the forwarder behind it (spec 07, DNS).
+//! The DNS responder on each bridge's gateway, and its forwarder. See
+//! `docs/concepts/networking.md`.
 //!
-//! One thread with its own runtime owns every socket, so that queries need no locks.
+//! One thread with its own runtime owns every socket, so queries need no locks.
 //! `jaco_core::node::{dns, forward}` decides the answers and the order of upstreams; hickory parses
-//! and writes the messages.
+//! and encodes the messages.
 
 mod batch;
 mod cache;
 mod exchange;
 mod forwarder;
 mod forwarders;
-mod given;
 mod listener;
 mod lookup;
 mod message;
 mod pending;
 mod responder;
+mod served;
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::rc::Rc;
@@ -31,44 +32,45 @@ use tokio::sync::{mpsc, watch};
 
 use crate::transport::listeners::{self, Listeners, Listening, Serving};
 use forwarders::Forwarders;
-use given::ServedZones;
 use listener::GatewaySockets;
 pub use lookup::UpstreamLookup;
 use responder::Responder;
+use served::ServedZones;
 
 /// The configuration of a responder.
 #[derive(Clone)]
 pub struct DnsSettings {
-    /// The port on every gateway; 53 but for tests.
+    /// The port to listen on at every gateway. Always 53, except in tests.
     pub port: u16,
-    /// In order of preference.
+    /// Upstream resolvers, in order of preference.
     pub upstreams: Vec<SocketAddr>,
-    /// How long one upstream may take.
+    /// Timeout of a query to one upstream.
     pub timeout: Duration,
-    /// Counts queries.
+    /// The meter that counts queries.
     pub meter: Arc<dyn Meter>,
 }
 
-/// The responder of one node, on hickory. Dropping it closes every listener.
+/// A node's DNS responder, built on hickory. Dropping it closes every listener.
 pub struct HickoryDns {
     control: Arc<DnsControl>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// Opens and closes listeners as the zones say.
+/// Opens and closes listeners to match the gateways in the zones.
 struct DnsControl {
     port: u16,
     served: Arc<ArcSwap<ServedZones>>,
-    /// Absent while the responder is being dropped.
+    /// Channel to the DNS thread, or `None` while the responder is being dropped.
     worker: Mutex<Option<mpsc::UnboundedSender<GatewaySockets>>>,
     listeners: Mutex<Listeners<Ipv4Addr>>,
 }
 
 impl HickoryDns {
-    /// Starts without a zone, and so without a listener.
+    /// Starts the responder with no zones and therefore no listeners.
     ///
     /// # Errors
-    /// When there is no thread to be had.
+    ///
+    /// Fails if the thread cannot be spawned.
     pub fn start(settings: DnsSettings) -> std::io::Result<Self> {
         let (sender, gateways) = mpsc::unbounded_channel();
         let control = Arc::new(DnsControl {
@@ -95,7 +97,7 @@ impl DnsResponder for HickoryDns {
     }
 
     fn was_named(&self, address: Ipv4Addr) -> bool {
-        self.control.served.load().was_given(address)
+        self.control.served.load().was_returned(address)
     }
 
     fn failed_listeners(&self) -> Vec<(String, String)> {
@@ -148,7 +150,7 @@ impl DnsControl {
     }
 }
 
-/// Starts the thread. It ends when the sender of `gateways` is dropped.
+/// Spawns the DNS thread, which exits when the sender of `gateways` is dropped.
 fn start(
     settings: DnsSettings,
     served: Arc<ArcSwap<ServedZones>>,
@@ -169,7 +171,7 @@ fn start(
                     runtime.block_on(run(responder, gateways, control));
                 }
                 Err(error) => {
-                    tracing::error!(subsystem = "dns", %error, "the responder has no runtime");
+                    tracing::error!(subsystem = "dns", %error, "failed to start the DNS runtime");
                 }
             }
         })

@@ -1,4 +1,4 @@
-//! Questions that the zones do not answer.
+//! Queries that the zones cannot answer and that must be forwarded.
 
 use std::net::Ipv4Addr;
 use std::rc::Rc;
@@ -9,19 +9,19 @@ use super::forwarder::DnsForwarder;
 use super::message::Transport;
 
 /// The result of handling a message.
-pub(super) enum Handled {
-    /// The reply is written.
+pub(super) enum Disposition {
+    /// The reply has been written to the buffer.
     Replied,
-    /// An upstream must be asked first.
+    /// An upstream must be queried first.
     Pending(Pending),
-    /// It deserves no reply.
+    /// The message gets no reply.
     Ignored,
 }
 
-/// A question for the upstreams.
+/// A query that must be forwarded to the upstreams.
 pub(super) struct Pending {
     pub(super) request: Message,
     pub(super) transport: Transport,
-    pub(super) asker: Ipv4Addr,
+    pub(super) client: Ipv4Addr,
     pub(super) forwarder: Rc<DnsForwarder>,
 }

@@ -14,16 +14,16 @@ use jaco_core::ports::{Measured, Meter};
 use super::batch::Batch;
 use super::forwarder::DnsForwarder;
 use super::forwarders::Forwarders;
-use super::given::ServedZones;
 use super::message::{self, ReceivedQuery, Transport};
-use super::pending::{Handled, Pending};
+use super::pending::{Disposition, Pending};
+use super::served::ServedZones;
 
-/// What the sockets share.
+/// State shared by all DNS sockets.
 pub(super) struct Responder {
     served: RefCell<Cache<Arc<ArcSwap<ServedZones>>, Arc<ServedZones>>>,
     forwarders: Forwarders,
     batch: RefCell<Batch>,
-    /// Counts answers; the core makes an order of it.
+    /// A counter from which `jaco_core` derives the order of addresses in an answer.
     random: Cell<u64>,
     meter: Arc<dyn Meter>,
 }
@@ -47,44 +47,45 @@ impl Responder {
         self.batch.borrow_mut()
     }
 
-    /// Answers a message that came to a gateway, unless an upstream must be asked first.
+    /// Handles a message received on a gateway. Writes the reply unless an upstream must be queried
+    /// first.
     pub(super) fn handle(
         &self,
         gateway: Ipv4Addr,
-        asker: Ipv4Addr,
+        client: Ipv4Addr,
         bytes: &[u8],
         transport: Transport,
         into: &mut Vec<u8>,
-    ) -> Handled {
+    ) -> Disposition {
         let (request, reply) = match message::receive(bytes) {
-            ReceivedQuery::Noise => return Handled::Ignored,
+            ReceivedQuery::Ignored => return Disposition::Ignored,
             ReceivedQuery::Refused(request, code) => {
                 let reply = message::reply(&request, code);
                 (request, reply)
             }
-            ReceivedQuery::Request(request) => match self.answer(gateway, asker, &request) {
+            ReceivedQuery::Request(request) => match self.answer(gateway, client, &request) {
                 Ok(reply) => (request, reply),
                 Err(forwarder) => {
-                    return Handled::Pending(Pending {
+                    return Disposition::Pending(Pending {
                         request,
                         transport,
-                        asker,
+                        client,
                         forwarder,
                     });
                 }
             },
         };
         match message::write(&reply, &request, transport, into) {
-            Ok(()) => Handled::Replied,
-            Err(_) => Handled::Ignored,
+            Ok(()) => Disposition::Replied,
+            Err(_) => Disposition::Ignored,
         }
     }
 
-    /// The reply from the zones or a cache; otherwise the forwarder to use.
+    /// Returns the reply from the zones or a cache, or else the forwarder to query.
     fn answer(
         &self,
         gateway: Ipv4Addr,
-        asker: Ipv4Addr,
+        client: Ipv4Addr,
         request: &Message,
     ) -> Result<Message, Rc<DnsForwarder>> {
         self.meter.record(Measured::NameAsked);
@@ -98,28 +99,28 @@ impl Responder {
         self.random.set(random.wrapping_add(1));
         let mut served = self.served.borrow_mut();
         let served = served.load();
-        let answer = served.zones.answer(gateway, asker, &question, random);
+        let answer = served.zones.answer(gateway, client, &question, random);
         if let DnsAnswer::Addresses(addresses) = &answer {
-            served.give(addresses);
+            served.record_answer(addresses);
         }
         match answer {
             DnsAnswer::Forward => {
-                let forwarder = self.forwarders.of(served.zones.upstreams(asker));
+                let forwarder = self.forwarders.of(served.zones.upstreams(client));
                 forwarder.cached(request).ok_or(forwarder)
             }
-            answer => Ok(message::own(request, answer)),
+            answer => Ok(message::authoritative(request, answer)),
         }
     }
 
-    /// Asks the upstreams; the reply is ready to be sent.
+    /// Queries the upstreams and returns the encoded reply.
     pub(super) async fn forward(&self, pending: Pending) -> Vec<u8> {
         let Pending {
             request,
             transport,
-            asker,
+            client,
             forwarder,
         } = pending;
-        let reply = forwarder.resolve(&request, asker).await;
+        let reply = forwarder.resolve(&request, client).await;
         let mut bytes = Vec::new();
         if message::write(&reply, &request, transport, &mut bytes).is_err() {
             bytes.clear();

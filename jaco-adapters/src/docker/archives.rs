@@ -1,4 +1,4 @@
-//! Archives on their way to the engine.
+//! Streams archives to the engine.
 
 use std::io;
 use std::pin::pin;
@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use super::engine::no_answer;
 use super::error::DockerFailure;
 
-/// How long the engine may unpack an archive in silence.
+/// Maximum time that the engine may spend unpacking without reading more input.
 const UNPACK_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// When the last piece of an archive was taken.
+/// The time at which the engine last read a chunk of an archive.
 #[derive(Clone, Debug)]
 pub(super) struct TransferProgress(Arc<Mutex<Instant>>);
 
-/// An archive as the body of a request.
+/// Converts an archive into a request body, with a tracker of its progress.
 pub(super) fn outgoing(
     archive: Box<dyn Archive>,
 ) -> (
@@ -29,17 +29,17 @@ pub(super) fn outgoing(
 ) {
     let progress = TransferProgress(Arc::new(Mutex::new(Instant::now())));
     let state = (archive, progress.clone());
-    let pieces = futures::stream::unfold(state, |(mut archive, progress)| async {
-        let piece = archive.next().await?;
+    let chunks = futures::stream::unfold(state, |(mut archive, progress)| async {
+        let chunk = archive.next().await?;
         *progress.0.lock() = Instant::now();
-        let piece = piece.map(Bytes::from).map_err(io::Error::other);
-        Some((piece, (archive, progress)))
+        let chunk = chunk.map(Bytes::from).map_err(io::Error::other);
+        Some((chunk, (archive, progress)))
     });
-    (pieces, progress)
+    (chunks, progress)
 }
 
 impl TransferProgress {
-    /// Waits for a call for as long as it takes pieces.
+    /// Waits for a call, timing out only if the engine stops reading chunks.
     pub(super) async fn wait<T>(&self, call: impl Future<Output = T>) -> Result<T, DockerFailure> {
         let mut call = pin!(call);
         loop {

@@ -1,5 +1,5 @@
-//! Containers that somebody attaches to: connected before they start, so that nothing of their
-//! output is missed, and kept until the caller comes.
+//! Connections to containers that a caller will attach to. They are opened before the container
+//! starts, so that no output is lost, and held until the caller arrives.
 
 use std::collections::BTreeMap;
 
@@ -14,20 +14,20 @@ use jaco_core::id::ReplicaId;
 use jaco_core::ports::container_exec::TerminalSize;
 use parking_lot::Mutex;
 
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 
-/// The engine cuts off whoever types these. Nobody does.
+/// A detach sequence that is unlikely to be typed. Docker has no way to disable detach keys.
 pub(super) const DETACH_KEYS: &str = "ctrl-@,ctrl-^,ctrl-@,ctrl-^,ctrl-@";
 
-/// What a caller is connected to, by the engine's name.
+/// The exec instance or container that a caller is attached to, by its name in the engine.
 #[derive(Clone)]
 pub(super) enum AttachTarget {
     Exec(String),
     Container(String),
 }
 
-/// The connections that nobody has taken yet.
+/// Connections that no caller has claimed yet.
 #[derive(Default)]
 pub(super) struct Attached(Mutex<BTreeMap<ReplicaId, AttachContainerResults>>);
 
@@ -38,7 +38,7 @@ impl std::fmt::Debug for Attached {
 }
 
 impl Attached {
-    /// Connects to a container that was made and not started.
+    /// Attaches to a container that has been created but not started.
     pub(super) async fn connect(
         &self,
         engine: &DockerEngine,
@@ -53,19 +53,19 @@ impl Attached {
             .detach_keys(DETACH_KEYS)
             .build();
         let attached = docker.attach_container(name.as_str(), Some(options));
-        let attached = engine.within(SHORT, attached).await?;
+        let attached = engine.within(SHORT_TIMEOUT, attached).await?;
         self.0.lock().insert(name.clone(), attached);
         Ok(())
     }
 
-    /// The connection to a container; none when somebody has it already.
+    /// Claims the connection to a container. Returns `None` if it was already claimed.
     pub(super) fn take(&self, name: &ReplicaId) -> Option<AttachContainerResults> {
         self.0.lock().remove(name)
     }
 }
 
 impl AttachTarget {
-    /// A terminal of another size is only ugly.
+    /// Resizes the terminal. Errors are ignored, since a wrong size only affects the layout.
     pub(super) async fn resize(&self, engine: &DockerEngine, size: TerminalSize) {
         let Ok(client) = engine.client().await else {
             return;
@@ -88,14 +88,16 @@ impl AttachTarget {
                 }
             }
         };
-        let _ = engine.within(SHORT, resized).await;
+        let _ = engine.within(SHORT_TIMEOUT, resized).await;
     }
 
     pub(super) async fn exit_code(&self, engine: &DockerEngine) -> Result<i64, DockerFailure> {
         match self {
             Self::Exec(id) => {
                 let docker = engine.client().await?.docker;
-                let ended = engine.within(SHORT, docker.inspect_exec(id)).await?;
+                let ended = engine
+                    .within(SHORT_TIMEOUT, docker.inspect_exec(id))
+                    .await?;
                 Ok(ended.exit_code.unwrap_or_default())
             }
             Self::Container(name) => exit_code(engine, name).await,
@@ -103,7 +105,7 @@ impl AttachTarget {
     }
 }
 
-/// The exit code of a container whose output has ended.
+/// Waits for the exit code of a container whose output has ended.
 async fn exit_code(engine: &DockerEngine, name: &str) -> Result<i64, DockerFailure> {
     let docker = engine.client().await?.docker;
     let mut ended = Box::pin(docker.wait_container(name, None::<WaitContainerOptions>));
@@ -115,5 +117,5 @@ async fn exit_code(engine: &DockerEngine, name: &str) -> Result<i64, DockerFailu
             None => Ok(0),
         }
     };
-    engine.within(SHORT, ended).await
+    engine.within(SHORT_TIMEOUT, ended).await
 }

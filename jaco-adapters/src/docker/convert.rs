@@ -17,8 +17,8 @@ use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, En
 
 use super::mounts::Mounts;
 
-/// The body of a create call. Only the first endpoint is in it, since API 1.41 takes one; the
-/// others are connected before the start.
+/// Builds the body of a create call. It includes only the first endpoint, since API 1.41 accepts
+/// only one; the others are connected before the start.
 pub(super) fn create_body(
     request: &ContainerRequest,
     mounts: Mounts,
@@ -40,7 +40,7 @@ pub(super) fn create_body(
         working_dir: spec.working_dir.clone(),
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin_open),
-        // Its input ends with that of whoever is attached.
+        // Close the container's stdin when the attached caller's input ends.
         stdin_once: Some(request.is_attached),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: spec.stop_grace_period.map(whole_seconds),
@@ -152,7 +152,7 @@ fn with_tuning(config: HostConfig, tuning: &Tuning) -> HostConfig {
     }
 }
 
-/// The scheduler decides what is restarted.
+/// Disables the engine's restart policy, because the scheduler handles restarts.
 fn never_restart() -> RestartPolicy {
     RestartPolicy {
         name: Some(RestartPolicyNameEnum::NO),
@@ -182,7 +182,7 @@ fn networking(request: &ContainerRequest) -> Option<NetworkingConfig> {
     })
 }
 
-/// One attachment with its fixed address.
+/// Converts a network attachment with a fixed address.
 pub(super) fn endpoint(endpoint: &Endpoint, spec: &ContainerSpec) -> EndpointSettings {
     const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
     let name = spec.tuning.interface_names.get(&endpoint.network);
@@ -243,7 +243,7 @@ fn device(device: &Device) -> DeviceMapping {
 }
 
 fn gpu(request: &GpuRequest) -> DeviceRequest {
-    // Neither a count nor ids is compose's "all"; the engine would take it as none.
+    // In compose, omitting both count and IDs means all devices; to the engine it would mean none.
     let all = request.device_ids.is_empty().then_some(-1);
     DeviceRequest {
         driver: request.driver.clone(),
@@ -263,18 +263,18 @@ fn cgroup_mode(text: &str) -> Result<HostConfigCgroupnsModeEnum, RuntimeError> {
         .map_err(|_| RuntimeError::Refused(format!("unknown cgroup mode {text:?}")))
 }
 
-/// Variables as the engine takes them.
+/// Formats environment variables as `KEY=value` strings.
 pub(super) fn environment(variables: &BTreeMap<String, String>) -> Vec<String> {
     let pairs = variables.iter();
     pairs.map(|(key, value)| format!("{key}={value}")).collect()
 }
 
-/// The engine's library wants hash maps.
+/// Converts an ordered map to the hash map that bollard requires.
 pub(super) fn map(ordered: &BTreeMap<String, String>) -> HashMap<String, String> {
     ordered.clone().into_iter().collect()
 }
 
-/// Nothing rather than an empty list: the engine treats some empty lists as a wish.
+/// Converts an empty list to `None`, because the engine treats some empty lists as an override.
 fn some<T>(list: Vec<T>) -> Option<Vec<T>> {
     Some(list).filter(|list| !list.is_empty())
 }
@@ -287,7 +287,7 @@ fn nanoseconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Rounded up, so that a grace period is never cut short.
+/// Converts a duration to seconds, rounding up so that a grace period is never shortened.
 fn whole_seconds(duration: Duration) -> i64 {
     signed(duration.as_secs() + u64::from(duration.subsec_nanos() > 0))
 }

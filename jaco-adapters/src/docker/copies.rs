@@ -1,5 +1,5 @@
-//! Files that a container may write: copied into it before it starts, so that they go with it and
-//! take no memory of the node.
+//! Writable files of a container. They are copied into it before it starts, so that they are
+//! deleted with it and use none of the node's memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
 use tar::{Builder, EntryType, Header};
 
-use super::engine::{DockerEngine, LONG};
-use super::files::{below, bytes};
+use super::engine::{DockerEngine, LONG_TIMEOUT};
+use super::files::{bytes, join_inside};
 
-/// Copies everything that the container may write into it; it must not run yet.
+/// Copies all writable files into a container that has not been started yet.
 pub(super) async fn copy_into(
     engine: &DockerEngine,
     id: &str,
@@ -24,15 +24,15 @@ pub(super) async fn copy_into(
             continue;
         };
         let archive = archive(mount, tree, &request.contents)?;
-        // A file goes into the container's own layer, a directory into its volume.
+        // A file goes into the container's writable layer, and a directory into its volume.
         let place = if tree.is_file() { "/" } else { &mount.target };
         let options = UploadToContainerOptionsBuilder::new().path(place);
-        // They belong to the user that the container runs as.
+        // Assign the files to the user that the container runs as.
         let options = options.copy_uidgid("true").build();
         let docker = engine.client().await?.docker;
         let body = bollard::body_full(archive.into());
         let copied = docker.upload_to_container(id, Some(options), body);
-        engine.within(LONG, copied).await?;
+        engine.within(LONG_TIMEOUT, copied).await?;
     }
     Ok(())
 }
@@ -43,7 +43,10 @@ fn archive(
     contents: &BTreeMap<String, Content>,
 ) -> Result<Vec<u8>, RuntimeError> {
     let failed = |error: std::io::Error| {
-        RuntimeError::Refused(format!("pack the files of {}: {error}", mount.target))
+        RuntimeError::Refused(format!(
+            "cannot pack the files of {}: {error}",
+            mount.target
+        ))
     };
     let mut archive = Builder::new(Vec::new());
     let mut folders = BTreeSet::new();
@@ -56,7 +59,7 @@ fn archive(
         let path = if tree.is_file() {
             PathBuf::from(mount.target.trim_start_matches('/'))
         } else {
-            below(Path::new(""), &file.path)?
+            join_inside(Path::new(""), &file.path)?
         };
         let parents = path
             .ancestors()

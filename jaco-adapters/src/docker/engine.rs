@@ -1,5 +1,5 @@
-//! The connection to one engine: opened when needed, with a negotiated API version, and with a
-//! deadline for every call.
+//! The connection to the engine. It is opened on demand, negotiates the API version and applies a
+//! deadline to every call.
 
 use std::time::Duration;
 
@@ -11,21 +11,22 @@ use parking_lot::Mutex;
 
 use super::error::DockerFailure;
 
-/// For calls that only look something up or change a record.
-pub(super) const SHORT: Duration = Duration::from_secs(10);
-/// For calls in which the engine copies files or waits for the kernel.
-pub(super) const LONG: Duration = Duration::from_secs(120);
+/// Timeout for calls that only read or update metadata.
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for calls in which the engine copies files or waits for the kernel.
+pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The client's own limit; [`DockerEngine::within`] sets the real ones.
+/// A bollard timeout that never expires in practice. [`DockerEngine::within`] applies the real
+/// ones.
 const UNLIMITED_SECONDS: u64 = 366 * 24 * 3600;
 
 /// A version of the engine's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ApiVersion(pub(super) u32, pub(super) u32);
 
-/// The newest version whose meaning this adapter knows.
+/// The newest API version that this adapter supports.
 const NEWEST: ApiVersion = ApiVersion(1, 53);
-/// What every supported engine speaks (spec 06).
+/// The oldest API version that this adapter supports.
 const OLDEST: ApiVersion = ApiVersion(1, 41);
 
 impl ApiVersion {
@@ -41,14 +42,14 @@ impl std::fmt::Display for ApiVersion {
     }
 }
 
-/// A client that speaks the agreed version.
+/// A client pinned to the negotiated API version.
 #[derive(Clone, Debug)]
 pub(super) struct EngineClient {
     pub(super) docker: Docker,
     pub(super) version: ApiVersion,
 }
 
-/// One engine, connected or not.
+/// A lazily connected Docker engine.
 #[derive(Debug)]
 pub(super) struct DockerEngine {
     host: String,
@@ -63,7 +64,7 @@ impl DockerEngine {
         }
     }
 
-    /// A client for the next call. Agrees on a version first when none is agreed.
+    /// Returns a client, negotiating the API version first if necessary.
     pub(super) async fn client(&self) -> Result<EngineClient, DockerFailure> {
         let known = self.client.lock().clone();
         match known {
@@ -72,8 +73,8 @@ impl DockerEngine {
         }
     }
 
-    /// Runs a call to the engine, for at most `deadline`. After a failure that may come from an
-    /// engine that was replaced, the version is agreed on anew.
+    /// Runs a call with a deadline. After a failure that suggests that the engine was replaced, the
+    /// next call negotiates the version again.
     pub(super) async fn within<T>(
         &self,
         deadline: Duration,
@@ -93,25 +94,26 @@ impl DockerEngine {
 
     async fn negotiate(&self) -> Result<EngineClient, DockerFailure> {
         let docker = self.connect()?;
-        let answer = self.within(SHORT, docker.version()).await?;
-        let spoken = answer.api_version.unwrap_or_default();
-        let spoken = ApiVersion::parse(&spoken)
-            .ok_or_else(|| DockerFailure::Unreadable(format!("API version {spoken:?}")))?;
-        if spoken < OLDEST {
-            let reason = format!("the engine speaks API {spoken}; {OLDEST} is needed");
+        let answer = self.within(SHORT_TIMEOUT, docker.version()).await?;
+        let supported = answer.api_version.unwrap_or_default();
+        let supported = ApiVersion::parse(&supported)
+            .ok_or_else(|| DockerFailure::Unreadable(format!("API version {supported:?}")))?;
+        if supported < OLDEST {
+            let reason =
+                format!("Docker API {supported} is too old; {OLDEST} or later is required");
             return Err(DockerFailure::Refused {
                 status: 400,
                 reason,
             });
         }
-        let version = spoken.min(NEWEST);
+        let version = supported.min(NEWEST);
         let docker = docker.with_request_modifier(move |request| pinned(request, version));
         let client = EngineClient { docker, version };
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }
 
-    /// The path of its unix socket.
+    /// Returns the path of the engine's Unix socket.
     pub(super) fn socket(&self) -> Result<&str, DockerFailure> {
         let path = self.host.strip_prefix("unix://").unwrap_or(&self.host);
         if !path.starts_with('/') {
@@ -129,11 +131,11 @@ impl DockerEngine {
 }
 
 pub(super) fn no_answer(deadline: Duration) -> DockerFailure {
-    DockerFailure::Unreachable(format!("no answer within {} s", deadline.as_secs()))
+    DockerFailure::Unreachable(format!("no response within {} s", deadline.as_secs()))
 }
 
-/// The request under the version's path. The client itself sends none, so that the engine would
-/// answer in its newest version, which may not be what the client can read.
+/// Prefixes a request's path with the API version. bollard sends none, so the engine would respond
+/// in its newest version, which bollard might not be able to parse.
 fn pinned(mut request: BollardRequest, version: ApiVersion) -> BollardRequest {
     let mut parts = request.uri().clone().into_parts();
     let path = parts

@@ -1,36 +1,37 @@
-//! What a failed call to the engine means.
+//! Classifies failed calls to the engine.
 //!
-//! The engine has no error codes beyond the HTTP status. Failures that differ only in their text
-//! are classified here.
+//! The engine has no error codes beyond the HTTP status, so some failures can be distinguished only
+//! by their text.
 
 use std::error::Error as StdError;
 
 use bollard::errors::Error;
 use jaco_core::ports::RuntimeError;
 
-/// Why a call gave nothing, in the three kinds that callers tell apart.
+/// The reason why a call to the engine failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DockerFailure {
-    /// No connection, a broken one, or no answer in time.
+    /// The connection failed, was lost or timed out.
     Unreachable(String),
-    /// The engine answered with an error; zero is one inside a stream.
+    /// The engine returned an error. The status is zero for an error inside a stream.
     Refused { status: u16, reason: String },
-    /// The engine answered with something that this client does not know.
+    /// The engine's response could not be parsed.
     Unreadable(String),
 }
 
 impl DockerFailure {
-    /// The thing that the call was about is not there.
+    /// Returns true if the object of the call does not exist.
     pub(super) fn is_not_found(&self) -> bool {
         matches!(self, DockerFailure::Refused { status: 404, .. })
     }
 
-    /// Something else is in the way: a name in use, a removal under way.
+    /// Returns true for a conflict, such as a name in use or a removal in progress.
     pub(super) fn is_conflict(&self) -> bool {
         matches!(self, DockerFailure::Refused { status: 409, .. })
     }
 
-    /// The engine does not speak the API version that was agreed on, as after its replacement.
+    /// Returns true if the engine rejected the negotiated API version, for example after it was
+    /// replaced.
     pub(super) fn is_version_mismatch(&self) -> bool {
         matches!(self, Self::Refused { status: 400, reason } if reason.contains("API version"))
     }
@@ -83,28 +84,28 @@ impl From<DockerFailure> for RuntimeError {
             DockerFailure::Unreachable(reason) => RuntimeError::Unreachable(reason),
             DockerFailure::Refused { reason, .. } => RuntimeError::Refused(reason),
             DockerFailure::Unreadable(reason) => {
-                RuntimeError::Refused(format!("the engine's answer is not understood: {reason}"))
+                RuntimeError::Refused(format!("unexpected response from Docker: {reason}"))
             }
         }
     }
 }
 
-/// Treats "it is not there" as done.
-pub(super) fn gone_is_fine(result: Result<(), DockerFailure>) -> Result<(), DockerFailure> {
+/// Treats a not-found error as success.
+pub(super) fn ignore_not_found(result: Result<(), DockerFailure>) -> Result<(), DockerFailure> {
     match result {
         Err(failure) if failure.is_not_found() => Ok(()),
         other => other,
     }
 }
 
-/// An error with its causes; the client's own text often leaves out the one that matters.
+/// Formats an error with its causes, since bollard's own message often omits the relevant one.
 fn chain(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {
-        let words = next.to_string();
-        if !text.contains(&words) {
-            text = format!("{text}: {words}");
+        let message = next.to_string();
+        if !text.contains(&message) {
+            text = format!("{text}: {message}");
         }
         cause = next.source();
     }

@@ -1,4 +1,4 @@
-//! Commands in running containers, and the processes of containers that were started for a caller.
+//! Runs commands in containers, and attaches callers to the main process of one-off containers.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::task::AbortHandle;
 
 use super::attached::{AttachTarget, DETACH_KEYS};
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::{DockerRuntime, forward, logs};
 
@@ -39,7 +39,7 @@ impl ContainerExec for DockerRuntime {
             Process::Listening(port) => return forward::connect(&container, port, input).await,
             Process::Own => {
                 let connected = self.lifecycle.attached.take(replica).ok_or_else(|| {
-                    let reason = "nobody can attach to its process any more";
+                    let reason = "cannot attach: the process has exited or is already attached";
                     RuntimeError::Refused(reason.to_owned())
                 })?;
                 (AttachTarget::Container(replica.to_string()), connected)
@@ -58,7 +58,7 @@ impl ContainerExec for DockerRuntime {
     }
 }
 
-/// Starts a command in a container that runs.
+/// Starts a command in a running container.
 async fn start(
     engine: &DockerEngine,
     replica: &ReplicaId,
@@ -76,13 +76,13 @@ async fn start(
         ..Default::default()
     };
     let made = docker.create_exec(replica.as_str(), config);
-    let id = engine.within(SHORT, made).await?.id;
+    let id = engine.within(SHORT_TIMEOUT, made).await?.id;
     let options = StartExecOptions {
         tty: request.terminal.is_some(),
         ..Default::default()
     };
     let started = docker.start_exec(&id, Some(options));
-    match engine.within(SHORT, started).await? {
+    match engine.within(SHORT_TIMEOUT, started).await? {
         StartExecResults::Attached { output, input } => {
             let connected = AttachContainerResults { output, input };
             Ok((AttachTarget::Exec(id), connected))
@@ -111,17 +111,17 @@ async fn feed(
             }
         }
     }
-    // The command sees the end of its input; one that has ended needs none.
+    // Close the command's stdin. This fails harmlessly if the command has exited.
     let _ = stdin.shutdown().await;
 }
 
-/// A command that was started.
+/// The output of a running command.
 struct Running {
     engine: Arc<DockerEngine>,
     target: AttachTarget,
-    /// Absent once the exit code was given.
+    /// The output stream, or `None` once it has ended.
     output: Option<ExecFrames>,
-    /// Ends with the output: nobody types into what he cannot see.
+    /// The task that forwards input. It is aborted when the output is dropped.
     feed: AbortHandle,
 }
 

@@ -1,9 +1,9 @@
-//! The files that a replica's container reads on its node: secrets, configs, small trees, and its
+//! The host files that are mounted into a replica's container: secrets, configs, small trees and
 //! `/etc/resolv.conf`.
 //!
-//! Each replica has one folder, readable only by the daemon, on a tmpfs that the caller provides.
-//! The engine mounts files from it as root, so that containers get them although nobody else can
-//! open the folder.
+//! Each replica has a directory, readable only by the daemon, on a tmpfs that the caller provides.
+//! The engine mounts the files as root, so containers can read them even though other users cannot
+//! open the directory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -19,16 +19,16 @@ use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 const PRE_STOP: &str = "pre_stop.json";
 const RESOLV_CONF: &str = "resolv.conf";
 
-/// Where the files of one container are on the host.
+/// The host paths of one container's files.
 #[derive(Debug, Default)]
-pub(super) struct Laid {
+pub(super) struct HostFiles {
     /// File trees by the index of their mount.
     pub(super) trees: BTreeMap<usize, PathBuf>,
-    /// Absent for a container without an address of its own, or with a file of the user's.
+    /// `None` if the container has no address of its own or mounts its own file.
     pub(super) resolv_conf: Option<PathBuf>,
 }
 
-/// Where the files of all replicas are.
+/// The directory that holds the files of all replicas.
 #[derive(Clone, Debug)]
 pub(super) struct FileStore {
     root: PathBuf,
@@ -39,15 +39,17 @@ impl FileStore {
         Self { root }
     }
 
-    /// Writes a container's files and the hooks that its stop needs, in place of what an earlier
-    /// attempt left.
-    pub(super) async fn lay(&self, request: &ContainerRequest) -> Result<Laid, RuntimeError> {
+    /// Writes a container's files and its pre-stop hooks, replacing those of an earlier attempt.
+    pub(super) async fn write_files(
+        &self,
+        request: &ContainerRequest,
+    ) -> Result<HostFiles, RuntimeError> {
         let folder = self.folder(request.name.as_str())?;
         let trees = trees(request);
         let resolv_conf = resolv_conf(request);
         if trees.is_empty() && request.spec.pre_stop.is_empty() && resolv_conf.is_none() {
             remove_folder(&folder).map_err(|error| failed(&folder, &error))?;
-            return Ok(Laid::default());
+            return Ok(HostFiles::default());
         }
         let contents = request.contents.clone();
         let hooks = request.spec.pre_stop.clone();
@@ -55,25 +57,25 @@ impl FileStore {
             remove_folder(&folder).map_err(|error| failed(&folder, &error))?;
             make_folder(&folder, 0o700).map_err(|error| failed(&folder, &error))?;
             write_hooks(&folder, &hooks)?;
-            let mut laid = Laid::default();
+            let mut host_files = HostFiles::default();
             for (index, tree) in trees {
                 let path = folder.join(index.to_string());
-                lay_tree(&path, &tree, &contents)?;
-                laid.trees.insert(index, path);
+                write_tree(&path, &tree, &contents)?;
+                host_files.trees.insert(index, path);
             }
             if let Some(text) = resolv_conf {
                 let path = folder.join(RESOLV_CONF);
                 let written = create(&path, text.as_bytes(), 0o644);
                 written.map_err(|error| failed(&path, &error))?;
-                laid.resolv_conf = Some(path);
+                host_files.resolv_conf = Some(path);
             }
-            Ok(laid)
+            Ok(host_files)
         })
         .await
     }
 
-    /// The hooks to run before the replica's container is stopped. None after a reboot, when
-    /// nothing runs that could be asked.
+    /// Returns the hooks to run before the replica's container is stopped. After a reboot there are
+    /// none, but the container is not running either.
     pub(super) async fn pre_stop(&self, replica: &str) -> Vec<Hook> {
         let Ok(folder) = self.folder(replica) else {
             return Vec::new();
@@ -84,7 +86,7 @@ impl FileStore {
             .unwrap_or_default()
     }
 
-    /// Removes everything of a replica.
+    /// Removes all files of a replica.
     pub(super) async fn remove(&self, replica: &str) -> Result<(), RuntimeError> {
         let folder = self.folder(replica)?;
         blocking(move || remove_folder(&folder).map_err(|error| failed(&folder, &error))).await
@@ -95,7 +97,7 @@ impl FileStore {
         match (components.next(), components.next()) {
             (Some(Component::Normal(name)), None) => Ok(self.root.join(name)),
             _ => Err(RuntimeError::Refused(format!(
-                "{replica:?} is no container name"
+                "{replica:?} is not a valid container name"
             ))),
         }
     }
@@ -111,7 +113,7 @@ fn trees(request: &ContainerRequest) -> Vec<(usize, FileTree)> {
         .collect()
 }
 
-/// The text of the container's own `/etc/resolv.conf`.
+/// Returns the text of the container's `/etc/resolv.conf`, if JACO provides it.
 fn resolv_conf(request: &ContainerRequest) -> Option<String> {
     let has_address =
         matches!(&request.network, ContainerNetwork::Endpoints(all) if !all.is_empty());
@@ -121,7 +123,7 @@ fn resolv_conf(request: &ContainerRequest) -> Option<String> {
     is_ours.then(|| resolv_conf::text(&request.spec, &crate::system::resolv_conf()))
 }
 
-fn lay_tree(
+fn write_tree(
     path: &Path,
     tree: &FileTree,
     contents: &BTreeMap<String, Content>,
@@ -133,7 +135,7 @@ fn lay_tree(
     }
     make_folder(path, 0o755).map_err(|error| failed(path, &error))?;
     for file in &tree.files {
-        let (place, bytes) = (below(path, &file.path)?, bytes(contents, file)?);
+        let (place, bytes) = (join_inside(path, &file.path)?, bytes(contents, file)?);
         make_parents(path, &place)
             .and_then(|()| write(&place, bytes, file))
             .map_err(|error| failed(&place, &error))?;
@@ -141,7 +143,7 @@ fn lay_tree(
     Ok(())
 }
 
-/// What a file holds.
+/// Returns the contents of a file entry.
 pub(super) fn bytes<'a>(
     contents: &'a BTreeMap<String, Content>,
     file: &FileEntry,
@@ -150,13 +152,14 @@ pub(super) fn bytes<'a>(
     content.ok_or_else(|| RuntimeError::Refused(format!("no content for file {:?}", file.path)))
 }
 
-/// A path under `root`; one that would leave it is refused, whoever let it through before.
-pub(super) fn below(root: &Path, relative: &str) -> Result<PathBuf, RuntimeError> {
+/// Joins `relative` to `root`. Rejects paths that escape it, even though they were validated
+/// earlier.
+pub(super) fn join_inside(root: &Path, relative: &str) -> Result<PathBuf, RuntimeError> {
     let inside = Path::new(relative)
         .components()
         .all(|part| matches!(part, Component::Normal(_)));
     if relative.is_empty() || !inside {
-        let reason = format!("file path {relative:?} leaves its folder");
+        let reason = format!("file path {relative:?} escapes its directory");
         return Err(RuntimeError::Refused(reason));
     }
     Ok(root.join(relative))
@@ -174,7 +177,7 @@ fn make_parents(root: &Path, place: &Path) -> io::Result<()> {
         .try_for_each(|folder| make_folder(folder, 0o755))
 }
 
-/// A folder with exactly these permissions, whatever the process's umask.
+/// Creates a directory with exactly these permissions, regardless of the umask.
 fn make_folder(path: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     fs::set_permissions(path, Permissions::from_mode(mode))
@@ -194,10 +197,10 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<File> {
 
 fn write(path: &Path, bytes: &[u8], entry: &FileEntry) -> io::Result<()> {
     let file = create(path, bytes, entry.mode & 0o7777)?;
-    let given = fchown(&file, Some(entry.uid), Some(entry.gid));
-    match given {
-        // A daemon without the capability cannot give files away. A file that all may read is
-        // of as much use with another owner; any other would be locked for its reader.
+    let chowned = fchown(&file, Some(entry.uid), Some(entry.gid));
+    match chowned {
+        // Without `CAP_CHOWN`, the daemon cannot change the owner. That is harmless for a
+        // world-readable file, but would make any other file unreadable in the container.
         Err(error) if error.kind() == ErrorKind::PermissionDenied && entry.mode & 0o004 != 0 => {
             Ok(())
         }
@@ -231,6 +234,8 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, RuntimeError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(outcome) => outcome,
-        Err(error) => Err(RuntimeError::Refused(format!("writing files: {error}"))),
+        Err(error) => Err(RuntimeError::Refused(format!(
+            "cannot write files: {error}"
+        ))),
     }
 }

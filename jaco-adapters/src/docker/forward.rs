@@ -1,4 +1,4 @@
-//! Connections to the ports of containers (spec 09, `forward`).
+//! Connects to container ports for `jaco forward`.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -12,24 +12,25 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::task::AbortHandle;
 
-/// How long a container on this host may take to answer.
+/// Timeout for connecting to a local container.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes that are read at once.
-const PIECE_BYTES: usize = 32 << 10;
+/// Maximum number of bytes per read from the container.
+const CHUNK_BYTES: usize = 32 << 10;
 
-/// Connects to a port of a container that runs on this host.
+/// Connects to a port of a container on this host.
 pub(super) async fn connect(
     container: &ContainerInspectResponse,
     port: u16,
     input: Box<dyn ExecInputs>,
 ) -> Result<Box<dyn ExecOutputs>, RuntimeError> {
     let refuse = |reason: String| RuntimeError::Refused(format!("port {port}: {reason}"));
-    let address = address(container).ok_or_else(|| refuse("it has no network".to_owned()))?;
+    let address =
+        address(container).ok_or_else(|| refuse("the container has no network".to_owned()))?;
     let dialled = tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect((address, port))).await;
     let stream = match dialled {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(refuse(error.to_string())),
-        Err(_) => return Err(refuse("nothing answers".to_owned())),
+        Err(_) => return Err(refuse("connection timed out".to_owned())),
     };
     let (output, stdin) = stream.into_split();
     Ok(Box::new(ForwardedConnection {
@@ -38,7 +39,7 @@ pub(super) async fn connect(
     }))
 }
 
-/// Any of its addresses does: the host reaches all of them.
+/// Returns one of the container's addresses. The host can reach all of them.
 fn address(container: &ContainerInspectResponse) -> Option<IpAddr> {
     let networks = container.network_settings.as_ref()?.networks.as_ref()?;
     if networks.contains_key("host") {
@@ -60,7 +61,7 @@ async fn feed(mut input: Box<dyn ExecInputs>, mut stdin: OwnedWriteHalf) {
 }
 
 struct ForwardedConnection {
-    /// Absent once the end was told.
+    /// The socket's read half, or `None` once it has ended.
     output: Option<OwnedReadHalf>,
     feed: AbortHandle,
 }
@@ -74,12 +75,12 @@ impl Drop for ForwardedConnection {
 #[async_trait]
 impl ExecOutputs for ForwardedConnection {
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>> {
-        let mut piece = vec![0; PIECE_BYTES];
-        let read = self.output.as_mut()?.read(&mut piece).await;
+        let mut chunk = vec![0; CHUNK_BYTES];
+        let read = self.output.as_mut()?.read(&mut chunk).await;
         Some(match read {
             Ok(count @ 1..) => {
-                piece.truncate(count);
-                Ok(ExecOutput::Stdout(piece))
+                chunk.truncate(count);
+                Ok(ExecOutput::Stdout(chunk))
             }
             Ok(_) => {
                 self.output = None;

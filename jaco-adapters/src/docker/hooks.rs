@@ -1,4 +1,4 @@
-//! Commands run in a container after its start and before its stop.
+//! Runs the `post_start` and `pre_stop` hooks of a container.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use jaco_core::manifest::spec::Hook;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::environment;
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 
-/// How much of a hook's output an error quotes.
+/// Maximum length of the hook output quoted in an error.
 const MAX_QUOTED_CHARS: usize = 400;
 
-/// Runs one hook to its end; a status other than zero is an error with what the hook wrote.
+/// Runs a hook to completion. A non-zero exit status is an error that quotes the hook's output.
 pub(super) async fn run(
     engine: &DockerEngine,
     container: &str,
@@ -26,7 +26,7 @@ pub(super) async fn run(
 ) -> Result<(), RuntimeError> {
     let docker = engine.client().await?.docker;
     let exec = engine
-        .within(SHORT, docker.create_exec(container, config(hook)))
+        .within(SHORT_TIMEOUT, docker.create_exec(container, config(hook)))
         .await?;
     let options = StartExecOptions::default();
     let output = tokio::time::timeout(deadline, async {
@@ -38,14 +38,16 @@ pub(super) async fn run(
     .await
     .map_err(|_| {
         let seconds = deadline.as_secs();
-        RuntimeError::Refused(format!("{} did not end within {seconds} s", name(hook)))
+        RuntimeError::Refused(format!("{} did not finish within {seconds} s", name(hook)))
     })?
     .map_err(DockerFailure::from)?;
-    let ended = engine.within(SHORT, docker.inspect_exec(&exec.id)).await?;
+    let ended = engine
+        .within(SHORT_TIMEOUT, docker.inspect_exec(&exec.id))
+        .await?;
     match ended.exit_code {
         None | Some(0) => Ok(()),
         Some(status) => Err(RuntimeError::Refused(format!(
-            "{} ended with status {status}: {}",
+            "{} exited with status {status}: {}",
             name(hook),
             output.trim()
         ))),
@@ -65,7 +67,7 @@ fn config(hook: &Hook) -> ExecConfig {
     }
 }
 
-/// Reads to the end and keeps the last part.
+/// Reads the output to the end and returns its last part.
 async fn tail(
     mut output: impl futures::Stream<Item = Result<LogOutput, Error>> + Unpin,
 ) -> Result<String, Error> {

@@ -1,4 +1,4 @@
-//! The sequences that start and remove one container.
+//! Starts and removes containers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,17 +19,17 @@ use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 
 use super::attached::{AttachTarget, Attached};
 use super::convert::{create_body, endpoint};
-use super::engine::{DockerEngine, LONG, SHORT};
-use super::error::{DockerFailure, gone_is_fine};
+use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
+use super::error::{DockerFailure, ignore_not_found};
 use super::files::FileStore;
 use super::mounts::mounts;
 use super::observe::Labels;
 use super::{copies, hooks, volumes};
 
-/// How long a hook after the start may take.
+/// Timeout of a `post_start` hook.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// One engine and the place for its containers' files.
+/// The engine and the host resources needed to start and remove its containers.
 #[derive(Debug)]
 pub(super) struct Lifecycle {
     pub(super) engine: Arc<DockerEngine>,
@@ -38,16 +38,16 @@ pub(super) struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// Makes and starts a container; returns its id. One that this very request has already
-    /// started is left alone.
+    /// Creates and starts a container, and returns its ID. Does nothing if the same request has
+    /// already started one.
     pub(super) async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
-        if let Some(running) = self.clear_the_way(request).await? {
+        if let Some(running) = self.resolve_name_conflict(request).await? {
             return Ok(running);
         }
         for volume in request.volumes.values() {
             volumes::ensure(&self.engine, volume, request.granted).await?;
         }
-        let id = match self.lay_and_create(request).await {
+        let id = match self.create_with_files(request).await {
             Err(failure) => {
                 self.files.remove(request.name.as_str()).await?;
                 return Err(failure);
@@ -61,7 +61,7 @@ impl Lifecycle {
         }
         let docker = self.engine.client().await?.docker;
         let started = docker.start_container(&id, None::<StartContainerOptions>);
-        self.engine.within(LONG, started).await?;
+        self.engine.within(LONG_TIMEOUT, started).await?;
         if let Some(size) = request.terminal {
             AttachTarget::Container(id.clone())
                 .resize(&self.engine, size)
@@ -71,8 +71,8 @@ impl Lifecycle {
         Ok(id)
     }
 
-    /// Stops a container with its own signal and grace period and removes it, with its files and
-    /// the volumes that are of no use without it.
+    /// Stops a container with its configured signal and grace period, then removes it with its
+    /// files and anonymous volumes.
     pub(super) async fn remove(&self, id: &str) -> Result<(), RuntimeError> {
         let Some(container) = self.inspect(id).await? else {
             return Ok(());
@@ -80,17 +80,17 @@ impl Lifecycle {
         let config = container.config.unwrap_or_default();
         let labels = config.labels.unwrap_or_default();
         if !labels.contains_key(CLUSTER_LABEL) {
-            let reason = format!("container {id} is not the cluster's");
+            let reason = format!("container {id} does not belong to this cluster");
             return Err(RuntimeError::Refused(reason));
         }
         let replica = labels.get(REPLICA_LABEL).map_or("", String::as_str);
-        let ending = StopTiming::of(config.stop_timeout);
+        let timing = StopTiming::of(config.stop_timeout);
         if container
             .state
             .is_some_and(|state| state.running == Some(true))
         {
-            self.before_stop(id, replica, ending.grace).await;
-            self.stop(id, ending).await?;
+            self.before_stop(id, replica, timing.grace).await;
+            self.stop(id, timing).await?;
         }
         self.delete(id, &labels).await?;
         if !replica.is_empty() {
@@ -100,26 +100,28 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Handles an existing container with the same name: returns it if it is the requested one and
-    /// runs, removes it if it is left from an earlier attempt, and otherwise fails before any files
-    /// are touched.
-    async fn clear_the_way(
+    /// Handles an existing container with the same name, before any files are touched. Returns its
+    /// ID if it is the requested container and is running, removes it if it is a stopped container
+    /// of the same replica, and fails otherwise.
+    async fn resolve_name_conflict(
         &self,
         request: &ContainerRequest,
     ) -> Result<Option<String>, RuntimeError> {
-        let Some(there) = self.inspect(request.name.as_str()).await? else {
+        let Some(existing) = self.inspect(request.name.as_str()).await? else {
             return Ok(None);
         };
-        let labels = there.config.and_then(|config| config.labels);
+        let labels = existing.config.and_then(|config| config.labels);
         let labels = labels.unwrap_or_default();
         let same = |keys: &[&str]| keys.iter().all(|key| matches(request, &labels, key));
         let ours = same(&[CLUSTER_LABEL, REPLICA_LABEL]);
-        let runs = there.state.is_some_and(|state| state.running == Some(true));
-        let id = there.id.unwrap_or_default();
-        if ours && runs && same(&[SPEC_HASH_LABEL, GENERATION_LABEL]) {
+        let is_running = existing
+            .state
+            .is_some_and(|state| state.running == Some(true));
+        let id = existing.id.unwrap_or_default();
+        if ours && is_running && same(&[SPEC_HASH_LABEL, GENERATION_LABEL]) {
             return Ok(Some(id));
         }
-        if ours && !runs {
+        if ours && !is_running {
             self.delete(&id, &labels).await?;
             return Ok(None);
         }
@@ -129,10 +131,10 @@ impl Lifecycle {
         )))
     }
 
-    async fn lay_and_create(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
+    async fn create_with_files(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
         let client = self.engine.client().await?;
-        let laid = self.files.lay(request).await?;
-        let body = create_body(request, mounts(request, &laid, client.version)?)?;
+        let host_files = self.files.write_files(request).await?;
+        let body = create_body(request, mounts(request, &host_files, client.version)?)?;
         let options = CreateContainerOptionsBuilder::new().name(request.name.as_str());
         let options = match &request.spec.platform {
             Some(platform) => options.platform(platform),
@@ -144,81 +146,81 @@ impl Lifecycle {
                 .docker
                 .create_container(Some(options.clone()), body.clone())
         };
-        let outcome = match self.engine.within(LONG, create()).await {
+        let outcome = match self.engine.within(LONG_TIMEOUT, create()).await {
             Err(failure) if failure.is_conflict() => {
-                if let Some(running) = self.clear_the_way(request).await? {
+                if let Some(running) = self.resolve_name_conflict(request).await? {
                     return Ok(running);
                 }
-                self.engine.within(LONG, create()).await
+                self.engine.within(LONG_TIMEOUT, create()).await
             }
             outcome => outcome,
         };
         Ok(outcome?.id)
     }
 
-    /// Attaches the endpoints after the first, in order.
+    /// Connects the remaining endpoints after the first, in order.
     async fn connect(&self, request: &ContainerRequest, id: &str) -> Result<(), RuntimeError> {
         let ContainerNetwork::Endpoints(endpoints) = &request.network else {
             return Ok(());
         };
         let docker = self.engine.client().await?.docker;
-        for further in endpoints.iter().skip(1) {
+        for additional in endpoints.iter().skip(1) {
             let config = NetworkConnectRequest {
                 container: id.to_owned(),
-                endpoint_config: Some(endpoint(further, &request.spec)),
+                endpoint_config: Some(endpoint(additional, &request.spec)),
             };
-            let connected = docker.connect_network(&further.network, config);
-            self.engine.within(SHORT, connected).await?;
+            let connected = docker.connect_network(&additional.network, config);
+            self.engine.within(SHORT_TIMEOUT, connected).await?;
         }
         Ok(())
     }
 
-    /// A container whose hook failed is killed, so that it ends as a failure and is not taken
-    /// for a running one.
+    /// Runs the `post_start` hooks. If one fails, kills the container so that it is reported as
+    /// failed instead of running.
     async fn after_start(&self, id: &str, post_start: &[Hook]) -> Result<(), RuntimeError> {
         for hook in post_start {
             if let Err(error) = hooks::run(&self.engine, id, hook, POST_START_TIMEOUT).await {
                 let docker = self.engine.client().await?.docker;
                 let killed = docker.kill_container(id, None::<KillContainerOptions>);
-                drop(self.engine.within(SHORT, killed).await);
+                drop(self.engine.within(SHORT_TIMEOUT, killed).await);
                 return Err(error);
             }
         }
         Ok(())
     }
 
-    /// A hook that fails does not keep its container alive.
+    /// Runs the `pre_stop` hooks. A failed hook does not prevent the stop.
     async fn before_stop(&self, id: &str, replica: &str, grace: Duration) {
         for hook in self.files.pre_stop(replica).await {
             if let Err(error) = hooks::run(&self.engine, id, &hook, grace).await {
-                tracing::warn!(replica, %error, "pre_stop");
+                tracing::warn!(replica, %error, "pre_stop hook failed");
             }
         }
     }
 
-    /// A stop that the engine refuses or never ends does not keep its container: the forced
-    /// removal comes next. After a broken connection the container may still have its grace, so
-    /// that is an error, and the stop is asked for again.
-    async fn stop(&self, id: &str, ending: StopTiming) -> Result<(), RuntimeError> {
+    /// Stops a container. A rejected or timed-out stop is not an error, since the forced removal
+    /// follows. A lost connection is an error, so that the stop is retried and the container keeps
+    /// its grace period.
+    async fn stop(&self, id: &str, timing: StopTiming) -> Result<(), RuntimeError> {
         let docker = self.engine.client().await?.docker;
         let stopped = docker.stop_container(id, None::<StopContainerOptions>);
-        let stopped = self.engine.within(ending.limit + LONG, stopped);
-        match tokio::time::timeout(ending.limit, stopped).await {
+        let stopped = self.engine.within(timing.limit + LONG_TIMEOUT, stopped);
+        match tokio::time::timeout(timing.limit, stopped).await {
             Ok(Err(failure @ DockerFailure::Unreachable(_))) => Err(failure.into()),
             Ok(Err(failure)) if !failure.is_not_found() => {
-                tracing::warn!(container = id, ?failure, "stop");
+                tracing::warn!(container = id, ?failure, "failed to stop container");
                 Ok(())
             }
             Ok(_) => Ok(()),
             Err(_) => {
-                tracing::warn!(container = id, "the engine did not stop it in time");
+                tracing::warn!(container = id, "Docker did not stop the container in time");
                 Ok(())
             }
         }
     }
 
-    /// Data is in volumes with names of ours, which stay; what the engine named goes. Containers
-    /// of earlier versions have their data in such volumes.
+    /// Deletes a container and its anonymous volumes; data lives in volumes that JACO names.
+    /// Containers from earlier versions keep data in anonymous volumes, so theirs are preserved.
     async fn delete(&self, id: &str, labels: &Labels) -> Result<(), RuntimeError> {
         let docker = self.engine.client().await?.docker;
         let options = RemoveContainerOptionsBuilder::new()
@@ -226,7 +228,7 @@ impl Lifecycle {
             .force(true)
             .build();
         let removed = docker.remove_container(id, Some(options));
-        match gone_is_fine(self.engine.within(LONG, removed).await) {
+        match ignore_not_found(self.engine.within(LONG_TIMEOUT, removed).await) {
             Err(failure) if failure.is_removal_in_progress() => Ok(()),
             outcome => Ok(outcome?),
         }
@@ -235,7 +237,7 @@ impl Lifecycle {
     async fn inspect(&self, id: &str) -> Result<Option<ContainerInspectResponse>, DockerFailure> {
         let docker = self.engine.client().await?.docker;
         let inspection = docker.inspect_container(id, None::<InspectContainerOptions>);
-        match self.engine.within(SHORT, inspection).await {
+        match self.engine.within(SHORT_TIMEOUT, inspection).await {
             Ok(container) => Ok(Some(container)),
             Err(failure) if failure.is_not_found() => Ok(None),
             Err(failure) => Err(failure),

@@ -1,8 +1,8 @@
-//! Container logs as whole lines.
+//! Reassembles container logs into complete lines.
 //!
-//! The engine sends messages of at most 16 KiB, each with its time in front; a longer line
-//! comes as several messages, of which only the last has a line end. With a TTY there is one
-//! stream without frames, so that the times within a long line are found by their place.
+//! The engine sends messages of at most 16 KiB, each prefixed with a timestamp. A longer line
+//! arrives as several messages, and only the last ends with a newline. With a TTY, the stream has
+//! no frames, so timestamps inside a long line are found by their offset.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -19,14 +19,14 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::time::Timestamp;
 
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 
-/// The longest message of the engine.
+/// Maximum size of a log message from the engine, in bytes.
 const MAX_MESSAGE_BYTES: usize = 16 * 1024;
-/// `2006-01-02T15:04:05.000000000Z`, and a space.
+/// Length of a timestamp such as `2006-01-02T15:04:05.000000000Z`, plus a space.
 const TIMESTAMP_LENGTH: usize = 31;
-/// Where an endless line is cut, so that it does not fill the memory.
+/// Maximum line length in bytes. Longer lines are split to bound memory use.
 const MAX_LINE_BYTES: usize = 1024 * 1024;
 
 type LogFrames = Pin<Box<dyn Stream<Item = Result<LogOutput, Error>> + Send>>;
@@ -37,7 +37,7 @@ pub(super) struct DockerLog {
     lines: LineSplitter,
 }
 
-/// The container of a replica; refuses any other.
+/// Inspects a replica's container. Fails for any container that is not that replica.
 pub(super) async fn inspect_replica(
     engine: &DockerEngine,
     replica: &ReplicaId,
@@ -45,7 +45,7 @@ pub(super) async fn inspect_replica(
     let docker = engine.client().await?.docker;
     let name = replica.as_str();
     let inspection = docker.inspect_container(name, None::<InspectContainerOptions>);
-    let container = engine.within(SHORT, inspection).await?;
+    let container = engine.within(SHORT_TIMEOUT, inspection).await?;
     let config = container.config.as_ref();
     let labels = config.and_then(|config| config.labels.as_ref());
     if labels.is_none_or(|labels| labels.get(REPLICA_LABEL).map(String::as_str) != Some(name)) {
@@ -75,7 +75,7 @@ fn engine_options(options: &LogOptions) -> LogsOptions {
     let tail = options
         .tail
         .map_or_else(|| "all".to_owned(), |lines| lines.to_string());
-    // Whole seconds are all that the client can say; `Lines` drops the rest.
+    // bollard accepts only whole seconds; `LineSplitter` filters out the remaining earlier lines.
     let since = options.since.map_or(0, |since| since.0 / 1000);
     LogsOptionsBuilder::new()
         .stdout(true)
@@ -113,7 +113,7 @@ impl LogLines for DockerLog {
     }
 }
 
-/// Messages made into lines.
+/// Assembles log messages into lines.
 #[derive(Debug, Default)]
 struct LineSplitter {
     since: Option<Timestamp>,
@@ -122,7 +122,7 @@ struct LineSplitter {
     ready: VecDeque<LogLine>,
 }
 
-/// The beginning of a line whose end has not come yet.
+/// A line whose end has not been received yet.
 #[derive(Debug, Default)]
 struct Partial {
     at: Option<Timestamp>,
@@ -137,14 +137,14 @@ impl LineSplitter {
         }
     }
 
-    /// One framed message: a line or a part of one.
+    /// Adds a framed message, which contains a line or part of one.
     fn message(&mut self, message: &[u8], stderr: bool) {
         for part in message.split_inclusive(|byte| *byte == b'\n') {
             self.part(part, stderr);
         }
     }
 
-    /// Output of a TTY: a line with all its parts, each with its time in front.
+    /// Adds a line of TTY output, in which each 16 KiB part has its own timestamp.
     fn console(&mut self, mut line: &[u8]) {
         while line.len() > TIMESTAMP_LENGTH + MAX_MESSAGE_BYTES
             && stamp(&line[TIMESTAMP_LENGTH + MAX_MESSAGE_BYTES..]).is_some()
@@ -197,7 +197,7 @@ impl LineSplitter {
     }
 }
 
-/// The time in front of a message, and the message.
+/// Splits a message into its timestamp and its text.
 fn stamp(message: &[u8]) -> Option<(Timestamp, &[u8])> {
     let space = message
         .iter()
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_line_are_joined_per_stream_under_the_first_time() {
+    fn line_parts_are_joined_per_stream_with_first_timestamp() {
         let mut lines = LineSplitter::default();
         lines.message(format!("{AT} one ").as_bytes(), false);
         lines.message(format!("{AT} error\n").as_bytes(), true);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_of_a_tty_loses_its_inner_times_and_its_carriage_return() {
+    fn long_tty_line_drops_inner_timestamps_and_cr() {
         let long = "x".repeat(MAX_MESSAGE_BYTES);
         let mut lines = LineSplitter::default();
         lines.console(format!("{AT} {long}{LATER} rest\r\n").as_bytes());
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_before_the_asked_moment_are_dropped() {
+    fn lines_before_since_are_dropped() {
         let mut lines = LineSplitter::since(Timestamp::parse(LATER));
         lines.message(format!("{AT} old\n").as_bytes(), false);
         lines.message(format!("{LATER} new\n").as_bytes(), false);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_are_replaced_and_endless_lines_cut() {
+    fn invalid_utf8_is_replaced_and_long_lines_are_split() {
         let mut lines = LineSplitter::default();
         lines.message(&[AT.as_bytes(), b" a\xffb\n"].concat(), false);
         assert_eq!(texts(&lines), [(false, "a\u{fffd}b")]);

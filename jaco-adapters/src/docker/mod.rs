@@ -1,8 +1,9 @@
-//! Docker Engine behind the ports for containers, logs and bridges (spec 06, 07).
+//! The Docker Engine adapter for containers, logs, volumes and bridges. See
+//! `docs/concepts/containers.md`.
 //!
-//! Nothing is decided here: requests are converted and sent in the order that the engine needs, and
-//! its answers are converted back. The engine need not be running when the adapter is created; a
-//! call to an engine that hangs fails at its deadline.
+//! This module makes no decisions: it converts requests, sends them in the order that the engine
+//! requires and converts the responses. The engine need not be running when the adapter is created.
+//! Every call has a deadline, so a hung engine causes an error.
 
 mod archives;
 mod attached;
@@ -49,16 +50,16 @@ use engine::DockerEngine;
 use files::FileStore;
 use lifecycle::Lifecycle;
 
-/// One Docker Engine, API 1.41 or later.
+/// A client for one Docker Engine, with API 1.41 or later.
 #[derive(Debug)]
 pub struct DockerRuntime {
     lifecycle: Lifecycle,
 }
 
 impl DockerRuntime {
-    /// The engine at `docker_host` (`unix:///…`); nothing is sent before the first call.
-    /// Secrets and configs of containers are laid out below `files_dir`, which should be on a
-    /// tmpfs that the engine sees under the same path.
+    /// Creates a client for the engine at `docker_host` (`unix:///…`), without connecting yet.
+    /// Secrets and configs of containers are written under `files_dir`, which should be on a tmpfs
+    /// that the engine sees at the same path.
     pub fn connect(docker_host: &str, files_dir: PathBuf) -> Self {
         Self {
             lifecycle: Lifecycle {

@@ -1,7 +1,7 @@
-//! Mounts, in the engine's three ways of writing them.
+//! Converts mounts into the engine's three mount formats.
 //!
-//! `Mounts` is the strict form; `Binds` is the only one that makes a missing host path and
-//! relabels for SELinux on every API version; `Tmpfs` the only one that takes free options.
+//! `Mounts` is the strict format. Only `Binds` creates a missing host path and relabels for SELinux
+//! on every API version, and only `Tmpfs` accepts arbitrary options.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -16,12 +16,13 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
 
 use super::engine::ApiVersion;
-use super::files::Laid;
+use super::files::HostFiles;
 
-/// From here on the engine can mount a folder inside a volume; before, it ignores the wish.
+/// First API version that can mount a subdirectory of a volume. Older versions silently ignore the
+/// option.
 const VOLUME_SUBPATH: ApiVersion = ApiVersion(1, 45);
 
-/// The mounts of one container, sorted by how the engine is told.
+/// The mounts of one container, grouped by API format.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Mounts {
     pub(super) strict: Vec<EngineMount>,
@@ -29,14 +30,14 @@ pub(super) struct Mounts {
     pub(super) tmpfs: HashMap<String, String>,
 }
 
-/// Converts all mounts.
+/// Converts all mounts of a container request.
 pub(super) fn mounts(
     request: &ContainerRequest,
-    laid: &Laid,
+    host_files: &HostFiles,
     version: ApiVersion,
 ) -> Result<Mounts, RuntimeError> {
     let mut all = Mounts::default();
-    if let Some(file) = &laid.resolv_conf {
+    if let Some(file) = &host_files.resolv_conf {
         let access = if request.spec.read_only { "ro" } else { "rw" };
         let file = file.display();
         all.binds
@@ -51,8 +52,8 @@ pub(super) fn mounts(
             } => {
                 if subpath.is_some() && version < VOLUME_SUBPATH {
                     let reason = format!(
-                        "mount {}: volume subpath needs engine API {VOLUME_SUBPATH}, this one \
-                         speaks {version}",
+                        "mount {}: volume subpath requires Docker API {VOLUME_SUBPATH}, but this \
+                         engine has {version}",
                         mount.target
                     );
                     return Err(RuntimeError::Refused(reason));
@@ -71,8 +72,8 @@ pub(super) fn mounts(
                 let options = tmpfs(mount, *size_bytes, *mode, options.as_deref());
                 all.tmpfs.insert(mount.target.clone(), options);
             }
-            // The container has its own copy (`copies`). That of a directory is in a volume
-            // that goes with it, and hides what the image has there.
+            // The container gets its own copy (see `copies`). A directory is copied into an
+            // anonymous volume, which hides the image's files at that path.
             MountSource::Files(tree) if !mount.read_only => {
                 if !tree.is_file() {
                     all.strict.push(EngineMount {
@@ -85,7 +86,10 @@ pub(super) fn mounts(
                 }
             }
             MountSource::Files(_) => {
-                let tree = laid.trees.get(&index).ok_or_else(|| no_tree(mount))?;
+                let tree = host_files
+                    .trees
+                    .get(&index)
+                    .ok_or_else(|| missing_files(mount))?;
                 all.binds.push(files(mount, tree));
             }
         }
@@ -122,7 +126,7 @@ fn strict(mount: &Mount, kind: MountType, source: Option<String>) -> EngineMount
 }
 
 fn bind(all: &mut Mounts, mount: &Mount, source: &BindSource) -> Result<(), RuntimeError> {
-    // The short form would make the path; the strict one cannot relabel.
+    // The short format always creates a missing path, and the strict format cannot relabel.
     let must_exist = !source.create_host_path;
     let short = !source.path.contains(':') && (!must_exist || source.selinux.is_some());
     if short && must_exist && matches!(Path::new(&source.path).try_exists(), Ok(false)) {
@@ -179,11 +183,12 @@ fn tmpfs(
     parts.join(",")
 }
 
-/// Always read-only; relabelled to shared, without which a host with SELinux hides the files.
+/// Formats a read-only bind of a file tree. It gets the shared SELinux label, without which the
+/// container could not read it.
 fn files(mount: &Mount, tree: &Path) -> String {
     format!("{}:{}:ro,z", tree.display(), mount.target)
 }
 
-fn no_tree(mount: &Mount) -> RuntimeError {
+fn missing_files(mount: &Mount) -> RuntimeError {
     RuntimeError::Refused(format!("the files of mount {} are missing", mount.target))
 }

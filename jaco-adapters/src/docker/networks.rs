@@ -1,4 +1,4 @@
-//! Engine networks with fixed subnets.
+//! Creates and removes Docker networks with fixed subnets.
 
 use std::collections::HashMap;
 
@@ -11,20 +11,20 @@ use jaco_core::node::mesh;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::map;
-use super::engine::{DockerEngine, SHORT};
-use super::error::{DockerFailure, gone_is_fine};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
+use super::error::{DockerFailure, ignore_not_found};
 
-/// The bridge driver's option that names the Linux bridge.
+/// Bridge driver option that sets the name of the Linux bridge.
 const INTERFACE: &str = "com.docker.network.bridge.name";
-/// Off: the engine would hide who sends to other nodes. What leaves for the outside world is
-/// masqueraded by the firewall.
+/// Bridge driver option that is turned off, because masquerading would hide the source of traffic
+/// to other nodes. JACO's firewall masquerades outbound traffic instead.
 const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 const MTU: &str = "com.docker.network.driver.mtu";
-/// The option that lets packets from other hosts reach containers. With the iptables backend, rules
-/// before the engine's own do that.
+/// Bridge driver option that lets packets from other hosts reach containers. With the iptables
+/// backend, rules inserted before the engine's own do that instead.
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 
-/// Every network with the cluster's label.
+/// Lists all networks with the cluster's label.
 pub(super) async fn observe(
     engine: &DockerEngine,
     cluster: &ClusterId,
@@ -39,7 +39,7 @@ pub(super) async fn observe(
     Ok(seen)
 }
 
-/// Makes a network unless it is there as asked.
+/// Creates a network if it is missing. Fails if it exists with different settings.
 pub(super) async fn ensure(engine: &DockerEngine, bridge: &Bridge) -> Result<(), RuntimeError> {
     if let Some(network) = find(engine, &bridge.engine_name).await? {
         return check(bridge, network);
@@ -51,42 +51,44 @@ pub(super) async fn ensure(engine: &DockerEngine, bridge: &Bridge) -> Result<(),
         options.insert(GATEWAY_MODE.to_owned(), "nat-unprotected".to_owned());
     }
     let created = docker.create_network(wanted);
-    let Err(refusal) = engine.within(SHORT, created).await else {
+    let Err(refusal) = engine.within(SHORT_TIMEOUT, created).await else {
         return Ok(());
     };
-    // Another call may have been quicker.
+    // A concurrent call may have created it first.
     match find(engine, &bridge.engine_name).await? {
         Some(network) => check(bridge, network),
         None => Err(refusal.into()),
     }
 }
 
-/// Removes a network that is empty or gone.
+/// Removes a network. Succeeds if it does not exist, and fails if containers are attached.
 pub(super) async fn remove(engine: &DockerEngine, engine_name: &str) -> Result<(), RuntimeError> {
     let Some(network) = find(engine, engine_name).await? else {
         return Ok(());
     };
     if !is_ours(&network) {
-        let reason = format!("network {engine_name} is not the cluster's");
+        let reason = format!("network {engine_name} does not belong to this cluster");
         return Err(RuntimeError::Refused(reason));
     }
     let docker = engine.client().await?.docker;
     let id = network.id.unwrap_or_default();
-    let removal = engine.within(SHORT, docker.remove_network(&id)).await;
-    Ok(gone_is_fine(removal)?)
+    let removal = engine
+        .within(SHORT_TIMEOUT, docker.remove_network(&id))
+        .await;
+    Ok(ignore_not_found(removal)?)
 }
 
-/// True if the engine uses its nftables firewall backend instead of iptables.
+/// Returns true if the engine uses its nftables firewall backend instead of iptables.
 pub(super) async fn is_on_nftables(engine: &DockerEngine) -> Result<bool, DockerFailure> {
     let docker = engine.client().await?.docker;
-    let info = engine.within(SHORT, docker.info()).await?;
+    let info = engine.within(SHORT_TIMEOUT, docker.info()).await?;
     let driver = info.firewall_backend.and_then(|it| it.driver);
     Ok(driver.is_some_and(|driver| driver.starts_with("nftables")))
 }
 
 async fn find(engine: &DockerEngine, engine_name: &str) -> Result<Option<Network>, DockerFailure> {
     let found = list(engine, "name", engine_name.to_owned()).await?;
-    // The engine's filter takes parts of names too.
+    // The engine's filter also matches substrings.
     Ok(found
         .into_iter()
         .find(|network| network.name.as_deref() == Some(engine_name)))
@@ -102,7 +104,7 @@ async fn list(
         .filters(&HashMap::from([(key, vec![value])]))
         .build();
     engine
-        .within(SHORT, docker.list_networks(Some(options)))
+        .within(SHORT_TIMEOUT, docker.list_networks(Some(options)))
         .await
 }
 
@@ -145,8 +147,7 @@ fn subnet(network: &Network) -> Option<String> {
     config.subnet.clone()
 }
 
-/// Refuses a network of the right name that is another, since replicas would not be reached
-/// on it.
+/// Rejects an existing network whose settings differ, since replicas on it would be unreachable.
 fn check(bridge: &Bridge, network: Network) -> Result<(), RuntimeError> {
     let ours = label(&network, CLUSTER_LABEL) == bridge.labels.get(CLUSTER_LABEL);
     let internal = network.internal.unwrap_or_default() == bridge.internal;
@@ -155,7 +156,7 @@ fn check(bridge: &Bridge, network: Network) -> Result<(), RuntimeError> {
         return Ok(());
     }
     Err(RuntimeError::Refused(format!(
-        "network {} exists with subnet {:?} on bridge {:?} and is not the one asked for",
+        "network {} already exists with different settings (subnet {:?}, bridge {:?})",
         bridge.engine_name, seen.subnet, seen.interface
     )))
 }

@@ -1,4 +1,4 @@
-//! Converts what the engine reports into core types.
+//! Converts the engine's reports into `jaco_core` types.
 
 use std::collections::HashMap;
 
@@ -16,24 +16,24 @@ use jaco_core::node::labels::{CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SP
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 
-/// The default of a health check's `retries`.
+/// Default value of a health check's `retries`.
 const DEFAULT_RETRIES: i64 = 3;
 
-/// Inspections under way at once.
+/// Maximum number of concurrent container inspections.
 const MAX_INSPECTIONS: usize = 8;
 
-/// Labels as the engine's library has them.
+/// Labels in the form that bollard uses.
 pub(super) type Labels = HashMap<String, String>;
 
-/// What the engine is and has.
+/// Returns the engine's version, architecture and capacity.
 pub(super) async fn describe(engine: &DockerEngine) -> Result<EngineFacts, DockerFailure> {
     let client = engine.client().await?;
     let (version, info) = tokio::join!(
-        engine.within(SHORT, client.docker.version()),
-        engine.within(SHORT, client.docker.info()),
+        engine.within(SHORT_TIMEOUT, client.docker.version()),
+        engine.within(SHORT_TIMEOUT, client.docker.info()),
     );
     let (version, info) = (version?, readable(info)?);
     let cpus = info.ncpu.and_then(|cpus| u64::try_from(cpus).ok());
@@ -49,11 +49,11 @@ pub(super) async fn describe(engine: &DockerEngine) -> Result<EngineFacts, Docke
     })
 }
 
-/// An engine that says something unknown of itself is still an engine; its size is then zero.
+/// Tolerates engine info that cannot be parsed. The engine's capacity is then reported as zero.
 fn readable(info: Result<SystemInfo, DockerFailure>) -> Result<SystemInfo, DockerFailure> {
     match info {
         Err(DockerFailure::Unreadable(reason)) => {
-            tracing::warn!(reason, "the engine's description is not understood");
+            tracing::warn!(reason, "failed to parse system info from Docker");
             Ok(SystemInfo::default())
         }
         other => other,
@@ -72,11 +72,11 @@ pub(super) async fn list(
         .filters(&HashMap::from([("label", vec![label])]))
         .build();
     engine
-        .within(SHORT, docker.list_containers(Some(options)))
+        .within(SHORT_TIMEOUT, docker.list_containers(Some(options)))
         .await
 }
 
-/// Every container with the cluster's label, sorted by replica.
+/// Inspects all containers with the cluster's label, and sorts them by replica.
 pub(super) async fn observe(
     engine: &DockerEngine,
     cluster: &ClusterId,
@@ -85,7 +85,7 @@ pub(super) async fn observe(
     let list = list(engine, cluster).await?;
     let inspections = list
         .into_iter()
-        .map(|summary| look_at(engine, &docker, summary));
+        .map(|summary| inspect(engine, &docker, summary));
     let mut seen: Vec<_> = stream::iter(inspections)
         .buffer_unordered(MAX_INSPECTIONS)
         .try_filter_map(async |container| Ok(container))
@@ -95,18 +95,18 @@ pub(super) async fn observe(
     Ok(seen)
 }
 
-/// One container in full; `None` when it vanished since it was listed.
-async fn look_at(
+/// Inspects a listed container. Returns `None` if it has been removed since the listing.
+async fn inspect(
     engine: &DockerEngine,
     docker: &Docker,
     summary: ContainerSummary,
 ) -> Result<Option<ObservedContainer>, DockerFailure> {
     let id = summary.id.clone().unwrap_or_default();
     let inspection = docker.inspect_container(&id, None::<InspectContainerOptions>);
-    match engine.within(SHORT, inspection).await {
+    match engine.within(SHORT_TIMEOUT, inspection).await {
         Ok(container) => Ok(Some(observed(container))),
         Err(failure) if failure.is_not_found() => Ok(None),
-        // One container of an engine newer than this code must not hide all the others.
+        // One unparsable container from a newer engine must not hide all the others.
         Err(DockerFailure::Unreadable(reason)) => Ok(Some(from_summary(summary, reason))),
         // An engine that hangs on a paused container still lists it.
         Err(DockerFailure::Unreachable(reason)) if is_paused(&summary) => {
@@ -138,8 +138,9 @@ fn observed(container: ContainerInspectResponse) -> ObservedContainer {
     }
 }
 
-/// The engine shows a container as unhealthy from the time it is paused until its next successful
-/// check. Only as many failures in a row as the check's `retries` make it unhealthy.
+/// Corrects the health after a pause. The engine reports a container as unhealthy from its pause
+/// until the next successful check, but only `retries` consecutive failures should count as
+/// unhealthy.
 fn since_pause(health: HealthStatus, state: &ContainerState, check: &HealthConfig) -> HealthStatus {
     let retries = check.retries.filter(|retries| *retries > 0);
     let streak = state.health.as_ref().and_then(|it| it.failing_streak);
@@ -165,9 +166,9 @@ fn from_summary(summary: ContainerSummary, reason: String) -> ObservedContainer 
 
 fn from_state(id: String, labels: &Labels, state: &ContainerState) -> ObservedContainer {
     let text = |key: &str| labels.get(key).cloned().unwrap_or_default();
-    // "Never" is year 1, which is before the epoch and so not a time of ours.
-    let moment = |text: &Option<String>| text.as_deref().and_then(Timestamp::parse);
-    let (status, started_at) = (status(state), moment(&state.started_at));
+    // The engine represents "never" as year 1, which predates the epoch and parses as `None`.
+    let parse_time = |text: &Option<String>| text.as_deref().and_then(Timestamp::parse);
+    let (status, started_at) = (status(state), parse_time(&state.started_at));
     ObservedContainer {
         id,
         replica: ReplicaId::from(text(REPLICA_LABEL)),
@@ -180,15 +181,15 @@ fn from_state(id: String, labels: &Labels, state: &ContainerState) -> ObservedCo
             .and_then(|health| health.status)
             .and_then(health),
         started_at,
-        finished_at: moment(&state.finished_at).map(|end| in_order(status, started_at, end)),
+        finished_at: parse_time(&state.finished_at).map(|end| in_order(status, started_at, end)),
         exit_code: state.exit_code.unwrap_or_default(),
         oom_killed: state.oom_killed.unwrap_or_default(),
         error: state.error.clone().unwrap_or_default(),
     }
 }
 
-/// The end of a container's last run. The start is noted by the engine and the end by the
-/// process that watches the container, so that a short run seems to end before it began.
+/// Clamps the end of a container's last run to its start. Different processes record the two times,
+/// so a short run can appear to end before it began.
 fn in_order(status: ContainerStatus, start: Option<Timestamp>, end: Timestamp) -> Timestamp {
     match status {
         ContainerStatus::Exited | ContainerStatus::Dead => start.map_or(end, |at| at.max(end)),
@@ -220,7 +221,7 @@ fn health(status: HealthStatusEnum) -> Option<HealthStatus> {
     }
 }
 
-/// As images say it.
+/// Converts an architecture name to the spelling that images use.
 fn arch(engine: &str) -> String {
     match engine {
         "x86_64" => "amd64",
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_never_started_has_no_times() {
+    fn unstarted_container_has_no_timestamps() {
         let state = state(
             r#"{"Status": "created", "StartedAt": "0001-01-01T00:00:00Z",
                 "FinishedAt": "0001-01-01T00:00:00Z", "ExitCode": 127, "Error": "no such file"}"#,
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_does_not_end_before_it_began() {
+    fn finish_time_is_never_before_start_time() {
         let state = state(
             r#"{"Status": "exited", "StartedAt": "2026-01-02T03:04:05.2Z",
                 "FinishedAt": "2026-01-02T03:04:05.1Z"}"#,
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_times_and_health_are_taken_over() {
+    fn labels_times_and_health_are_converted() {
         let labels = [
             (REPLICA_LABEL, "shop-web-1"),
             (SPEC_HASH_LABEL, "ab"),
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_does_not_make_a_container_unhealthy() {
+    fn pause_does_not_make_container_unhealthy() {
         let health = |streak: i64, retries: Option<i64>| {
             let json = format!(
                 r#"{{"Id": "c1",
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn architectures_are_named_as_images_name_them() {
+    fn architecture_uses_image_spelling() {
         assert_eq!(arch("x86_64"), "amd64");
         assert_eq!(arch("aarch64"), "arm64");
         assert_eq!(arch("riscv64"), "riscv64");

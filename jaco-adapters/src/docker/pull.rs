@@ -1,4 +1,4 @@
-//! Fetching images.
+//! Pulls images and reports their progress.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -10,14 +10,14 @@ use futures::StreamExt;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{PullProgress, RegistryLogin};
 
-use super::engine::{DockerEngine, SHORT, no_answer};
+use super::engine::{DockerEngine, SHORT_TIMEOUT, no_answer};
 use super::images::check_reference;
 use super::registry::{credentials, failed};
 
-/// How long a pull may show nothing at all; unpacking a large layer is silent for minutes.
+/// Maximum time between progress events. Unpacking a large layer can produce none for minutes.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Fetches an image and tells its progress.
+/// Pulls an image, calling `progress` as layers are downloaded.
 pub(super) async fn pull(
     engine: &DockerEngine,
     image: &str,
@@ -27,8 +27,8 @@ pub(super) async fn pull(
 ) -> Result<(), RuntimeError> {
     check_reference(image).map_err(|error| RuntimeError::Pull(error.to_string()))?;
     let docker = engine.client().await?.docker;
-    // A hung engine shows here, and not only after the long silence below.
-    engine.within(SHORT, docker.ping()).await?;
+    // Ping first, so that a hung engine fails quickly instead of after the long timeout below.
+    engine.within(SHORT_TIMEOUT, docker.ping()).await?;
     let options = Some(options(image, platform));
     let mut events = pin!(docker.create_image(options, None, login.map(credentials)));
     let mut layers = Layers::default();
@@ -37,7 +37,7 @@ pub(super) async fn pull(
         match event.map_err(|_| no_answer(PROGRESS_TIMEOUT))? {
             None => return Ok(()),
             Some(Ok(event)) => {
-                if layers.note(&event) {
+                if layers.apply(&event) {
                     progress(layers.progress());
                 }
             }
@@ -47,7 +47,8 @@ pub(super) async fn pull(
 }
 
 fn options(image: &str, platform: Option<&str>) -> CreateImageOptions {
-    // Without a tag the engine would fetch every tag of the repository; a digest takes its place.
+    // Without a tag, the engine would pull every tag of the repository. A digest is passed as the
+    // tag.
     let options = CreateImageOptionsBuilder::new();
     let options = match image.split_once('@') {
         Some((name, digest)) => options.from_image(untagged(name)).tag(digest),
@@ -66,7 +67,7 @@ fn untagged(name: &str) -> &str {
     colon.map_or(name, |colon| &name[..colon])
 }
 
-/// The layers of a pull by id.
+/// The progress of each layer of a pull, by layer ID.
 #[derive(Debug, Default)]
 struct Layers(BTreeMap<String, Layer>);
 
@@ -78,8 +79,8 @@ struct Layer {
 }
 
 impl Layers {
-    /// Takes in one event; false when it says nothing of a layer.
-    fn note(&mut self, event: &CreateImageInfo) -> bool {
+    /// Applies a progress event. Returns false if it does not concern a layer.
+    fn apply(&mut self, event: &CreateImageInfo) -> bool {
         let (Some(id), Some(status)) = (&event.id, event.status.as_deref()) else {
             return false;
         };
@@ -135,7 +136,7 @@ mod tests {
     fn progress_after(lines: &[&str]) -> PullProgress {
         let mut layers = Layers::default();
         for line in lines {
-            layers.note(&serde_json::from_str(line).unwrap());
+            layers.apply(&serde_json::from_str(line).unwrap());
         }
         layers.progress()
     }
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_without_a_tag_means_its_latest() {
+    fn untagged_image_defaults_to_latest() {
         let tag = |image| options(image, None).tag;
         assert_eq!(tag("web"), Some("latest".to_owned()));
         assert_eq!(tag("host:5000/web"), Some("latest".to_owned()));

@@ -1,4 +1,4 @@
-//! What registries say, through the engine: it has their certificates, mirrors and proxies.
+//! Queries registries through the engine, which has their certificates, mirrors and proxies.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use super::engine::DockerEngine;
 use super::error::DockerFailure;
 use super::images::check_reference;
 
-/// How long a registry may take to answer: an apply waits for it.
+/// Timeout of a digest lookup. It is short because an apply is waiting.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A registry that a login goes to may first ask a server for tokens.
+/// Timeout of a login check. It is longer because a token server may be involved.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What is read of an engine's answer to a login.
+/// Maximum size of the engine's response to a login, in bytes.
 const MAX_ANSWER: usize = 64 << 10;
 
-/// A login as the client sends it along.
+/// Converts a login to bollard's credentials.
 pub(super) fn credentials(login: &RegistryLogin) -> DockerCredentials {
     DockerCredentials {
         username: Some(login.username.clone()),
@@ -36,7 +36,7 @@ pub(super) fn credentials(login: &RegistryLogin) -> DockerCredentials {
     }
 }
 
-/// The digest of the index that a registry has under this name.
+/// Returns the digest of the index that the registry has for `image`.
 pub(super) async fn digest(
     engine: &DockerEngine,
     image: &str,
@@ -45,19 +45,19 @@ pub(super) async fn digest(
     check_reference(image)?;
     let docker = engine.client().await?.docker;
     let asked = docker.inspect_registry_image(image, login.map(credentials));
-    // The engine is well when its registry is not: this is no failure of the connection.
+    // Do not use `within`: a slow registry does not mean that the engine connection failed.
     let asked = tokio::time::timeout(REGISTRY_TIMEOUT, asked).await;
-    let answer = asked.map_err(|_| silent(REGISTRY_TIMEOUT))?;
+    let answer = asked.map_err(|_| timed_out(REGISTRY_TIMEOUT))?;
     let answer = answer.map_err(failed)?;
     let digest = answer.descriptor.digest;
-    digest.ok_or_else(|| RuntimeError::Pull("its registry names no digest".to_owned()))
+    digest.ok_or_else(|| RuntimeError::Pull("the registry returned no digest".to_owned()))
 }
 
-/// What a failure of the registry, or of the engine, means.
+/// Attributes an error to either the registry or the engine.
 pub(super) fn failed(error: Error) -> RuntimeError {
     match DockerFailure::from(error) {
         DockerFailure::Unreachable(reason) => RuntimeError::Unreachable(reason),
-        // The node's fault, not the image's: another node may have room.
+        // This is a problem of the node, not the image: another node may have space.
         failure if failure.is_disk_full() => failure.into(),
         DockerFailure::Refused { reason, .. } | DockerFailure::Unreadable(reason) => {
             RuntimeError::Pull(reason)
@@ -65,12 +65,12 @@ pub(super) fn failed(error: Error) -> RuntimeError {
     }
 }
 
-fn silent(timeout: Duration) -> RuntimeError {
+fn timed_out(timeout: Duration) -> RuntimeError {
     let seconds = timeout.as_secs();
-    RuntimeError::Pull(format!("its registry does not answer within {seconds} s"))
+    RuntimeError::Pull(format!("no response from the registry within {seconds} s"))
 }
 
-/// Has the registry check a user's password. The client library lacks this call.
+/// Verifies a login with its registry. Uses raw HTTP, because bollard does not offer this call.
 pub(super) async fn check_login(
     engine: &DockerEngine,
     login: &RegistryLogin,
@@ -89,12 +89,12 @@ pub(super) async fn check_login(
         .body(Full::new(Bytes::from(body.to_string())));
     let request = request.map_err(|error| RuntimeError::Refused(error.to_string()))?;
     let sent = tokio::time::timeout(LOGIN_TIMEOUT, send(engine.socket()?, request)).await;
-    let (status, text) = sent.map_err(|_| silent(LOGIN_TIMEOUT))??;
+    let (status, text) = sent.map_err(|_| timed_out(LOGIN_TIMEOUT))??;
     if status.is_success() {
         return Ok(());
     }
-    let told: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
-    let reason = told["message"].as_str().unwrap_or("no reason given");
+    let response: serde_json::Value = serde_json::from_slice(&text).unwrap_or_default();
+    let reason = response["message"].as_str().unwrap_or("no reason given");
     Err(RuntimeError::Pull(reason.to_owned()))
 }
 
@@ -117,7 +117,7 @@ async fn send(
             body.map_err(|error| unreachable(&error))?.to_bytes(),
         ))
     };
-    // The connection ends with the sender.
+    // The connection future completes when the sender is dropped.
     let (answer, _) = tokio::join!(answer, connection);
     answer
 }

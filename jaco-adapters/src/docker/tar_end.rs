@@ -1,27 +1,28 @@
-//! Whether a tar archive is whole. An engine that cannot read a file ends the archive there, and
-//! its answer as if nothing had happened.
+//! Detects truncated tar archives. If the engine cannot read a file, it cuts the archive short but
+//! ends the response normally.
 
 const BLOCK_BYTES: usize = 512;
-/// The largest extended header that is looked into.
+/// Maximum size of an extended header that is parsed.
 const MAX_EXTENDED_BYTES: u64 = 1 << 20;
 
-/// Follows the structure of an archive.
+/// A streaming parser that tracks a tar archive until its end marker.
 #[derive(Default)]
 pub(super) struct TarEnd {
     header: Vec<u8>,
-    /// Bytes until the next header.
+    /// Number of bytes until the next header.
     skip: u64,
-    /// What the next header is extended by, while that is read.
+    /// The extended header that is currently being read, if any.
     extended: Option<Vec<u8>>,
-    /// The size of the next entry, where its own header has no room for it.
+    /// Size of the next entry, from an extended header, if it is too large for the entry's own
+    /// header.
     size: Option<u64>,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl TarEnd {
-    /// Takes in the next bytes.
+    /// Consumes the next bytes of the archive.
     pub(super) fn follow(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() && !self.is_whole {
+        while !bytes.is_empty() && !self.is_complete {
             if self.skip > 0 {
                 let count = usize::try_from(self.skip).unwrap_or(usize::MAX);
                 let (data, rest) = bytes.split_at(count.min(bytes.len()));
@@ -46,21 +47,21 @@ impl TarEnd {
         }
     }
 
-    /// True once the end was seen where an entry might have begun.
-    pub(super) fn is_whole(&self) -> bool {
-        self.is_whole
+    /// Returns true once an end marker has been seen at an entry boundary.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     fn enter(&mut self, header: &[u8]) {
         if header.iter().all(|byte| *byte == 0) {
-            self.is_whole = true;
+            self.is_complete = true;
             return;
         }
         let size = self
             .size
             .take()
             .unwrap_or_else(|| number(&header[124..136]));
-        // Links, devices, directories and pipes have no data, whatever their size says.
+        // Links, devices, directories and pipes have no data, regardless of their size field.
         let size = if matches!(header[156], b'1'..=b'6') {
             0
         } else {
@@ -72,7 +73,7 @@ impl TarEnd {
     }
 }
 
-/// A number in octal digits, or in binary if that is too large.
+/// Parses a tar number field, which is octal, or binary for large values.
 fn number(field: &[u8]) -> u64 {
     let shift = |all: u64, byte: &u8| all.wrapping_shl(8) | u64::from(*byte);
     if field[0] & 0x80 != 0 {
@@ -82,7 +83,7 @@ fn number(field: &[u8]) -> u64 {
     digits.fold(0, |all, digit| all * 8 + u64::from(digit - b'0'))
 }
 
-/// The `size` of an extended header: lines of `<length> <key>=<value>`.
+/// Finds `size` in an extended header, which consists of `<length> <key>=<value>` lines.
 fn size_in(extended: &[u8]) -> Option<u64> {
     let text = String::from_utf8_lossy(extended);
     let mut sizes = text.lines().filter_map(|line| {
@@ -98,18 +99,18 @@ mod tests {
 
     use super::*;
 
-    fn is_whole(archive: &[u8], piece: usize) -> bool {
+    fn is_complete(archive: &[u8], chunk: usize) -> bool {
         let mut end = TarEnd::default();
-        archive.chunks(piece).for_each(|bytes| end.follow(bytes));
-        end.is_whole()
+        archive.chunks(chunk).for_each(|bytes| end.follow(bytes));
+        end.is_complete()
     }
 
     proptest! {
-        /// Zeros in files look like an end, and are none.
+        /// Zeros inside a file must not be mistaken for the end marker.
         #[test]
-        fn an_archive_is_whole_at_its_end_and_not_before(
+        fn archive_is_complete_only_at_its_end_marker(
             sizes in prop::collection::vec(0..3000usize, 1..6),
-            piece in 1..2000usize,
+            chunk in 1..2000usize,
             cut in 0.0..1.0f64,
         ) {
             let mut archive = tar::Builder::new(Vec::new());
@@ -120,15 +121,15 @@ mod tests {
                 archive.append_data(&mut header, name, &vec![0; *size][..]).unwrap();
             }
             let archive = archive.into_inner().unwrap();
-            prop_assert!(is_whole(&archive, piece));
+            prop_assert!(is_complete(&archive, chunk));
             let last = archive.len() - 2 * BLOCK_BYTES;
             let cut = (last as f64 * cut) as usize;
-            prop_assert!(!is_whole(&archive[..cut], piece), "{cut} of {last}");
+            prop_assert!(!is_complete(&archive[..cut], chunk), "{cut} of {last}");
         }
     }
 
     #[test]
-    fn sizes_beyond_eight_gigabytes_are_understood() {
+    fn sizes_over_eight_gigabytes_are_parsed() {
         assert_eq!(number(b"00000001750\0"), 1000);
         let mut large = [0; 12];
         large[0] = 0x80;

@@ -1,30 +1,30 @@
-//! What a container has spent and holds, by the engine's own reading of its control group.
+//! Reads a container's CPU and memory usage from the engine's cgroup statistics.
 
 use bollard::models::ContainerStatsResponse;
 use bollard::query_parameters::StatsOptionsBuilder;
 use futures::StreamExt;
 use jaco_core::node::usage::Counters;
 
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 
-/// The counters of a running container now.
+/// Returns the current counters of a running container.
 pub(super) async fn usage(engine: &DockerEngine, id: &str) -> Result<Counters, DockerFailure> {
     let docker = engine.client().await?.docker;
-    // The first reading is enough: the difference of two is taken elsewhere.
+    // One sample is enough, because the caller computes the difference between two.
     let once = StatsOptionsBuilder::default()
         .stream(false)
         .one_shot(true)
         .build();
     let mut readings = Box::pin(docker.stats(id, Some(once)));
     let reading = async { readings.next().await.transpose() };
-    let reading = engine.within(SHORT, reading).await?;
+    let reading = engine.within(SHORT_TIMEOUT, reading).await?;
     let counters = reading.as_ref().and_then(counters);
-    counters.ok_or_else(|| DockerFailure::Unreadable(format!("container {id} does not run")))
+    counters.ok_or_else(|| DockerFailure::Unreadable(format!("container {id} is not running")))
 }
 
-/// A container that does not run has no figures. Page cache that the kernel drops when asked is
-/// not use; version 1 of the control groups calls it by another name.
+/// Extracts the counters, or returns `None` if the container is not running. Reclaimable page cache
+/// does not count as used memory; cgroup v1 and v2 name it differently.
 fn counters(reading: &ContainerStatsResponse) -> Option<Counters> {
     let cpu = reading.cpu_stats.as_ref()?.cpu_usage.as_ref()?;
     let memory = reading.memory_stats.as_ref()?;
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_of_control_groups_are_read() {
+    fn parses_cgroup_v1_and_v2_stats() {
         let used = Some(Counters {
             cpu_micros: 1_500,
             memory_bytes: 3_800,
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_does_not_run_has_used_nothing_that_counts() {
+    fn stopped_container_has_no_counters() {
         let stopped = r#"{"cpu_stats": {"cpu_usage": {"total_usage": 0}}, "memory_stats": {}}"#;
         assert_eq!(read(stopped), None);
     }

@@ -1,5 +1,5 @@
-//! Whole volumes, in and out. The engine copies files only from and to containers, so that a volume
-//! is mounted in one that never runs.
+//! Exports and imports entire volumes. The engine copies files only to and from containers, so each
+//! volume is mounted in a helper container that never runs.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,25 +27,25 @@ use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use tokio::sync::mpsc;
 
 use super::archives::outgoing;
-use super::engine::{DockerEngine, LONG, SHORT};
-use super::error::{DockerFailure, gone_is_fine};
+use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
+use super::error::{DockerFailure, ignore_not_found};
 use super::tar_end::TarEnd;
 use super::{DockerRuntime, images, volumes};
 
-/// An image with nothing in it, for containers that never run.
+/// Name and tag of the empty image for helper containers.
 const IMAGE: (&str, &str) = ("jaco-volume", "1");
-/// The label of those containers.
+/// Label that identifies helper containers.
 const LABEL: &str = "jaco.volume";
-/// Where they have the volume.
-const PLACE: &str = "/volume";
-/// Enough for the volume's own directory and the next entry.
+/// Path at which helper containers mount the volume.
+const MOUNT_POINT: &str = "/volume";
+/// Number of archive bytes that cover the volume's root directory and the next entry.
 const FIRST_ENTRIES_BYTES: usize = 4096;
 
-/// The longest wait for the commands of a container before it is paused.
+/// Maximum time to wait for a container's exec commands to finish before pausing it.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(2);
 const QUIET_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A volume in a container.
+/// A volume mounted in a helper container.
 struct Mounted {
     engine: Arc<DockerEngine>,
     container: String,
@@ -56,7 +56,7 @@ impl Mounted {
         check_plain(engine, volume).await?;
         ensure_image(engine).await?;
         let mount = Mount {
-            target: Some(PLACE.to_owned()),
+            target: Some(MOUNT_POINT.to_owned()),
             source: Some(volume.to_owned()),
             typ: Some(MountType::VOLUME),
             volume_options: Some(MountVolumeOptions {
@@ -78,31 +78,31 @@ impl Mounted {
         };
         let docker = engine.client().await?.docker;
         let made = docker.create_container(None::<CreateContainerOptions>, body);
-        let container = engine.within(LONG, made).await?.id;
+        let container = engine.within(LONG_TIMEOUT, made).await?.id;
         Ok(Self {
             engine: Arc::clone(engine),
             container,
         })
     }
 
-    /// Gives what is in the volume to `pieces`, until nobody wants more.
+    /// Streams the volume's contents to `chunks` until the archive ends or the receiver is dropped.
     async fn pump(
         &self,
-        pieces: &mpsc::Sender<Result<Vec<u8>, String>>,
+        chunks: &mpsc::Sender<Result<Vec<u8>, String>>,
     ) -> Result<(), DockerFailure> {
         let docker = self.engine.client().await?.docker;
         let options = DownloadFromContainerOptionsBuilder::new()
-            .path(PLACE)
+            .path(MOUNT_POINT)
             .build();
         let mut end = TarEnd::default();
         let mut archive = Box::pin(docker.download_from_container(&self.container, Some(options)));
         loop {
             let next = async { archive.next().await.transpose() };
-            let Some(piece) = self.engine.within(LONG, next).await? else {
-                return end.is_whole().then_some(()).ok_or_else(unread);
+            let Some(chunk) = self.engine.within(LONG_TIMEOUT, next).await? else {
+                return end.is_complete().then_some(()).ok_or_else(incomplete_read);
             };
-            end.follow(&piece);
-            if !piece.is_empty() && pieces.send(Ok(piece.to_vec())).await.is_err() {
+            end.follow(&chunk);
+            if !chunk.is_empty() && chunks.send(Ok(chunk.to_vec())).await.is_err() {
                 return Ok(());
             }
         }
@@ -110,10 +110,10 @@ impl Mounted {
 
     async fn fill(&self, archive: Box<dyn Archive>) -> Result<(), DockerFailure> {
         let docker = self.engine.client().await?.docker;
-        // The volume's own directory is in the archive, with its owner.
+        // Upload to `/`: the archive includes the volume's root directory and its owner.
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        let (pieces, progress) = outgoing(archive);
-        let body = body_try_stream(pieces);
+        let (chunks, progress) = outgoing(archive);
+        let body = body_try_stream(chunks);
         let filled = docker.upload_to_container(&self.container, Some(options), body);
         Ok(progress.wait(filled).await??)
     }
@@ -124,27 +124,31 @@ impl Mounted {
                 subsystem = "runtime",
                 container = self.container,
                 ?failure,
-                "remove"
+                "failed to remove helper container"
             );
         }
     }
 }
 
-/// Options of a volume can make it any directory of the host, or of another one.
+/// Rejects volumes with a custom driver or options, which could map to any directory on this or
+/// another host.
 async fn check_plain(engine: &DockerEngine, name: &str) -> Result<(), RuntimeError> {
     volumes::check_name(name)?;
     let docker = engine.client().await?.docker;
-    let volume = engine.within(SHORT, docker.inspect_volume(name)).await?;
+    let volume = engine
+        .within(SHORT_TIMEOUT, docker.inspect_volume(name))
+        .await?;
     if volume.driver == "local" && volume.options.is_empty() {
         return Ok(());
     }
     Err(RuntimeError::Refused(format!(
-        "volume {name} has a driver or options of its own: copy its data where that comes from"
+        "volume {name} uses a custom driver or options; back it up with the driver's own tools"
     )))
 }
 
-fn unread() -> DockerFailure {
-    let reason = "the engine could not read all of it; a file may have changed meanwhile";
+fn incomplete_read() -> DockerFailure {
+    let reason =
+        "Docker could not read the entire volume; a file may have changed while it was copied";
     DockerFailure::Refused {
         status: 0,
         reason: reason.to_owned(),
@@ -155,7 +159,7 @@ async fn remove(engine: &DockerEngine, container: &str) -> Result<(), DockerFail
     let docker = engine.client().await?.docker;
     let options = RemoveContainerOptionsBuilder::new().force(true).build();
     let removed = docker.remove_container(container, Some(options));
-    gone_is_fine(engine.within(LONG, removed).await)
+    ignore_not_found(engine.within(LONG_TIMEOUT, removed).await)
 }
 
 async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
@@ -169,16 +173,16 @@ async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
         .repo(name)
         .tag(tag)
         .build();
-    // The end of an archive without entries.
-    let nothing = bollard::body_full(vec![0; 1024].into());
-    let made = docker.create_image(Some(options), Some(nothing), None);
+    // An empty tar archive consists of just the end marker.
+    let empty = bollard::body_full(vec![0; 1024].into());
+    let made = docker.create_image(Some(options), Some(empty), None);
     engine
-        .within(LONG, made.try_for_each(async |_| Ok(())))
+        .within(LONG_TIMEOUT, made.try_for_each(async |_| Ok(())))
         .await?;
     Ok(())
 }
 
-/// What is read from a volume.
+/// The archive of a volume that is being exported.
 struct VolumeArchive(mpsc::Receiver<Result<Vec<u8>, String>>);
 
 #[async_trait]
@@ -217,7 +221,7 @@ impl VolumeStore for DockerRuntime {
                 let reason = RuntimeError::from(failure).to_string();
                 let _ = sender.send(Err(reason)).await;
             }
-            // Before the reader sees the end: nobody can remove the volume until then.
+            // Remove the helper before signalling the end, because it blocks removal of the volume.
             mounted.close().await;
             drop(sender);
         });
@@ -226,7 +230,7 @@ impl VolumeStore for DockerRuntime {
 
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
         volumes::ensure(self.engine(), volume, Granted::default()).await?;
-        self.has_nothing(&volume.engine_name).await
+        self.has_no_files(&volume.engine_name).await
     }
 
     async fn fill(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), RuntimeError> {
@@ -234,8 +238,8 @@ impl VolumeStore for DockerRuntime {
         let filled = mounted.fill(archive).await;
         mounted.close().await;
         filled?;
-        if self.has_nothing(name).await? {
-            let reason = "the archive has no files in a directory `volume`, as backups have";
+        if self.has_no_files(name).await? {
+            let reason = "the archive has no files under `volume/`, so it is not a volume backup";
             return Err(RuntimeError::Refused(reason.to_owned()));
         }
         Ok(())
@@ -245,31 +249,36 @@ impl VolumeStore for DockerRuntime {
         volumes::check_name(name)?;
         let docker = self.engine().client().await?.docker;
         let removed = docker.remove_volume(name, None::<RemoveVolumeOptions>);
-        let removed = self.engine().within(LONG, removed).await;
-        Ok(gone_is_fine(removed)?)
+        let removed = self.engine().within(LONG_TIMEOUT, removed).await;
+        Ok(ignore_not_found(removed)?)
     }
 
     async fn pause(&self, replica: &ReplicaId, pause: bool) -> Result<(), RuntimeError> {
         let docker = self.engine().client().await?.docker;
         let name = replica.as_str();
         if pause {
-            // It is paused in any case.
-            let _ = tokio::time::timeout(QUIET_TIMEOUT, self.is_quiet(name)).await;
+            // Pause the container even if the wait times out.
+            let _ = tokio::time::timeout(QUIET_TIMEOUT, self.wait_for_execs(name)).await;
         }
         let done = if pause {
             self.engine()
-                .within(SHORT, docker.pause_container(name))
+                .within(SHORT_TIMEOUT, docker.pause_container(name))
                 .await
         } else {
             self.engine()
-                .within(SHORT, docker.unpause_container(name))
+                .within(SHORT_TIMEOUT, docker.unpause_container(name))
                 .await
         };
-        match gone_is_fine(done) {
-            // One that does not run writes nothing.
+        match ignore_not_found(done) {
+            // A container that is not running cannot write, so it needs no pause.
             Err(failure) if pause && failure.is_conflict() => Ok(()),
             Err(failure) if !pause && !self.is_paused(name).await? => {
-                tracing::debug!(subsystem = "runtime", name, ?failure, "was not paused");
+                tracing::debug!(
+                    subsystem = "runtime",
+                    name,
+                    ?failure,
+                    "container was not paused"
+                );
                 Ok(())
             }
             done => Ok(done?),
@@ -283,7 +292,7 @@ impl VolumeStore for DockerRuntime {
             .filters(&HashMap::from([("label", vec![LABEL])]))
             .build();
         let left = docker.list_containers(Some(options));
-        for container in self.engine().within(SHORT, left).await? {
+        for container in self.engine().within(SHORT_TIMEOUT, left).await? {
             remove(self.engine(), &container.id.unwrap_or_default()).await?;
         }
         Ok(())
@@ -298,7 +307,7 @@ impl DockerRuntime {
         let docker = self.engine().client().await?.docker;
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let listed = docker.list_volumes(Some(options));
-        let listed = self.engine().within(SHORT, listed).await?;
+        let listed = self.engine().within(SHORT_TIMEOUT, listed).await?;
         Ok(listed.volumes.unwrap_or_default())
     }
 
@@ -310,9 +319,9 @@ impl DockerRuntime {
         }
     }
 
-    /// Waits until no command, such as a health check, runs in a container. Engine 20.10 was seen
-    /// to hang on a container that was paused while it was checked every second.
-    async fn is_quiet(&self, container: &str) -> Result<(), DockerFailure> {
+    /// Waits until no exec command, such as a health check, is running in a container. Engine 20.10
+    /// has been seen to hang when pausing a container that is checked every second.
+    async fn wait_for_execs(&self, container: &str) -> Result<(), DockerFailure> {
         while let Some(commands) = self.inspected(container).await?.exec_ids
             && !commands.is_empty()
         {
@@ -324,18 +333,18 @@ impl DockerRuntime {
     async fn inspected(&self, container: &str) -> Result<ContainerInspectResponse, DockerFailure> {
         let docker = self.engine().client().await?.docker;
         let inspection = docker.inspect_container(container, None::<InspectContainerOptions>);
-        self.engine().within(SHORT, inspection).await
+        self.engine().within(SHORT_TIMEOUT, inspection).await
     }
 
-    async fn has_nothing(&self, name: &str) -> Result<bool, RuntimeError> {
+    async fn has_no_files(&self, name: &str) -> Result<bool, RuntimeError> {
         let mounted = Mounted::new(self.engine(), name).await?;
-        let (sender, mut pieces) = mpsc::channel(1);
+        let (sender, mut chunks) = mpsc::channel(1);
         let read = async move {
             let mut start = Vec::new();
             while start.len() < FIRST_ENTRIES_BYTES
-                && let Some(Ok(piece)) = pieces.recv().await
+                && let Some(Ok(chunk)) = chunks.recv().await
             {
-                start.extend(piece);
+                start.extend(chunk);
             }
             start
         };
@@ -348,9 +357,10 @@ impl DockerRuntime {
         pumped?;
         let mut archive = tar::Archive::new(start.as_slice());
         let entries = archive.entries();
-        let entries = entries
-            .map_err(|error| RuntimeError::Refused(format!("read volume {name}: {error}")))?;
-        // The first one is the volume itself.
+        let entries = entries.map_err(|error| {
+            RuntimeError::Refused(format!("cannot read volume {name}: {error}"))
+        })?;
+        // The first entry is the volume's root directory.
         Ok(entries.take(2).count() < 2)
     }
 }

@@ -1,4 +1,4 @@
-//! Named volumes: made when missing, used only when they are the deployment's own.
+//! Creates named volumes on demand, and checks that a deployment may use them.
 
 use std::collections::HashMap;
 
@@ -12,11 +12,11 @@ use jaco_core::ports::container_runtime::EngineVolume;
 use jaco_core::volumes::ownership::is_own;
 
 use super::convert::map;
-use super::engine::{DockerEngine, LONG, SHORT};
+use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::observe;
 
-/// Makes sure that a volume is there and may be used.
+/// Creates a volume if it is missing, and checks that the deployment may use it.
 pub(super) async fn ensure(
     engine: &DockerEngine,
     spec: &VolumeSpec,
@@ -25,8 +25,8 @@ pub(super) async fn ensure(
     check_name(&spec.engine_name)?;
     let docker = engine.client().await?.docker;
     let existing = docker.inspect_volume(&spec.engine_name);
-    match engine.within(SHORT, existing).await {
-        Ok(volume) if spec.external => check_stranger(spec, &volume.labels, granted),
+    match engine.within(SHORT_TIMEOUT, existing).await {
+        Ok(volume) if spec.external => check_external(spec, &volume.labels, granted),
         Ok(volume) => check_owner(spec, volume.labels, granted),
         Err(failure) if failure.is_not_found() && spec.external => Err(
             RuntimeError::ExternalVolumeMissing(spec.engine_name.clone()),
@@ -36,7 +36,7 @@ pub(super) async fn ensure(
     }
 }
 
-/// The volumes that the engine named, of containers without [`VOLUMES_LABEL`].
+/// Lists the anonymous volumes of containers that have no [`VOLUMES_LABEL`].
 pub(super) async fn named_by_engine(
     engine: &DockerEngine,
     cluster: &ClusterId,
@@ -66,7 +66,7 @@ pub(super) async fn named_by_engine(
     Ok(found)
 }
 
-/// Engines name volumes by 64 hexadecimal digits.
+/// Returns true for the name of an anonymous volume, which is 64 hexadecimal digits.
 fn is_engine_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -80,13 +80,16 @@ async fn create(engine: &DockerEngine, spec: &VolumeSpec) -> Result<(), RuntimeE
         labels: Some(map(&spec.labels)),
         ..Default::default()
     };
-    let volume: Volume = engine.within(LONG, docker.create_volume(request)).await?;
-    // The engine answers with an existing volume when another was quicker.
+    let volume: Volume = engine
+        .within(LONG_TIMEOUT, docker.create_volume(request))
+        .await?;
+    // If a concurrent call created the volume first, the engine returns the existing one.
     check_owner(spec, volume.labels, Granted::default())
 }
 
-/// An external volume may be anybody's but another deployment's; that takes a right (spec 10).
-fn check_stranger(
+/// Checks that an external volume does not belong to another deployment, unless host access was
+/// granted.
+fn check_external(
     spec: &VolumeSpec,
     labels: &HashMap<String, String>,
     granted: Granted,
@@ -97,8 +100,7 @@ fn check_stranger(
     }
     let owner = owner.map_or("", String::as_str);
     Err(RuntimeError::Denied(format!(
-        "volume \"{}\" belongs to deployment \"{owner}\", and nobody with the right \"host\" \
-         granted it",
+        "volume \"{}\" belongs to deployment \"{owner}\"; using it requires the right \"host\"",
         spec.engine_name
     )))
 }
@@ -114,7 +116,7 @@ fn check_owner(
     Ok(())
 }
 
-/// The name goes into a path of the API, so what the engine would refuse is refused here.
+/// Validates a volume name by the engine's rules, because it becomes part of an API path.
 pub(super) fn check_name(name: &str) -> Result<(), RuntimeError> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     if name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(plain) {

@@ -1,4 +1,4 @@
-//! The engine's event stream, as bare wake-ups.
+//! Converts the engine's event stream into wake-ups.
 
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -14,10 +14,11 @@ use jaco_core::ports::container_runtime::RuntimeEvents;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-use super::engine::{DockerEngine, SHORT};
+use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 
-/// What changes an observation. Leaves out what health checks do every few seconds.
+/// Events that can change an observation. Excludes the exec events that health checks produce every
+/// few seconds.
 const ACTIONS: [&str; 10] = [
     "create",
     "start",
@@ -31,21 +32,21 @@ const ACTIONS: [&str; 10] = [
     "health_status",
 ];
 
-/// Wake-ups from one event stream. Several events that nobody waited for are one wake-up.
+/// Wake-ups from one event stream. Unconsumed events are coalesced into one wake-up.
 pub(super) struct DockerEvents {
     wakes: mpsc::Receiver<Result<(), RuntimeError>>,
     reader: AbortHandle,
 }
 
-/// Subscribes. No event after the call is lost: the stream is asked for everything since now,
-/// and is read by a task of its own, however late it is set up.
+/// Subscribes to container events. No event after the call is lost: the stream starts at the
+/// current time, even if its reader task connects later.
 pub(super) async fn subscribe(
     engine: &DockerEngine,
     cluster: &ClusterId,
 ) -> Result<DockerEvents, DockerFailure> {
     let options = options(cluster);
     let docker = engine.client().await?.docker;
-    engine.within(SHORT, docker.ping()).await?;
+    engine.within(SHORT_TIMEOUT, docker.ping()).await?;
     let (sender, wakes) = mpsc::channel(1);
     let reader = tokio::spawn(read(docker, options, sender)).abort_handle();
     Ok(DockerEvents { wakes, reader })
@@ -75,7 +76,7 @@ async fn read(
     let mut events = Box::pin(docker.events(Some(options)));
     let end = loop {
         match events.next().await {
-            // A full channel already holds a wake-up for this event too.
+            // If the channel is full, the pending wake-up covers this event too.
             Some(Ok(_)) => drop(wakes.try_send(Ok(()))),
             Some(Err(error)) => break DockerFailure::from(error),
             None => break DockerFailure::Unreachable("the event stream ended".to_owned()),

@@ -1,4 +1,4 @@
-//! What serving a request needs of its worker.
+//! Per-worker state needed to serve a request.
 
 use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -17,10 +17,11 @@ use super::telemetry::Telemetry;
 use super::upstream::h2c::H2cConnections;
 use super::upstream::pool::ConnectionPool;
 
-/// Bytes read from a client at once.
+/// Maximum number of bytes per read from a client.
 const READ_BUFFER: usize = 64 * 1024;
 
-/// Shared by the connections of one worker. Other threads see only the table and the counts.
+/// State shared by the connections of one worker. Only the table and the counters are shared with
+/// other threads.
 pub(crate) struct WorkerContext {
     table: RefCell<Cache<Arc<ArcSwap<Table>>, Arc<Table>>>,
     pub(crate) limits: IngressLimits,
@@ -30,10 +31,10 @@ pub(crate) struct WorkerContext {
     http_port: u16,
     pub(crate) https_port: u16,
     pub(crate) in_flight: Arc<ActiveRequests>,
-    /// Changes when the ingress shuts down.
+    /// The current shutdown stage of the ingress.
     pub(crate) stage: watch::Receiver<ShutdownStage>,
     pub(crate) telemetry: Rc<Telemetry>,
-    /// For bytes that are passed on within the same poll.
+    /// Scratch buffer for bytes that are forwarded within the same poll.
     pub(crate) read_buffer: RefCell<Vec<u8>>,
     random: Cell<u64>,
 }
@@ -46,7 +47,7 @@ impl WorkerContext {
         (in_flight, stage): (Arc<ActiveRequests>, watch::Receiver<ShutdownStage>),
         telemetry: Telemetry,
     ) -> Self {
-        // Odd, because the generator stays at zero once it is there.
+        // The seed must be non-zero, or the generator would stay at zero.
         let seed = RandomState::new().build_hasher().finish() | 1;
         Self {
             table: RefCell::new(Cache::new(table)),
@@ -64,12 +65,12 @@ impl WorkerContext {
         }
     }
 
-    /// The current table. Touches no shared memory while it stays the same.
+    /// Returns the current table. Does not write to shared memory unless the table has changed.
     pub(crate) fn table(&self) -> Arc<Table> {
         Arc::clone(self.table.borrow_mut().load())
     }
 
-    /// The port for `X-Forwarded-Port`.
+    /// Returns the value of `X-Forwarded-Port`.
     pub(crate) fn port(&self, is_tls: bool) -> HeaderValue {
         match (is_tls, self.http_port, self.https_port) {
             (true, _, 443 | 0) => HeaderValue::from_static("443"),
@@ -78,7 +79,8 @@ impl WorkerContext {
         }
     }
 
-    /// The next number of a xorshift generator: for choices and request ids, not for secrets.
+    /// Returns the next xorshift number, for load balancing and request IDs. Not suitable for
+    /// secrets.
     pub(crate) fn random(&self) -> u64 {
         let mut x = self.random.get();
         x ^= x << 13;
@@ -88,10 +90,10 @@ impl WorkerContext {
         x.wrapping_mul(0x2545_f491_4f6c_dd1d)
     }
 
-    /// Closes connections to upstreams that are not needed.
-    pub(super) fn sweep(&self) {
+    /// Closes idle and obsolete upstream connections.
+    pub(super) fn close_idle(&self) {
         let (table, timeout) = (self.table(), self.limits.idle);
-        self.pool.sweep(&table, timeout);
-        self.h2c.sweep(&table, timeout);
+        self.pool.close_idle(&table, timeout);
+        self.h2c.close_idle(&table, timeout);
     }
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use tokio::time::Sleep;
 
-/// The underlying timer is reset only when it fires too early or would fire too late, so moving
-/// the deadline back costs nothing.
+/// A timer that is reset only if it fires too early or would fire too late, so postponing the
+/// deadline is free.
 pub(super) struct DeadlineTimer(Pin<Box<Sleep>>);
 
 impl DeadlineTimer {
@@ -16,8 +16,8 @@ impl DeadlineTimer {
         Self(Box::pin(tokio::time::sleep(limit)))
     }
 
-    /// Ready once `due` has passed. None stands for a deadline that is not known yet and at least
-    /// `limit` away.
+    /// Returns `Ready` once `due` has passed. `None` means that the deadline is not yet known, but
+    /// is at least `limit` away.
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,

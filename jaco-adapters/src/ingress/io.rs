@@ -1,4 +1,4 @@
-//! What clients' and upstreams' byte streams have in common.
+//! I/O helpers shared by client and upstream connections.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -6,16 +6,16 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A head and a body of at most this many bytes together are written as one slice.
+/// Maximum combined size in bytes of slices that are copied into a single write.
 const MAX_JOINED: usize = 1024;
 
-/// What a client's connection runs over.
+/// The byte stream of a client connection.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + 'static> Io for T {}
 
-/// Writes some slices. A head alone, or with a small body, is copied into one: that costs less
-/// than what the kernel does for a list.
+/// Writes several slices. Small ones, such as a head with a short body, are joined first, which is
+/// cheaper than a vectored write.
 pub(crate) fn write_slices<S: AsyncWrite>(
     stream: Pin<&mut S>,
     cx: &mut Context<'_>,

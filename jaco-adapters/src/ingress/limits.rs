@@ -1,37 +1,38 @@
-//! Limits for visitors and upstreams (spec 08).
+//! Limits and timeouts for clients and upstreams. See `docs/reference/limits.md`.
 
 use std::time::Duration;
 
 use jaco_core::node::ingress::RESPONSE_TIMEOUT;
 
-/// Headers of one HTTP/1.1 message. hyper makes room for this many with every message, and more
-/// would cost ten times as much. A head of 64 KiB reaches the limit only if its headers are
-/// shorter than 33 bytes on average.
+/// Maximum number of headers in an HTTP/1.1 message. hyper reserves space for this many in every
+/// message, and a higher limit would cost ten times as much. A 64 KiB head reaches this limit only
+/// if its headers average less than 33 bytes.
 pub(super) const MAX_HEADERS: usize = 2_000;
 
-/// The limits of one ingress. The default is that of spec 08.
+/// The limits and timeouts of an ingress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IngressLimits {
-    /// Bytes of a request line and its headers; at least 8 KiB.
+    /// Maximum size of a request line and its headers, in bytes. Must be at least 8 KiB.
     pub header_size: usize,
-    /// From the first byte of a head to its end.
+    /// Maximum time from the first byte of a request head to its end.
     pub header_read: Duration,
-    /// A connection without a request, a client that neither sends nor receives during one, an
-    /// unused pooled connection, and a UDP flow.
+    /// Idle timeout for a connection without a request, a client that stalls during a request, an
+    /// unused pooled connection and a UDP flow.
     pub idle: Duration,
-    /// Until an upstream has accepted the connection.
+    /// Timeout for connecting to an upstream.
     pub connect: Duration,
-    /// From the end of the request until the response begins, for routes that do not set it.
+    /// Maximum time from the end of a request to the start of its response, unless the route
+    /// overrides it.
     pub response_header: Duration,
-    /// A connection to a published TCP port, an upgraded connection or a response in progress
-    /// that carries no byte in either direction.
+    /// Idle timeout for a connection to a published TCP port, an upgraded connection and a response
+    /// in progress. Traffic in either direction resets it.
     pub tcp_idle: Duration,
-    /// A UDP flow that its replica has not answered.
-    pub unanswered: Duration,
-    /// UDP flows of one published port on one worker. Each has a socket. A new flow replaces the
-    /// oldest unanswered one when the limit is reached.
+    /// Idle timeout for a UDP flow whose replica has never responded.
+    pub unanswered_flow: Duration,
+    /// Maximum number of UDP flows per published port and worker. Each flow has a socket. At the
+    /// limit, a new flow replaces the oldest unanswered one.
     pub flows: usize,
-    /// How long a replica that could not be reached gets no requests.
+    /// Time for which an unreachable replica gets no requests.
     pub ejection: Duration,
 }
 
@@ -44,7 +45,7 @@ impl Default for IngressLimits {
             connect: Duration::from_secs(2),
             response_header: RESPONSE_TIMEOUT,
             tcp_idle: Duration::from_secs(3_600),
-            unanswered: Duration::from_secs(10),
+            unanswered_flow: Duration::from_secs(10),
             flows: 4096,
             ejection: Duration::from_secs(2),
         }

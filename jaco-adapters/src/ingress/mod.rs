@@ -1,16 +1,17 @@
-//! The proxy in front of the replicas: HTTP by host and path, TCP and UDP by published port
-//! (spec 08).
+//! The proxy in front of the replicas: HTTP by host and path, and TCP and UDP by published port.
+//! See `docs/concepts/ingress.md`.
 //!
-//! The folders are in the order in which a request passes them: `listen` accepts the connection,
-//! `visitor` reads requests from it, `request` finds the route and a replica, `upstream` connects
-//! to that. `l4` serves published ports, `telemetry` counts and logs. A file uses only what comes
-//! after it.
+//! A request passes through the modules in this order: `listen` accepts the connection, `client`
+//! reads requests from it, `request` finds the route and a replica, and `upstream` connects to the
+//! replica. `l4` serves published ports, and `telemetry` counts and logs. Each module uses only the
+//! modules after it.
 //!
 //! Each worker is a thread with its own runtime, its own `SO_REUSEPORT` sockets and its own pool of
 //! upstream connections; a connection stays on the worker that accepted it. Workers share only the
-//! table, behind an atomic pointer, and a few counters. Decisions (route, replica, retry) are in
-//! `jaco_core::node::{ingress, balance, protocol}`.
+//! table, behind an atomic pointer, and a few counters. Decisions (route, replica, retry) are made
+//! in `jaco_core::node::{ingress, balance, protocol}`.
 
+mod client;
 mod context;
 mod deadline;
 mod http2;
@@ -25,7 +26,6 @@ mod shutdown;
 mod table;
 mod telemetry;
 mod upstream;
-mod visitor;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +50,7 @@ use tokio::sync::{mpsc, watch};
 use crate::transport::listeners::{self, Listeners, Listening, Serving};
 pub use limits::IngressLimits;
 pub use listen::FdStore;
-use listen::purpose::Purpose;
+use listen::kind::ListenerKind;
 use listen::{OpenedListener, socket, tls};
 use shutdown::{GracefulShutdown, ShutdownStage};
 use table::Table;
@@ -58,54 +58,55 @@ use telemetry::access_log;
 use telemetry::counts::IngressCounts;
 use worker::{WorkerShared, WorkerStats};
 
-/// The ingress of one node, on hyper. Dropping it closes every listener and connection.
+/// A node's ingress, built on hyper. Dropping it closes every listener and connection.
 pub struct HyperIngress {
     control: Arc<IngressControl>,
     threads: Vec<JoinHandle<()>>,
 }
 
-/// Opens and closes listeners as the table says.
+/// Opens and closes listeners to match the table.
 struct IngressControl {
     http: SocketAddr,
     https: SocketAddr,
     sealer: Arc<dyn Sealer>,
     counts: Arc<IngressCounts>,
     is_counting: bool,
-    /// Published ports that the limit of open files has room for.
+    /// Maximum number of published ports that the open-file limit allows.
     max_ports: usize,
     table: Arc<ArcSwap<Table>>,
     workers: Mutex<Vec<mpsc::UnboundedSender<OpenedListener>>>,
     shutdown: GracefulShutdown,
     fd_store: Arc<FdStore>,
-    listeners: Mutex<Listeners<Purpose>>,
+    listeners: Mutex<Listeners<ListenerKind>>,
 }
 
 /// The configuration of an ingress.
 #[derive(Clone)]
 pub struct IngressSettings {
-    /// Where HTTP will be served.
+    /// Listen address for plain HTTP.
     pub http: SocketAddr,
-    /// Where TLS will be served. Plain HTTP is redirected to its port.
+    /// Listen address for HTTPS. Plain HTTP is redirected to its port.
     pub https: SocketAddr,
-    /// Number of threads.
+    /// Number of worker threads.
     pub workers: usize,
-    /// Timeouts and sizes.
+    /// Timeouts and size limits for requests and connections.
     pub limits: IngressLimits,
-    /// Connections and flows at once. The longest idle one is closed for a new one.
+    /// Maximum numbers of connections and flows. At the limit, the longest-idle one is closed to
+    /// admit a new one.
     pub room: ConnectionLimits,
-    /// Counts responses per route, for [`HyperIngress::collector`] and `responses`.
+    /// True to count responses per route, for [`HyperIngress::collector`] and `responses`.
     pub metered: bool,
     /// Load balancers whose `X-Forwarded-*` and PROXY headers are trusted.
     pub trusted: TrustedPeers,
-    /// Opens the private keys of certificates.
+    /// Decrypts the private keys of certificates.
     pub sealer: Arc<dyn Sealer>,
     /// Listening sockets that survive a restart of the daemon.
     pub fd_store: Arc<FdStore>,
 }
 
 impl IngressSettings {
-    /// One worker per core, the limits of spec 08, room for a million file descriptors, and no
-    /// stored sockets.
+    /// Creates settings with one worker per core, the default limits, a budget of a million file
+    /// descriptors and no stored sockets.
     pub fn new(http: SocketAddr, https: SocketAddr, sealer: Arc<dyn Sealer>) -> Self {
         Self {
             http,
@@ -122,11 +123,12 @@ impl IngressSettings {
 }
 
 impl HyperIngress {
-    /// Starts without a listener. Must be called within a tokio runtime, which retries listeners
-    /// that failed to open.
+    /// Starts the workers, with no listeners yet. Must be called within a tokio runtime, which is
+    /// used to retry listeners that failed to open.
     ///
     /// # Errors
-    /// When TLS cannot be configured.
+    ///
+    /// Fails if TLS cannot be configured.
     pub fn start(settings: IngressSettings) -> std::io::Result<Self> {
         let table = Arc::new(ArcSwap::from_pointee(Table::default()));
         let tls = tls::config(Arc::clone(&table)).map_err(std::io::Error::other)?;
@@ -159,7 +161,7 @@ impl HyperIngress {
                     logs.push(Arc::downgrade(&observed.log));
                     threads.push(thread);
                 }
-                Err(error) => tracing::error!(%error, number, "ingress worker did not start"),
+                Err(error) => tracing::error!(%error, number, "failed to start ingress worker"),
             }
         }
         access_log::start(logs, Arc::clone(&shared.counts))?;
@@ -181,19 +183,19 @@ impl HyperIngress {
         Ok(Self { control, threads })
     }
 
-    /// The counts, in the form that Prometheus reads.
+    /// Returns a Prometheus collector for the ingress's counters.
     pub fn collector(&self) -> Box<dyn Collector> {
         Box::new(Arc::clone(&self.control.counts))
     }
 
-    /// Where HTTP is served; none while no domain is routed.
+    /// Returns the HTTP listen address, or `None` while no domain is routed.
     pub fn http_address(&self) -> Option<SocketAddr> {
-        self.control.listeners().address(Purpose::Http)
+        self.control.listeners().address(ListenerKind::Http)
     }
 
-    /// Where TLS is served; none while there is no certificate.
+    /// Returns the HTTPS listen address, or `None` while there is no certificate.
     pub fn https_address(&self) -> Option<SocketAddr> {
-        self.control.listeners().address(Purpose::Https)
+        self.control.listeners().address(ListenerKind::Https)
     }
 }
 
@@ -234,37 +236,38 @@ impl Drop for HyperIngress {
 }
 
 impl Serving for IngressControl {
-    type Key = Purpose;
+    type Key = ListenerKind;
 
-    fn shared(&self) -> &Mutex<Listeners<Purpose>> {
+    fn shared(&self) -> &Mutex<Listeners<ListenerKind>> {
         &self.listeners
     }
 
-    fn reconcile(&self, listeners: &mut Listeners<Purpose>) {
+    fn reconcile(&self, listeners: &mut Listeners<ListenerKind>) {
         let wanted = match self.shutdown.stage() {
             ShutdownStage::Closing => BTreeSet::new(),
             ShutdownStage::Serving | ShutdownStage::Draining => wanted(&self.table.load()),
         };
-        let is_port = |purpose: Purpose| !matches!(purpose, Purpose::Http | Purpose::Https);
+        let is_port =
+            |kind: ListenerKind| !matches!(kind, ListenerKind::Http | ListenerKind::Https);
         let open = wanted.iter().filter(|it| listeners.address(**it).is_some());
         let mut ports = open.filter(|it| is_port(**it)).count();
-        listeners.reconcile(&wanted, |purpose| {
-            if is_port(purpose) && ports >= self.max_ports {
+        listeners.reconcile(&wanted, |kind| {
+            if is_port(kind) && ports >= self.max_ports {
                 return Err(std::io::Error::other(format!(
-                    "the limit of open files allows {ports} published ports; raise LimitNOFILE"
+                    "the open-file limit allows only {ports} published ports; raise LimitNOFILE"
                 )));
             }
-            let listening = self.open(purpose)?;
-            ports += usize::from(is_port(purpose));
+            let listening = self.open(kind)?;
+            ports += usize::from(is_port(kind));
             Ok(listening)
         });
     }
 
-    fn address(&self, purpose: Purpose) -> SocketAddr {
-        match purpose {
-            Purpose::Http => self.http,
-            Purpose::Https => self.https,
-            Purpose::Tcp { port, is_local } | Purpose::Udp { port, is_local } => {
+    fn address(&self, kind: ListenerKind) -> SocketAddr {
+        match kind {
+            ListenerKind::Http => self.http,
+            ListenerKind::Https => self.https,
+            ListenerKind::Tcp { port, is_local } | ListenerKind::Udp { port, is_local } => {
                 let host = if is_local {
                     IpAddr::V4(Ipv4Addr::LOCALHOST)
                 } else {
@@ -286,10 +289,10 @@ impl IngressControl {
         self.reconcile(&mut listeners);
     }
 
-    fn open(&self, purpose: Purpose) -> std::io::Result<Listening> {
+    fn open(&self, kind: ListenerKind) -> std::io::Result<Listening> {
         let workers = self.workers.lock();
-        let addresses = socket::addresses(self.address(purpose));
-        let name = purpose.stored_as();
+        let addresses = socket::addresses(self.address(kind));
+        let name = kind.stored_as();
         let mut sockets = name
             .as_ref()
             .map_or_else(Vec::new, |name| self.fd_store.take(name, &addresses));
@@ -297,7 +300,7 @@ impl IngressControl {
             if sockets.iter().any(|it| socket::is_at(it, address)) {
                 continue;
             }
-            let new = socket::bind(purpose, address, workers.len())?;
+            let new = socket::bind(kind, address, workers.len())?;
             if let Some(name) = &name {
                 self.fd_store.add(name, &new);
             }
@@ -310,34 +313,30 @@ impl IngressControl {
         let (open, closing) = watch::channel(true);
         for (worker, socket) in workers.iter().cycle().zip(sockets) {
             let open = closing.clone();
-            // If a worker is gone its socket closes, and the others get its share.
-            let _ = worker.send(OpenedListener {
-                purpose,
-                socket,
-                open,
-            });
+            // If a worker has exited, its socket is closed and the others get its share.
+            let _ = worker.send(OpenedListener { kind, socket, open });
         }
         Ok(Listening { address, open })
     }
 }
 
-/// The listeners that a table needs.
-fn wanted(table: &Table) -> BTreeSet<Purpose> {
+/// Returns the listeners that a table requires.
+fn wanted(table: &Table) -> BTreeSet<ListenerKind> {
     let routes = &table.routes;
     let ports = routes.ports.iter();
     let ports = ports.map(|(&(port, protocol), route)| {
         let is_local = route.is_local;
         match protocol {
-            Protocol::Tcp => Purpose::Tcp { port, is_local },
-            Protocol::Udp => Purpose::Udp { port, is_local },
+            Protocol::Tcp => ListenerKind::Tcp { port, is_local },
+            Protocol::Udp => ListenerKind::Udp { port, is_local },
         }
     });
     let mut wanted: BTreeSet<_> = ports.collect();
     if routes.needs_http() {
-        wanted.insert(Purpose::Http);
+        wanted.insert(ListenerKind::Http);
     }
     if table.has_certificates() {
-        wanted.insert(Purpose::Https);
+        wanted.insert(ListenerKind::Https);
     }
     wanted
 }

@@ -1,18 +1,17 @@
-//! Limits how many requests a worker starts at once, so that it finishes some before it begins
-//! many more.
+//! Limits how many requests a worker starts at once, so that it finishes some before it begins many
+//! more.
 //!
-//! When a thousand clients ask at once, starting all of their requests first would evict the state
-//! of each one, and of its upstream connection, from the processor's caches long before the
-//! response comes. Nobody waits for a slow upstream: more may start after every poll of the
-//! sockets.
+//! If a thousand requests arrive together, starting all of them first would evict the state of each
+//! request and its upstream connection from the CPU caches long before the response arrives. Slow
+//! upstreams do not block other requests, because more may start after every poll of the sockets.
 
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::yield_now;
 
-/// Requests that may start between two polls of the sockets.
+/// Maximum number of requests that start between two polls of the sockets.
 const STARTS_PER_POLL: usize = 32;
 
-/// The permits of one worker's requests, first come, first served.
+/// The permits for one worker's requests, granted in order of arrival.
 pub(super) struct Pacing {
     permits: Semaphore,
     exhausted: Notify,
@@ -38,7 +37,7 @@ impl Pacing {
         permit.expect("the semaphore is never closed").forget();
     }
 
-    /// Adds permits for as long as the worker lives.
+    /// Replenishes the permits for as long as the worker runs.
     pub(super) async fn run(&self) {
         loop {
             self.exhausted.notified().await;
@@ -62,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_requests_start_and_few_between_two_polls() {
+    fn requests_start_in_bounded_batches() {
         const REQUESTS_PER_TURN: usize = 10 * STARTS_PER_POLL + 1;
         let runtime = Builder::new_current_thread().build_local(LocalOptions::default());
         runtime.expect("a runtime").block_on(async {

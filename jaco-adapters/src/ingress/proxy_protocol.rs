@@ -1,8 +1,7 @@
-//! The PROXY protocol, versions 1 and 2: a header with the client's address at the beginning of a
-//! connection (spec 08).
+//! The PROXY protocol, versions 1 and 2: a header at the start of a connection that carries the
+//! client's address.
 //!
-//! The first bytes are peeked at before they are read, so that a connection without a header keeps
-//! them.
+//! The first bytes are peeked, not read, so that they remain available if there is no header.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,31 +12,32 @@ use proxy_header::{Error, ParseConfig, ProxiedAddress, ProxyHeader};
 use tokio::io::{AsyncReadExt, Interest};
 use tokio::net::TcpStream;
 
-/// The longest header, with everything that version 2 lets a sender add.
+/// Maximum size of a header in bytes, including the extensions of version 2.
 const MAX_HEADER: usize = 2048;
-/// The first bytes of the two versions.
+/// The signatures of versions 1 and 2.
 const SIGNATURES: [&[u8]; 2] = [b"PROXY ", b"\r\n\r\n\0\r\nQUIT\n"];
 
-/// What the first bytes of a connection are.
+/// The classification of the first bytes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
-    /// Not a header.
+pub(crate) enum ConnectionStart {
+    /// The connection does not start with a header.
     Payload,
-    /// Too few bytes to tell.
+    /// More bytes are needed to decide.
     Incomplete,
-    /// A header of this length with the client's address. None if the sender speaks for itself.
+    /// A header's length and the client's address. The address is `None` if the sender is not
+    /// proxying a client.
     Header(usize, Option<SocketAddr>),
     Malformed,
 }
 
-pub(crate) fn beginning(bytes: &[u8]) -> Beginning {
+pub(crate) fn beginning(bytes: &[u8]) -> ConnectionStart {
     let begins = |with: &&[u8]| bytes.starts_with(with);
     if !SIGNATURES.iter().any(begins) {
-        let may = SIGNATURES.iter().any(|with| with.starts_with(bytes));
-        return if may {
-            Beginning::Incomplete
+        let is_prefix = SIGNATURES.iter().any(|with| with.starts_with(bytes));
+        return if is_prefix {
+            ConnectionStart::Incomplete
         } else {
-            Beginning::Payload
+            ConnectionStart::Payload
         };
     }
     let config = ParseConfig {
@@ -47,19 +47,20 @@ pub(crate) fn beginning(bytes: &[u8]) -> Beginning {
     match ProxyHeader::parse(bytes, config) {
         Ok((header, length)) => {
             let address = header.proxied_address();
-            Beginning::Header(length, address.map(|address| address.source))
+            ConnectionStart::Header(length, address.map(|address| address.source))
         }
-        Err(Error::BufferTooShort) if bytes.len() < MAX_HEADER => Beginning::Incomplete,
-        Err(_) => Beginning::Malformed,
+        Err(Error::BufferTooShort) if bytes.len() < MAX_HEADER => ConnectionStart::Incomplete,
+        Err(_) => ConnectionStart::Malformed,
     }
 }
 
-/// Reads the header at the beginning of a connection, if there is one, and returns the client's
+/// Reads the header at the start of a connection, if there is one, and returns the client's
 /// address.
 ///
 /// # Errors
-/// When the connection is lost, or the header is malformed, or required and missing
-/// (`InvalidData`).
+///
+/// Fails if the connection is lost. Returns `InvalidData` if the header is malformed, or is
+/// required and missing.
 pub(crate) async fn take(
     stream: &mut TcpStream,
     is_required: bool,
@@ -70,19 +71,19 @@ pub(crate) async fn take(
         let beginning = stream.try_io(Interest::READABLE, || {
             let length = recv(stream.as_raw_fd(), &mut peeked, MsgFlags::MSG_PEEK)?;
             match beginning(&peeked[..length]) {
-                // The socket becomes readable again when more bytes have come.
-                Beginning::Incomplete if length > 0 && !ready.is_read_closed() => {
+                // The socket becomes readable again when more bytes arrive.
+                ConnectionStart::Incomplete if length > 0 && !ready.is_read_closed() => {
                     Err(io::ErrorKind::WouldBlock.into())
                 }
                 beginning => Ok(beginning),
             }
         });
         return match beginning {
-            Ok(Beginning::Header(length, client)) => {
+            Ok(ConnectionStart::Header(length, client)) => {
                 stream.read_exact(&mut peeked[..length]).await?;
                 Ok(client)
             }
-            Ok(Beginning::Payload | Beginning::Incomplete) if !is_required => Ok(None),
+            Ok(ConnectionStart::Payload | ConnectionStart::Incomplete) if !is_required => Ok(None),
             Ok(_) => Err(io::ErrorKind::InvalidData.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
             Err(error) => Err(error),
@@ -90,12 +91,12 @@ pub(crate) async fn take(
     }
 }
 
-/// The header of version 2 for an upstream.
+/// Builds a version 2 header for an upstream.
 pub(crate) fn header(client: SocketAddr, to: SocketAddr) -> Vec<u8> {
     let mut header = Vec::with_capacity(64);
     let address = ProxiedAddress::stream(client, to);
-    // Encoding fails for addresses of two families, which one connection never has. The header then
-    // contains none.
+    // Encoding fails only for mixed address families, which a connection never has. Fall back to a
+    // header without addresses.
     if ProxyHeader::with_address(address)
         .encode_v2(&mut header)
         .is_err()
@@ -127,7 +128,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_header_is_read_as_it_was_written_and_incomplete_until_then(
+        fn header_round_trips_and_prefixes_are_incomplete(
             (from, to) in address(),
             ports in any::<(u16, u16)>(),
             own in "[ -~]{0,20}",
@@ -143,20 +144,20 @@ mod tests {
             };
             let length = bytes.len();
             for end in 0..length {
-                prop_assert_eq!(beginning(&bytes[..end]), Beginning::Incomplete);
+                prop_assert_eq!(beginning(&bytes[..end]), ConnectionStart::Incomplete);
             }
             bytes.extend_from_slice(own.as_bytes());
-            prop_assert_eq!(beginning(&bytes), Beginning::Header(length, Some(client)));
+            prop_assert_eq!(beginning(&bytes), ConnectionStart::Header(length, Some(client)));
         }
 
         #[test]
-        fn no_bytes_confuse_it(
+        fn proxy_header_parser_never_panics(
             bytes in proptest::collection::vec(any::<u8>(), 0..300),
             begins in 0..3_usize,
         ) {
             let mut whole = SIGNATURES.get(begins).map_or(Vec::new(), |with| with.to_vec());
             whole.extend_from_slice(&bytes);
-            if let Beginning::Header(length, _) = beginning(&whole) {
+            if let ConnectionStart::Header(length, _) = beginning(&whole) {
                 prop_assert!(length <= whole.len());
             }
         }
@@ -171,7 +172,11 @@ mod tests {
             "\x16\x03\x01",
             "\r\n\r\nGET",
         ] {
-            assert_eq!(beginning(own.as_bytes()), Beginning::Payload, "{own:?}");
+            assert_eq!(
+                beginning(own.as_bytes()),
+                ConnectionStart::Payload,
+                "{own:?}"
+            );
         }
         for wrong in [
             "PROXY TCP4 a b c d\r\n",
@@ -179,13 +184,16 @@ mod tests {
         ] {
             assert_eq!(
                 beginning(wrong.as_bytes()),
-                Beginning::Malformed,
+                ConnectionStart::Malformed,
                 "{wrong:?}"
             );
         }
         let endless = [b"PROXY UNKNOWN ".as_slice(), &[b'x'; 200]].concat();
-        assert_eq!(beginning(&endless), Beginning::Malformed);
+        assert_eq!(beginning(&endless), ConnectionStart::Malformed);
         let local = "PROXY UNKNOWN\r\nGET /";
-        assert_eq!(beginning(local.as_bytes()), Beginning::Header(15, None));
+        assert_eq!(
+            beginning(local.as_bytes()),
+            ConnectionStart::Header(15, None)
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Shutting down without losing a request: those in flight end, their connections end with them,
+//! Graceful shutdown that loses no requests: in-flight requests finish and close their connections,
 //! and only then does the ingress stop accepting.
 
 use std::sync::Arc;
@@ -7,40 +7,40 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-/// How often the requests in flight are counted.
+/// Interval between checks of the number of in-flight requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long nothing must be in flight at the end: a connection that was just accepted may not have
-/// been read yet.
+/// Time for which no request must be in flight before shutdown completes. A connection that was
+/// just accepted may not have been read yet.
 const QUIET_PERIOD: Duration = Duration::from_millis(100);
-/// For requests that began during the shutdown. New visitors may wait this long, so it is well
-/// below the timeouts of clients.
+/// Maximum time to wait for requests that began during the shutdown. New clients may be kept
+/// waiting this long, so it is well below typical client timeouts.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How far the shutdown of an ingress is.
+/// The stages of an ingress shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(super) enum ShutdownStage {
     #[default]
     Serving,
-    /// Each response is the last of its connection; new connections are accepted.
+    /// New connections are still accepted, but each response closes its connection.
     Draining,
-    /// No connection is accepted.
+    /// New connections are no longer accepted.
     Closing,
 }
 
-/// The requests of one worker whose responses have not ended. Only that worker writes the
-/// counts, so cores do not contend for them.
+/// The counts of one worker's in-flight requests. Only that worker writes them, so there is no
+/// contention between cores.
 #[derive(Default)]
 pub(super) struct ActiveRequests {
     stage: AtomicU8,
-    /// Began while serving.
+    /// Requests that began before the shutdown.
     before_shutdown: AtomicU32,
     during_shutdown: AtomicU32,
 }
 
-/// Where [`ActiveRequests::begin`] counted a request.
+/// The phase in which [`ActiveRequests::begin`] counted a request.
 #[derive(Clone, Copy)]
-pub(super) enum Began {
+pub(super) enum CountedPhase {
     BeforeShutdown,
     DuringShutdown,
 }
@@ -50,18 +50,18 @@ impl ActiveRequests {
         self.stage.load(Ordering::Relaxed) != ShutdownStage::Serving as u8
     }
 
-    pub(super) fn begin(&self) -> Began {
+    pub(super) fn begin(&self) -> CountedPhase {
         let began = if self.is_shutting_down() {
-            Began::DuringShutdown
+            CountedPhase::DuringShutdown
         } else {
-            Began::BeforeShutdown
+            CountedPhase::BeforeShutdown
         };
         let count = self.count(began);
         count.store(count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         began
     }
 
-    pub(super) fn end(&self, began: Began) {
+    pub(super) fn end(&self, began: CountedPhase) {
         let count = self.count(began);
         count.store(
             count.load(Ordering::Relaxed).saturating_sub(1),
@@ -69,10 +69,10 @@ impl ActiveRequests {
         );
     }
 
-    fn count(&self, began: Began) -> &AtomicU32 {
+    fn count(&self, began: CountedPhase) -> &AtomicU32 {
         match began {
-            Began::BeforeShutdown => &self.before_shutdown,
-            Began::DuringShutdown => &self.during_shutdown,
+            CountedPhase::BeforeShutdown => &self.before_shutdown,
+            CountedPhase::DuringShutdown => &self.during_shutdown,
         }
     }
 
@@ -85,7 +85,7 @@ impl ActiveRequests {
     }
 }
 
-/// The shutdown of all workers of one ingress.
+/// Coordinates the shutdown of all workers of an ingress.
 pub(super) struct GracefulShutdown {
     stage: watch::Sender<ShutdownStage>,
     workers: Vec<Arc<ActiveRequests>>,
@@ -103,7 +103,7 @@ impl GracefulShutdown {
         *self.stage.borrow()
     }
 
-    /// Lets the requests in flight end, at most for `grace`; new visitors are served meanwhile.
+    /// Waits up to `grace` for in-flight requests to finish. New clients are still served.
     pub(super) async fn drain(&self, grace: Duration) {
         self.enter(ShutdownStage::Draining);
         let done = || {
@@ -114,7 +114,7 @@ impl GracefulShutdown {
         holds_for(Duration::ZERO, grace, done).await;
     }
 
-    /// Lets the last requests end, once no connection is accepted any more.
+    /// Waits for the remaining requests after the listeners have been closed.
     pub(super) async fn close(&self) {
         let done = || self.workers.iter().all(|worker| worker.all() == 0);
         holds_for(QUIET_PERIOD, CLOSING_TIMEOUT, done).await;
@@ -128,7 +128,7 @@ impl GracefulShutdown {
     }
 }
 
-/// Waits until a condition has held for `period`, at most for `timeout`.
+/// Waits until a condition has held continuously for `period`, or until `timeout` expires.
 async fn holds_for(period: Duration, timeout: Duration, condition: impl Fn() -> bool) {
     let begin = Instant::now();
     let mut since = None;
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn draining_waits_for_what_began_before_and_for_nothing_else() {
+    async fn drain_waits_only_for_earlier_requests() {
         let worker = Arc::new(ActiveRequests::default());
         let (stage, _) = watch::channel(ShutdownStage::default());
         let shutdown = Arc::new(GracefulShutdown::new(stage, vec![Arc::clone(&worker)]));

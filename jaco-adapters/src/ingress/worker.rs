@@ -1,5 +1,5 @@
-//! One worker: a thread with its own runtime, listeners and connections. It sends each connection
-//! to what serves it.
+//! An ingress worker: a thread with its own runtime, listeners and connections. It dispatches each
+//! connection to the matching protocol handler.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,21 +21,21 @@ use tokio::task::spawn_local;
 use super::context::WorkerContext;
 use super::l4::{tcp, udp};
 use super::limits::IngressLimits;
-use super::listen::purpose::Purpose;
+use super::listen::kind::ListenerKind;
 use super::listen::{self, FdStore, OpenedListener};
-use super::request::client::ClientPeer;
+use super::request::connection::ClientPeer;
 use super::shutdown::{ActiveRequests, ShutdownStage};
 use super::table::Table;
 use super::telemetry::counts::IngressCounts;
 use super::telemetry::{Telemetry, access_log};
-use super::{proxy_protocol, visitor};
+use super::{client, proxy_protocol};
 use crate::transport::connection_slots::{ConnectionSlots, LimitedStream};
 
-/// How often unused connections to upstreams are closed.
+/// Interval between sweeps of idle upstream connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Tasks that run between two polls of the sockets. When a thousand connections are ready at once,
-/// polling more often asks the kernel again and again for what one answer holds.
+/// Number of tasks that run between two polls of the sockets. When a thousand connections are ready
+/// at once, polling more often only repeats system calls without finding new events.
 const TASKS_PER_POLL: u32 = 512;
 
 struct Worker {
@@ -43,12 +43,12 @@ struct Worker {
     tls: Arc<ServerConfig>,
     trusted: Arc<TrustedPeers>,
     slots: Arc<ConnectionSlots>,
-    /// The share of this worker, including its listening sockets.
+    /// This worker's share of the limits, including its listening sockets.
     room: ConnectionLimits,
     fd_store: Arc<FdStore>,
 }
 
-/// What all workers have in common.
+/// Settings and state shared by all workers.
 #[derive(Clone)]
 pub(super) struct WorkerShared {
     pub(super) table: Arc<ArcSwap<Table>>,
@@ -57,7 +57,7 @@ pub(super) struct WorkerShared {
     pub(super) http_port: u16,
     pub(super) https_port: u16,
     pub(super) trusted: Arc<TrustedPeers>,
-    /// The share of one worker.
+    /// Each worker's share of the limits.
     pub(super) room: ConnectionLimits,
     pub(super) counts: Arc<IngressCounts>,
     pub(super) is_counting: bool,
@@ -65,14 +65,14 @@ pub(super) struct WorkerShared {
     pub(super) fd_store: Arc<FdStore>,
 }
 
-/// What one worker writes and other threads read.
+/// State that one worker writes and other threads read.
 #[derive(Clone, Default)]
 pub(super) struct WorkerStats {
     pub(super) log: Arc<access_log::Buffer>,
     pub(super) in_flight: Arc<ActiveRequests>,
 }
 
-/// Starts a worker. It ends when the sender of `listeners` is dropped.
+/// Spawns a worker, which exits when the sender of `listeners` is dropped.
 pub(super) fn start(
     number: usize,
     shared: WorkerShared,
@@ -87,7 +87,9 @@ pub(super) fn start(
             .build_local(LocalOptions::default());
         match runtime {
             Ok(runtime) => runtime.block_on(run(Rc::new(Worker::new(shared, observed)), listeners)),
-            Err(error) => tracing::error!(%error, "ingress worker has no runtime"),
+            Err(error) => {
+                tracing::error!(%error, "failed to start the runtime of an ingress worker");
+            }
         }
     })
 }
@@ -95,26 +97,26 @@ pub(super) fn start(
 async fn run(worker: Rc<Worker>, mut listeners: mpsc::UnboundedReceiver<OpenedListener>) {
     let context = Rc::clone(&worker.context);
     spawn_local(async move { context.pacing.run().await });
-    let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
+    let mut close_idle = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         tokio::select! {
             opened = listeners.recv() => match opened {
                 Some(opened) => drop(spawn_local(serve_listener(Rc::clone(&worker), opened))),
                 None => return,
             },
-            _ = sweep.tick() => worker.context.sweep(),
+            _ = close_idle.tick() => worker.context.close_idle(),
         }
     }
 }
 
 async fn serve_listener(worker: Rc<Worker>, mut opened: OpenedListener) {
-    let purpose = opened.purpose;
-    if let Purpose::Udp { port, .. } = purpose {
+    let kind = opened.kind;
+    if let ListenerKind::Udp { port, .. } = kind {
         let (context, socket) = (Rc::clone(&worker.context), opened.socket.into());
         let served = udp::serve(context, worker.room, socket, port, &mut opened.open).await;
-        return served.unwrap_or_else(|error| tracing::error!(%error, port, "UDP port lost"));
+        return served.unwrap_or_else(|error| tracing::error!(%error, port, "UDP listener failed"));
     }
-    let serve = |stream, peer| worker.serve(purpose, stream, peer);
+    let serve = |stream, peer| worker.serve(kind, stream, peer);
     listen::accept(opened, &worker.context.in_flight, &worker.fd_store, serve).await;
 }
 
@@ -141,46 +143,46 @@ impl Worker {
         }
     }
 
-    /// Whether connections of a load balancer begin with a PROXY header; none if the peer is not a
-    /// load balancer. The address of a member is not trusted: its containers use it as well.
-    fn preamble(&self, peer: SocketAddr) -> Option<ProxyHeaderPolicy> {
-        let preamble = self.trusted.preamble(peer.ip())?;
+    /// Returns the PROXY header policy for a peer, or `None` if it is not a trusted load balancer.
+    /// A member's address is never trusted, because its containers use it too.
+    fn proxy_header_policy(&self, peer: SocketAddr) -> Option<ProxyHeaderPolicy> {
+        let policy = self.trusted.preamble(peer.ip())?;
         let table = self.context.table();
         let is_member = table.routes.members.contains(&peer.ip().to_canonical());
-        (!is_member).then_some(preamble)
+        (!is_member).then_some(policy)
     }
 
-    fn serve(self: &Rc<Self>, purpose: Purpose, stream: TcpStream, peer: SocketAddr) {
+    fn serve(self: &Rc<Self>, kind: ListenerKind, stream: TcpStream, peer: SocketAddr) {
         let ports = self.context.table().routes.ports.len();
         self.slots.resize(self.room.with_ports(ports).visitors);
         let stream = self.slots.take(stream);
         let context = Rc::clone(&self.context);
-        if let Purpose::Tcp { port, .. } = purpose {
+        if let ListenerKind::Tcp { port, .. } = kind {
             drop(spawn_local(tcp::serve(context, stream, peer, port)));
             return;
         }
-        let preamble = self.preamble(peer);
+        let policy = self.proxy_header_policy(peer);
         let peer = ClientPeer {
             address: peer,
-            is_trusted: preamble.is_some(),
+            is_trusted: policy.is_some(),
         };
-        match preamble {
-            Some(preamble @ (ProxyHeaderPolicy::Required | ProxyHeaderPolicy::Optional)) => {
-                let is_required = preamble == ProxyHeaderPolicy::Required;
+        match policy {
+            Some(policy @ (ProxyHeaderPolicy::Required | ProxyHeaderPolicy::Optional)) => {
+                let is_required = policy == ProxyHeaderPolicy::Required;
                 let worker = Rc::clone(self);
                 drop(spawn_local(worker.serve_balancer(
-                    purpose,
+                    kind,
                     stream,
                     peer,
                     is_required,
                 )));
             }
-            Some(ProxyHeaderPolicy::Off) | None if purpose == Purpose::Https => {
+            Some(ProxyHeaderPolicy::Off) | None if kind == ListenerKind::Https => {
                 let tls = Arc::clone(&self.tls);
-                drop(spawn_local(visitor::serve_tls(context, tls, stream, peer)));
+                drop(spawn_local(client::serve_tls(context, tls, stream, peer)));
             }
             Some(ProxyHeaderPolicy::Off) | None => {
-                drop(spawn_local(visitor::serve(context, stream, peer)));
+                drop(spawn_local(client::serve(context, stream, peer)));
             }
         }
     }
@@ -188,7 +190,7 @@ impl Worker {
     /// Serves a connection that may begin with a PROXY header.
     async fn serve_balancer(
         self: Rc<Self>,
-        purpose: Purpose,
+        kind: ListenerKind,
         mut stream: LimitedStream<TcpStream>,
         balancer: ClientPeer,
         is_required: bool,
@@ -199,7 +201,7 @@ impl Worker {
         let peer = match header.map_err(io::Error::from).flatten() {
             Ok(Some(client)) => ClientPeer {
                 address: client,
-                is_trusted: self.preamble(client).is_some(),
+                is_trusted: self.proxy_header_policy(client).is_some(),
             },
             Ok(None) => balancer,
             Err(error) => {
@@ -211,12 +213,12 @@ impl Worker {
                 return tracing::debug!(%balancer, %error, "invalid PROXY header");
             }
         };
-        match purpose {
-            Purpose::Https => {
+        match kind {
+            ListenerKind::Https => {
                 let tls = Arc::clone(&self.tls);
-                visitor::serve_tls(context, tls, stream, peer).await;
+                client::serve_tls(context, tls, stream, peer).await;
             }
-            _ => visitor::serve(context, stream, peer).await,
+            _ => client::serve(context, stream, peer).await,
         }
     }
 }

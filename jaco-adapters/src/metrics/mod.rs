@@ -1,4 +1,4 @@
-//! Prometheus metrics: the measurements, and the page that shows them (spec 11, Telemetry).
+//! Collects Prometheus metrics and serves them over HTTP. See `docs/operations/monitoring.md`.
 
 mod otlp;
 
@@ -30,29 +30,29 @@ use crate::system::SystemClock;
 use crate::transport::connection_slots::{ConnectionSlots, LimitedStream};
 use crate::transport::histogram::{Histogram, encode_counters};
 
-/// The version of the text format.
+/// Content type of the Prometheus text format.
 const FORMAT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-/// A scraper sends its request at once.
+/// Maximum time to wait for request headers. Scrapers send them immediately.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections at once.
+/// Maximum number of concurrent connections.
 const MAX_CONNECTIONS: usize = 16;
-/// After `accept` failed, most likely for want of file descriptors.
+/// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// Counts something now, by the values of its labels.
+/// A callback that returns the current samples of a metric, keyed by their label values.
 pub type Samples<const LABELS: usize> =
     Box<dyn Fn() -> BTreeMap<[String; LABELS], u64> + Send + Sync>;
 
-/// Everything that is measured on one node.
+/// All metrics of one node.
 #[derive(Default)]
 pub struct Metrics {
-    measured: Arc<Numbers>,
+    measured: Arc<Measurements>,
     registry: Mutex<Registry>,
     started_at: Timestamp,
 }
 
 #[derive(Debug, Default)]
-struct Numbers {
+struct Measurements {
     commits: Histogram,
     applies: Histogram,
     reconciles: Histogram,
@@ -63,7 +63,7 @@ struct Numbers {
 }
 
 impl Metrics {
-    /// With nothing measured yet.
+    /// Creates a registry with all measurements at zero.
     pub fn new() -> Self {
         let metrics = Self {
             started_at: SystemClock.now(),
@@ -73,13 +73,13 @@ impl Metrics {
         metrics
     }
 
-    /// Adds a collector to the page.
+    /// Registers an additional collector.
     pub fn add(&self, collector: Box<dyn Collector>) {
         let mut registry = self.registry.lock();
         registry.register_collector(collector);
     }
 
-    /// Adds what is counted whenever the page is read.
+    /// Registers a gauge that is sampled on each scrape.
     pub fn add_gauge<const LABELS: usize>(
         &self,
         name: &'static str,
@@ -96,7 +96,7 @@ impl Metrics {
         }));
     }
 
-    /// Adds a counter that is read whenever the page is. The name gets the suffix `_total`.
+    /// Registers a counter that is sampled on each scrape. Its name gets the suffix `_total`.
     pub fn add_counter<const LABELS: usize>(
         &self,
         name: &'static str,
@@ -113,19 +113,19 @@ impl Metrics {
         }));
     }
 
-    /// The page.
+    /// Renders all metrics in the Prometheus text format.
     pub fn page(&self) -> String {
         let registry = self.registry.lock();
         let mut page = String::new();
-        // Writing into a string does not fail, and our own collectors do not.
+        // This cannot fail: neither writing to a string nor our own collectors return errors.
         if prometheus_text::encode(&mut page, &registry).is_err() {
             page.clear();
         }
         page
     }
 
-    /// Serves the page at `/metrics` until the task is dropped. Where there are too many
-    /// connections, the longest idle one is closed.
+    /// Serves `/metrics` until the task is dropped. At the connection limit, the longest-idle
+    /// connection is closed.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
         let slots = ConnectionSlots::new(MAX_CONNECTIONS);
         loop {
@@ -149,7 +149,7 @@ impl Metrics {
             .serve_connection(TokioIo::new(stream), serve)
             .await;
         if let Err(error) = served {
-            tracing::debug!(%error, "a scrape ended");
+            tracing::debug!(%error, "metrics connection closed");
         }
     }
 
@@ -182,7 +182,7 @@ impl Meter for Metrics {
     }
 
     fn record_revocation(&self, revoked_at: Timestamp) {
-        // A daemon applies old entries again when it starts.
+        // Ignore old entries that are replayed at startup.
         if revoked_at >= self.started_at {
             let delay = SystemClock.now().since(revoked_at);
             self.measured.revocations.observe(delay);
@@ -190,22 +190,22 @@ impl Meter for Metrics {
     }
 }
 
-impl Collector for Numbers {
+impl Collector for Measurements {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         for (name, help, histogram) in [
             (
                 "jaco_raft_commit_latency_seconds",
-                "From a proposal on this node to its commit",
+                "Time from a proposal on this node to its commit",
                 &self.commits,
             ),
             (
                 "jaco_apply_duration_seconds",
-                "Applying committed entries on this node",
+                "Time spent applying committed entries on this node",
                 &self.applies,
             ),
             (
                 "jaco_scheduler_reconcile_seconds",
-                "Planning on the leader, with the commit of the plan",
+                "Time spent planning on the leader, including the commit of the plan",
                 &self.reconciles,
             ),
             (
@@ -215,7 +215,7 @@ impl Collector for Numbers {
             ),
             (
                 "jaco_token_revocation_propagation_seconds",
-                "From the revocation of a token on the leader until this node rejects it",
+                "Time from the revocation of a token on the leader until this node rejects it",
                 &self.revocations,
             ),
         ] {
@@ -237,7 +237,7 @@ impl Collector for Numbers {
                 ),
                 (
                     "jaco_dns_queries",
-                    "Names that containers of this node asked for",
+                    "DNS queries from containers on this node",
                     &self.names,
                 ),
             ],
@@ -280,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_tells_what_was_measured_under_the_names_of_the_specification() {
+    fn metrics_have_documented_names() {
         let metrics = Metrics::new();
         let running = || BTreeMap::from([(["shop/web", "running"].map(str::to_owned), 3)]);
         let labels = ["service", "state"];
@@ -309,15 +309,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strangers_that_say_nothing_keep_no_scrape_out() {
+    async fn idle_connections_do_not_block_scrapes() {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let served = tokio::spawn(Arc::new(Metrics::new()).serve(listener));
-        let mut silent = Vec::new();
+        let mut idle = Vec::new();
         for _ in 0..3 * MAX_CONNECTIONS {
-            silent.push(TcpStream::connect(address).await.expect("a connection"));
+            idle.push(TcpStream::connect(address).await.expect("a connection"));
         }
         let mut scrape = TcpStream::connect(address).await.expect("a connection");
         let request = b"GET /metrics HTTP/1.0\r\n\r\n";
@@ -325,8 +325,8 @@ mod tests {
         let mut page = String::new();
         scrape.read_to_string(&mut page).await.expect("a page");
         assert!(page.contains("jaco_dns_queries_total"), "{page}");
-        // The first of the others was closed for it.
-        assert_eq!(silent[0].read(&mut [0]).await.ok(), Some(0));
+        // The oldest idle connection was closed to admit the scrape.
+        assert_eq!(idle[0].read(&mut [0]).await.ok(), Some(0));
         served.abort();
     }
 }

@@ -1,4 +1,4 @@
-//! Sends the metrics to a collector, as the page shows them.
+//! Pushes the Prometheus metrics to an OpenTelemetry collector.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -24,27 +24,28 @@ use super::Metrics;
 use crate::transport::otlp::{Collector, post};
 use crate::transport::web;
 
-/// What collectors expect.
+/// Interval between pushes, which matches what collectors expect.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// For connecting.
+/// Timeout for connecting to the collector.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CUMULATIVE: i32 = AggregationTemporality::Cumulative as i32;
 
-/// The time that a measurement covers, nanoseconds since 1970.
+/// The time range of a measurement, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy)]
-struct Covered {
+struct TimeRange {
     from: u64,
     to: u64,
 }
 
 impl Metrics {
-    /// Sends everything to a collector, now and once a minute, until the task is dropped.
+    /// Pushes all metrics to a collector, immediately and then once a minute, until the task is
+    /// dropped.
     pub async fn push(self: Arc<Self>, collector: Collector) {
         let (client, from) = (web::client(TIMEOUT), now());
         let mut is_failing = false;
         loop {
-            let covered = Covered { from, to: now() };
-            let body = self.request(&collector, covered).encode_to_vec();
+            let range = TimeRange { from, to: now() };
+            let body = self.request(&collector, range).encode_to_vec();
             let request = Request::post(collector.url("metrics"))
                 .header(CONTENT_TYPE, "application/x-protobuf")
                 .body(Bytes::from(body));
@@ -58,17 +59,17 @@ impl Metrics {
                 Err(error) => Some(error.to_string()),
             };
             if let Some(reason) = reason.as_ref().filter(|_| !is_failing) {
-                tracing::warn!(subsystem = "api", reason, "the collector takes no metrics");
+                tracing::warn!(subsystem = "api", reason, "failed to export metrics");
             }
             is_failing = reason.is_some();
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    fn request(&self, collector: &Collector, covered: Covered) -> ExportMetricsServiceRequest {
-        // Our own collectors do not fail.
+    fn request(&self, collector: &Collector, range: TimeRange) -> ExportMetricsServiceRequest {
+        // Our own collectors never return errors.
         let families = prometheus_protobuf::encode(&self.registry.lock()).unwrap_or_default();
-        let metrics = families.into_iter().filter_map(|it| metric(it, covered));
+        let metrics = families.into_iter().filter_map(|it| metric(it, range));
         let attributes = collector.resource.iter();
         let attributes = attributes.map(|(key, value)| attribute(key.as_str(), value.to_string()));
         ExportMetricsServiceRequest {
@@ -96,26 +97,26 @@ fn now() -> u64 {
     now.map_or(0, |now| u64::try_from(now.as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// One family of the page; `None` for a kind that we have none of.
-fn metric(family: page::MetricFamily, covered: Covered) -> Option<Metric> {
+/// Converts a metric family. Returns `None` for types that JACO does not use.
+fn metric(family: page::MetricFamily, range: TimeRange) -> Option<Metric> {
     let kind = family.r#type();
     let samples = family.metric.into_iter();
     let data = match kind {
         page::MetricType::Counter => Data::Sum(Sum {
             data_points: samples
-                .map(|it| number(it.label, it.counter.unwrap_or_default().value, covered))
+                .map(|it| number(it.label, it.counter.unwrap_or_default().value, range))
                 .collect(),
             aggregation_temporality: CUMULATIVE,
             is_monotonic: true,
         }),
         page::MetricType::Gauge => Data::Gauge(Gauge {
             data_points: samples
-                .map(|it| number(it.label, it.gauge.unwrap_or_default().value, covered))
+                .map(|it| number(it.label, it.gauge.unwrap_or_default().value, range))
                 .collect(),
         }),
         page::MetricType::Histogram => Data::Histogram(Histogram {
             data_points: samples
-                .map(|it| histogram(it.label, &it.histogram.unwrap_or_default(), covered))
+                .map(|it| histogram(it.label, &it.histogram.unwrap_or_default(), range))
                 .collect(),
             aggregation_temporality: CUMULATIVE,
         }),
@@ -129,21 +130,21 @@ fn metric(family: page::MetricFamily, covered: Covered) -> Option<Metric> {
     })
 }
 
-fn number(labels: Vec<page::LabelPair>, value: f64, covered: Covered) -> NumberDataPoint {
+fn number(labels: Vec<page::LabelPair>, value: f64, range: TimeRange) -> NumberDataPoint {
     NumberDataPoint {
         attributes: attributes(labels),
-        start_time_unix_nano: covered.from,
-        time_unix_nano: covered.to,
+        start_time_unix_nano: range.from,
+        time_unix_nano: range.to,
         value: Some(AsDouble(value)),
         ..NumberDataPoint::default()
     }
 }
 
-/// The page counts from zero up to each bound, a collector from bound to bound.
+/// Converts a histogram. Prometheus buckets are cumulative, while OTLP buckets are not.
 fn histogram(
     labels: Vec<page::LabelPair>,
     measured: &page::Histogram,
-    covered: Covered,
+    range: TimeRange,
 ) -> HistogramDataPoint {
     let finite = measured.bucket.iter();
     let finite = finite.filter(|bucket| bucket.upper_bound.is_finite());
@@ -156,8 +157,8 @@ fn histogram(
     counts.push(measured.sample_count - before);
     HistogramDataPoint {
         attributes: attributes(labels),
-        start_time_unix_nano: covered.from,
-        time_unix_nano: covered.to,
+        start_time_unix_nano: range.from,
+        time_unix_nano: range.to,
         count: measured.sample_count,
         sum: Some(measured.sample_sum),
         bucket_counts: counts,

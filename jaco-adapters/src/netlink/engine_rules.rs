@@ -1,9 +1,9 @@
-//! Rules ahead of those of the engine and of the host's firewall.
+//! iptables rules that are inserted before those of the engine and the host's firewall.
 //!
-//! Newer engines drop in the raw table what does not come from a container's own bridge, so
-//! what the mesh brings is accepted there too. A firewall such as ufw drops incoming packets by
-//! default, and with them the DNS queries of containers: an accept in our own nftables table does
-//! not outvote it.
+//! Newer engines drop packets in the raw table unless they come from a container's own bridge, so
+//! mesh traffic must be accepted there too. Firewalls such as ufw drop incoming packets by default,
+//! including the DNS queries of containers, and an accept in our own nftables table does not
+//! override that.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,49 +15,48 @@ use jaco_core::ports::HostError;
 
 use crate::command::command;
 
-/// Marks our rules, for people and for the check.
+/// Comment that identifies our rules, both to operators and to this module.
 const COMMENT: &str = "jaco";
 
-/// Every interface of ours: the bridges, and the mesh.
-const OURS: &str = "jaco-+";
+/// Pattern that matches all of our interfaces: the bridges and the mesh.
+const OUR_INTERFACES: &str = "jaco-+";
 
-/// The engine leaves it to others.
-const FOR_OTHERS: &str = "DOCKER-USER";
+/// The chain that the engine reserves for user rules.
+const USER_CHAIN: &str = "DOCKER-USER";
 
-/// Where the host's firewall filters what is addressed to the host.
-const TO_HOST: &str = "INPUT";
+/// The chain in which the host's firewall filters packets addressed to the host.
+const INPUT_CHAIN: &str = "INPUT";
 
-/// The chains that our rules stand in.
+/// The tables and chains that contain our rules.
 const CHAINS: [[&str; 2]; 3] = [
     ["raw", "PREROUTING"],
-    ["filter", FOR_OTHERS],
-    ["filter", TO_HOST],
+    ["filter", USER_CHAIN],
+    ["filter", INPUT_CHAIN],
 ];
 
-/// Puts each rule in place unless it is there, and takes out rules of ours that are not among
-/// them.
+/// Adds missing rules and removes those of our rules that are no longer needed.
 ///
-/// Each rule that opens something is bound to the mesh's interface: an address alone opens
-/// nothing. The order of the rules does not matter: none opens what another one closes.
+/// Every accept rule is bound to an interface, so an address alone grants no access. The order of
+/// the rules does not matter, because no rule accepts what another drops.
 pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError> {
     for [table, chain] in CHAINS {
         let ways: &[&[&str]] = match chain {
             "PREROUTING" => &[&["-i", INTERFACE]],
-            // Into the mesh goes what comes from a bridge; what a neighbour sends does not.
-            _ => &[&["-i", INTERFACE], &["-i", OURS, "-o", INTERFACE]],
+            // Allow traffic into the mesh only from our bridges, not from neighbouring hosts.
+            _ => &[&["-i", INTERFACE], &["-i", OUR_INTERFACES, "-o", INTERFACE]],
         };
         let mut wanted: BTreeSet<Vec<String>> = BTreeSet::new();
         for rule in engine_rules {
             match rule {
-                EngineRule::Accept { .. } if chain == TO_HOST => {}
+                EngineRule::Accept { .. } if chain == INPUT_CHAIN => {}
                 EngineRule::Accept { from, to } => {
-                    let open = |way: &&[&str]| [words(way), ends(from, to)].concat();
+                    let open = |way: &&[&str]| [words(way), accept_between(from, to)].concat();
                     wanted.extend(ways.iter().map(open));
-                    if chain == FOR_OTHERS {
-                        wanted.insert(closed(to));
+                    if chain == USER_CHAIN {
+                        wanted.insert(drop_inbound(to));
                     }
                 }
-                // Before the kernel looks for the way that a packet takes.
+                // Drop these packets before the routing decision.
                 EngineRule::Confine {
                     bridge,
                     first,
@@ -65,32 +64,35 @@ pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError>
                     pool,
                 } if chain == "PREROUTING" => {
                     let range = format!("{first}-{last}");
-                    wanted.extend(bound(bridge, &range, pool));
+                    wanted.extend(confine(bridge, &range, pool));
                 }
-                EngineRule::Confine { bridge, first, .. } if chain == TO_HOST => {
-                    wanted.extend(queries(bridge, addresses::gateway(*first)));
+                EngineRule::Confine { bridge, first, .. } if chain == INPUT_CHAIN => {
+                    wanted.extend(accept_dns(bridge, addresses::gateway(*first)));
                 }
                 EngineRule::Confine { .. } => {}
             }
         }
-        if chain == FOR_OTHERS && !wanted.is_empty() {
+        if chain == USER_CHAIN && !wanted.is_empty() {
             ensure_chain(table, chain).await?;
         }
-        let found = ours(table, chain).await?;
+        let found = our_rules(table, chain).await?;
         let known: BTreeSet<Vec<&str>> = wanted.iter().map(|rule| sorted(rule)).collect();
         for stale in found.iter().filter(|rule| !known.contains(&sorted(rule))) {
             iptables(table, &["-D", chain], stale).await?;
         }
-        let there: BTreeSet<Vec<&str>> = found.iter().map(|rule| sorted(rule)).collect();
-        for missing in wanted.iter().filter(|rule| !there.contains(&sorted(rule))) {
+        let present: BTreeSet<Vec<&str>> = found.iter().map(|rule| sorted(rule)).collect();
+        for missing in wanted
+            .iter()
+            .filter(|rule| !present.contains(&sorted(rule)))
+        {
             iptables(table, &["-I", chain, "1"], missing).await?;
         }
     }
     Ok(())
 }
 
-/// Makes a chain unless it is there, and leads packets to the one for others, as the engine does at
-/// its start. True when it was missing.
+/// Creates a chain if it is missing. For `DOCKER-USER`, also adds the jump from `FORWARD`, as the
+/// engine does at startup. Returns true if anything was missing.
 pub(super) async fn ensure_chain(table: &str, chain: &str) -> Result<bool, HostError> {
     let mut was_missing = false;
     if iptables(table, &["-S", chain], &[]).await.is_err() {
@@ -98,44 +100,45 @@ pub(super) async fn ensure_chain(table: &str, chain: &str) -> Result<bool, HostE
         was_missing = true;
     }
     let jump = ["FORWARD", "-j", chain].map(str::to_owned);
-    if chain == FOR_OTHERS && iptables(table, &["-C"], &jump).await.is_err() {
+    if chain == USER_CHAIN && iptables(table, &["-C"], &jump).await.is_err() {
         iptables(table, &["-I"], &jump).await?;
         was_missing = true;
     }
     Ok(was_missing)
 }
 
-/// The rules of ours that stand in a chain.
-async fn ours(table: &str, chain: &str) -> Result<Vec<Vec<String>>, HostError> {
+/// Lists our rules in a chain.
+async fn our_rules(table: &str, chain: &str) -> Result<Vec<Vec<String>>, HostError> {
     let listing = iptables(table, &["-S", chain], &[]).await?;
     let marked = listing.lines().filter_map(|line| {
         let rule: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let is_ours = rule.windows(2).any(|pair| pair == ["--comment", COMMENT]);
-        // `-A <chain>` comes first.
+        // Skip the leading `-A <chain>`.
         is_ours.then(|| rule.get(2..).unwrap_or_default().to_vec())
     });
     Ok(marked.collect())
 }
 
-/// A listing has the words of a rule in an order of its own.
+/// Sorts the words of a rule for comparison, since iptables lists them in its own order.
 fn sorted(rule: &[String]) -> Vec<&str> {
     let mut words: Vec<&str> = rule.iter().map(String::as_str).collect();
     words.sort_unstable();
     words
 }
 
-/// Nothing but replies comes into a container network from outside, also while the table is missing
-/// that says so and the engine leaves the chain's policy at accept.
-fn closed(pool: &str) -> Vec<String> {
-    let from = ["!", "-i", OURS, "-d", pool];
-    // In the order in which a listing has them.
+/// Returns the rule that admits only replies from outside into a container network. It applies even
+/// while our nftables table is missing and the chain's policy is accept.
+fn drop_inbound(pool: &str) -> Vec<String> {
+    let from = ["!", "-i", OUR_INTERFACES, "-d", pool];
+    // Use the order in which iptables lists these options.
     let no_reply = ["-m", "conntrack", "!", "--ctstate", "RELATED,ESTABLISHED"];
     let rest = ["-m", "comment", "--comment", COMMENT, "-j", "DROP"];
     words(&[&from[..], &no_reply, &rest].concat())
 }
 
-/// What a bridge brings is of its own network, and goes to no other one.
-fn bound(bridge: &str, range: &str, pool: &str) -> [Vec<String>; 2] {
+/// Returns the rules that drop packets from a bridge with a source outside its network, or with a
+/// destination in another container network.
+fn confine(bridge: &str, range: &str, pool: &str) -> [Vec<String>; 2] {
     let rest = ["-m", "comment", "--comment", COMMENT, "-j", "DROP"];
     let from = ["-i", bridge, "-m", "iprange", "!", "--src-range", range];
     let to = [
@@ -155,8 +158,8 @@ fn bound(bridge: &str, range: &str, pool: &str) -> [Vec<String>; 2] {
     ]
 }
 
-/// DNS queries from a bridge to the resolver on its gateway.
-fn queries(bridge: &str, gateway: Ipv4Addr) -> [Vec<String>; 2] {
+/// Returns the rules that accept DNS queries from a bridge to the resolver on its gateway.
+fn accept_dns(bridge: &str, gateway: Ipv4Addr) -> [Vec<String>; 2] {
     ["udp", "tcp"].map(|protocol| {
         let gateway = format!("{gateway}/32");
         let query = ["-d", &gateway, "-i", bridge, "-p", protocol, "-m", protocol];
@@ -165,7 +168,7 @@ fn queries(bridge: &str, gateway: Ipv4Addr) -> [Vec<String>; 2] {
     })
 }
 
-fn ends(from: &str, to: &str) -> Vec<String> {
+fn accept_between(from: &str, to: &str) -> Vec<String> {
     let comment = ["-m", "comment", "--comment", COMMENT];
     words(&[&["-s", from, "-d", to], &comment[..], &["-j", "ACCEPT"]].concat())
 }
@@ -186,7 +189,7 @@ async fn iptables(table: &str, verb: &[&str], rule: &[String]) -> Result<String,
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    let line = complaint.lines().next().unwrap_or("no reason given");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let line = stderr.lines().next().unwrap_or("no reason given");
     Err(HostError::Failed(line.trim().to_owned()))
 }

@@ -1,5 +1,5 @@
-//! The interfaces of this host. Read from the kernel and not from `/sys`, which shows those of the
-//! namespace in which it was mounted.
+//! Lists this host's network interfaces over netlink. `/sys` is not used, because it shows the
+//! interfaces of the namespace in which it was mounted.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,23 +12,24 @@ use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo, LinkMessa
 
 use crate::transport::links::{Links, failed};
 
-/// Every interface with its kind and addresses, in the kernel's order.
+/// Returns every interface with its kind and addresses, in the kernel's order.
 ///
 /// # Errors
-/// When the kernel does not tell.
+///
+/// Fails if the netlink request fails.
 pub async fn interfaces() -> Result<Vec<Interface>, HostError> {
     let links = Links::open()?;
     let listed = links.handle.link().get().execute().try_collect::<Vec<_>>();
     let listed = listed.await.map_err(|error| failed(&error))?;
-    let given = links
+    let assigned = links
         .handle
         .address()
         .get()
         .execute()
         .try_collect::<Vec<_>>();
-    let given = given.await.map_err(|error| failed(&error))?;
+    let assigned = assigned.await.map_err(|error| failed(&error))?;
     let mut addresses: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
-    for message in given {
+    for message in assigned {
         let own = addresses.entry(message.header.index).or_default();
         own.extend(own_address(&message.attributes));
     }
@@ -50,7 +51,7 @@ pub async fn interfaces() -> Result<Vec<Interface>, HostError> {
     Ok(listed.iter().map(interface).collect())
 }
 
-/// Of a link with two ends, only `Local` is the address of this one.
+/// Returns the interface's own address. On a point-to-point link, that is `Local`, not `Address`.
 fn own_address(attributes: &[AddressAttribute]) -> Option<IpAddr> {
     let local = attributes.iter().find_map(|attribute| match attribute {
         AddressAttribute::Local(address) => Some(*address),
@@ -74,7 +75,7 @@ fn name(link: &LinkMessage) -> String {
     name.unwrap_or_default()
 }
 
-/// What it is a port of.
+/// Returns the index of the bridge or bond that this link belongs to.
 fn controller(link: &LinkMessage) -> Option<u32> {
     link.attributes
         .iter()

@@ -1,4 +1,5 @@
-//! The kernel's routes and settings behind the `HostNetwork` port (spec 07), and its interfaces.
+//! Implements the `HostNetwork` port with kernel routes and sysctls, and lists interfaces. See
+//! `docs/concepts/networking.md`.
 
 mod engine_rules;
 mod interfaces;
@@ -20,10 +21,10 @@ use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage,
 
 use crate::transport::links::{Links, code, failed, io_failed, mtu};
 
-/// Where the kernel's settings are.
+/// Directory of the kernel's IPv4 sysctls.
 const SETTINGS: &str = "/proc/sys/net/ipv4";
 
-/// This host's kernel.
+/// The network configuration of this host's kernel.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinuxNetwork;
 
@@ -69,11 +70,11 @@ impl HostNetwork for LinuxNetwork {
     }
 
     async fn prepare_bridge(&self, interface: &str) -> Result<(), HostError> {
-        // Without a delay of zero a first packet waits up to 0.8 s for its answer.
+        // With the default proxy delay, the first packet would wait up to 0.8 s for an ARP reply.
         set(&format!("conf/{interface}/proxy_arp"), "1")?;
         set(&format!("neigh/{interface}/proxy_delay"), "0")?;
-        // Networks are IPv4; what is not there cannot be forged. A host without IPv6 has no such
-        // setting.
+        // Container networks are IPv4 only, and disabling IPv6 prevents spoofing over it. A host
+        // without IPv6 does not have this setting.
         let path = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
         if Path::new(&path).exists() {
             set_at(Path::new(&path), "1")
@@ -99,19 +100,19 @@ impl HostNetwork for LinuxNetwork {
 
     async fn ensure_engine_rules(&self, engine_rules: &[EngineRule]) -> Result<(), HostError> {
         set("ip_forward", "1")?;
-        // Loose: what a replica elsewhere sends may come in before its route is there.
+        // Use loose mode, because packets from a remote replica may arrive before its route exists.
         set(&format!("conf/{INTERFACE}/rp_filter"), "2")?;
         engine_rules::ensure(engine_rules).await
     }
 }
 
-/// Returns true if this user may not open the lock file that iptables-legacy takes for every call.
+/// Returns true if this user cannot open the lock file that iptables-legacy needs for every call.
 pub fn is_iptables_locked() -> bool {
     let opened = std::fs::File::open("/run/xtables.lock");
     opened.is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
 }
 
-/// The present MTU of the mesh interface; `None` without the interface.
+/// Returns the current MTU of the mesh interface, or `None` if it does not exist.
 pub async fn mesh_mtu() -> Option<u16> {
     let link = Links::open().ok()?.link(INTERFACE).await.ok()?;
     u16::try_from(mtu(&link)?).ok()
@@ -124,7 +125,8 @@ fn route(to: Ipv4Addr, index: u32) -> RouteMessageBuilder<Ipv4Addr> {
         .scope(RouteScope::Link)
 }
 
-/// The destination of a /32 route out of an interface, in the main table.
+/// Returns the destination if `route` is a /32 route through the interface `index` in the main
+/// table.
 fn host_route(route: &RouteMessage, index: u32) -> Option<Ipv4Addr> {
     let out = route.attributes.contains(&RouteAttribute::Oif(index));
     let main = route.header.table == rtnetlink::packet_route::route::RouteHeader::RT_TABLE_MAIN;
@@ -140,20 +142,20 @@ fn host_route(route: &RouteMessage, index: u32) -> Option<Ipv4Addr> {
         })
 }
 
-/// Writes a setting of the kernel unless it has the value.
+/// Writes a sysctl, unless it already has the value.
 fn set(name: &str, value: &str) -> Result<(), HostError> {
     set_at(&Path::new(SETTINGS).join(name), value)
 }
 
 fn set_at(path: &Path, value: &str) -> Result<(), HostError> {
-    let told = |error: io::Error| match io_failed(&error) {
+    let with_path = |error: io::Error| match io_failed(&error) {
         HostError::Unavailable(reason) => {
             HostError::Unavailable(format!("{}: {reason}", path.display()))
         }
         HostError::Failed(reason) => HostError::Failed(format!("{}: {reason}", path.display())),
     };
-    if std::fs::read_to_string(path).map_err(told)?.trim() == value {
+    if std::fs::read_to_string(path).map_err(with_path)?.trim() == value {
         return Ok(());
     }
-    std::fs::write(path, value).map_err(told)
+    std::fs::write(path, value).map_err(with_path)
 }

@@ -1,7 +1,7 @@
-//! The kernel's packet filter behind the `Firewall` port, through the `nft` command and its JSON
-//! (spec 07, Isolation).
+//! Implements the `Firewall` port with the JSON interface of `nft`. See
+//! `docs/concepts/networking.md`.
 //!
-//! Only our own table is ever listed: the rules of others may be of kinds that `nft` cannot
+//! Only our own table is ever listed, because other tables may contain rules that `nft` cannot
 //! print.
 
 use std::io;
@@ -17,19 +17,19 @@ use tokio::process::Command;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-/// No call of the command takes this long unless the kernel hangs.
+/// Timeout of an `nft` call. It expires only if the kernel hangs.
 const NFT_COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
-/// Before the watch for changes is started again after it ended.
+/// Delay before restarting `nft monitor` after it exits.
 const MONITOR_RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// The table of this network namespace.
+/// JACO's nftables table in this network namespace.
 pub struct Nftables {
     changed: Arc<Notify>,
     monitor: AbortHandle,
 }
 
 impl Nftables {
-    /// Starts to watch for changes; needs a runtime.
+    /// Starts watching the table for changes. Must be called within a tokio runtime.
     pub fn start() -> Self {
         let changed = Arc::new(Notify::new());
         let monitor = tokio::spawn(watch(Arc::clone(&changed))).abort_handle();
@@ -77,20 +77,20 @@ async fn run(arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, HostError> {
         .map_err(|error| unavailable(&error))?;
     let call = async {
         if let Some(mut stdin) = child.stdin.take() {
-            // A command that ends early says why on its own.
+            // Ignore write errors: a command that exits early reports its own error.
             let _ = stdin.write_all(input).await;
         }
         child.wait_with_output().await
     };
     let output = tokio::time::timeout(NFT_COMMAND_TIMEOUT, call)
         .await
-        .map_err(|_| HostError::Failed("nft does not end".to_owned()))?
+        .map_err(|_| HostError::Failed("nft timed out".to_owned()))?
         .map_err(|error| unavailable(&error))?;
     if output.status.success() {
         return Ok(output.stdout);
     }
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    let line = complaint.lines().next().unwrap_or("no reason given").trim();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let line = stderr.lines().next().unwrap_or("no reason given").trim();
     if line.contains("Operation not permitted") {
         return Err(HostError::Unavailable(format!("nft: {line}")));
     }
@@ -113,7 +113,7 @@ fn unavailable(error: &io::Error) -> HostError {
     }
 }
 
-/// Rings for every change of our table, our own included.
+/// Notifies `changed` on every change to our table, including our own changes.
 async fn watch(changed: Arc<Notify>) {
     let mention = format!("{} {}", TABLE.0, TABLE.1);
     loop {

@@ -1,4 +1,4 @@
-//! Retries and timeouts of probes, and their error messages.
+//! Retries, timeouts and error messages of probes.
 
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
@@ -8,16 +8,16 @@ use socket2::Socket;
 
 use crate::transport::links::io_failed;
 
-/// A packet may be lost: so many are sent, and each is waited for so long.
+/// Number of attempts per probe, since packets may be lost.
 pub(super) const TRIES: usize = 3;
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// A datagram of any size fits.
+/// Size of a buffer that fits any datagram.
 pub(super) const MAX_DATAGRAM_BYTES: usize = 65_535;
 
-/// In the words of an operator.
-pub(super) fn told(error: &io::Error) -> HostError {
+/// Converts an I/O error into a message for operators.
+pub(super) fn probe_error(error: &io::Error) -> HostError {
     match error.kind() {
-        io::ErrorKind::TimedOut => HostError::Failed("no answer".to_owned()),
+        io::ErrorKind::TimedOut => HostError::Failed("no response".to_owned()),
         _ => io_failed(error),
     }
 }

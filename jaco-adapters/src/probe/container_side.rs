@@ -1,8 +1,8 @@
-//! Packets that this host sends as one of its containers would: through the container's bridge, so
-//! that they meet every filter of the host that the container's own packets meet.
+//! Sends packets on behalf of a local container. They enter through the container's bridge, so they
+//! pass the same filters as the container's own packets.
 //!
-//! A TAP device on the bridge sends them. The answers go to the container, which has no use for
-//! them; a packet socket sees them pass.
+//! A TAP device on the bridge sends the packets. The replies go to the container, which ignores
+//! them, and a packet socket captures them on the way.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -14,7 +14,7 @@ use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tun_rs::{DeviceBuilder, Layer, SyncDevice};
 
-use super::attempt::{TRIES, answer, told};
+use super::attempt::{TRIES, answer, probe_error};
 use crate::transport::links::{Links, failed};
 
 /// A locally administered hardware address, which no real device has.
@@ -27,27 +27,27 @@ pub(super) struct ContainerSide {
 }
 
 impl ContainerSide {
-    /// Begins to speak as the container with the address `from` on the bridge, to `to` alone.
+    /// Prepares to send packets from the container address `from` on `bridge` to `to`.
     pub(super) async fn open(
         bridge: &str,
         from: Ipv4Addr,
         to: Ipv4Addr,
     ) -> Result<Self, HostError> {
-        let said = |error: io::Error| told(&error);
+        let convert = |error: io::Error| probe_error(&error);
         let links = Links::open()?;
         let bridge = links.link(bridge).await?;
         let destination = hardware_address(&bridge);
         let header = Ethernet2Header {
             source: SOURCE,
-            destination: destination.ok_or_else(|| said(io::ErrorKind::NotFound.into()))?,
+            destination: destination.ok_or_else(|| convert(io::ErrorKind::NotFound.into()))?,
             ether_type: EtherType::IPV4,
         };
-        let answers = answers(to, from).map_err(said)?;
+        let answers = answers(to, from).map_err(convert)?;
         let device = DeviceBuilder::new().layer(Layer::L2).enable(false);
         let device = device.build_sync();
-        // Some kernels have no such devices.
+        // Some kernels do not support TAP devices.
         let device = device.map_err(|error| HostError::Unavailable(error.to_string()))?;
-        let own = device.if_index().map_err(said)?;
+        let own = device.if_index().map_err(convert)?;
         let port = LinkUnspec::new_with_index(own)
             .controller(bridge.header.index)
             .up();
@@ -60,10 +60,11 @@ impl ContainerSide {
         })
     }
 
-    /// Sends an IPv4 packet until something comes back that `read` understands.
+    /// Sends an IPv4 packet repeatedly until a reply arrives that `read` accepts.
     ///
     /// # Errors
-    /// When nothing comes in time.
+    ///
+    /// Fails if no reply arrives in time.
     pub(super) async fn ask<T: Send + 'static>(
         self,
         packet: Vec<u8>,
@@ -80,20 +81,20 @@ impl ContainerSide {
             Err(io::ErrorKind::TimedOut.into())
         });
         let done = asked.await.map_err(io::Error::other).flatten();
-        done.map_err(|error| told(&error))
+        done.map_err(|error| probe_error(&error))
     }
 }
 
-/// A socket that sees the packets from one address to another on their way through this host.
+/// Opens a socket that captures the packets from `from` to `to` that pass through this host.
 fn answers(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<Socket> {
-    /// The offsets of the addresses in a packet.
+    /// Offsets of the source and destination addresses in an IPv4 header.
     const SOURCE: u32 = 12;
     const DESTINATION: u32 = 16;
-    /// Instructions of the kernel's packet filter: load a word, compare it, take so many bytes.
+    /// BPF opcodes: load a word, compare it and return the number of bytes to capture.
     const LOAD: u16 = 0x20;
     const EQUAL: u16 = 0x15;
     const TAKE: u16 = 0x06;
-    // Of a single protocol it would see no packets of this host itself.
+    // A socket bound to a single protocol would not see packets that this host sends.
     let every = i32::from((nix::libc::ETH_P_ALL as u16).to_be());
     let socket = Socket::new(Domain::PACKET, Type::DGRAM, Some(Protocol::from(every)))?;
     socket.attach_filter(&[

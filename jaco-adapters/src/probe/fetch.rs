@@ -1,4 +1,4 @@
-//! Fetching one page, to see who answers.
+//! Fetches a page over HTTP to check which server responds at an address.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -14,18 +14,18 @@ use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
 use tokio::net::TcpStream;
 
-/// Where visitors, and CAs, ask over plain HTTP.
+/// The port that clients and CAs use for plain HTTP.
 const PORT: u16 = 80;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// What is expected is shorter; what is longer is something else.
+/// Maximum body size in bytes. The expected response is shorter, so longer bodies are discarded.
 const MAX_BODY_BYTES: usize = 4096;
 
-/// What an address answers.
+/// Requests `path` from `address` and returns the outcome.
 pub(super) async fn fetch(address: IpAddr, host: &Domain, path: &str) -> Probed {
     match tokio::time::timeout(FETCH_TIMEOUT, ask(address, host, path)).await {
         Ok(Ok(probed)) => probed,
         Ok(Err(error)) => Probed::Silent(error.to_string()),
-        Err(_) => Probed::Silent("no answer".to_owned()),
+        Err(_) => Probed::Silent("no response".to_owned()),
     }
 }
 
@@ -52,8 +52,8 @@ async fn ask(address: IpAddr, host: &Domain, path: &str) -> io::Result<Probed> {
             body: String::from_utf8_lossy(&body).into_owned(),
         })
     };
-    // Without a task of its own the connection moves only while it is waited for. A server may
-    // close as soon as it has answered; the answer is whole then.
+    // The connection has no task of its own, so poll it here. A server may close it right after
+    // responding, in which case the response is still complete.
     tokio::pin!(answer);
     tokio::select! {
         biased;

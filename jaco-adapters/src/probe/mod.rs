@@ -1,4 +1,5 @@
-//! The `Probe` port: echoes and DNS queries, from this host or as one of its containers.
+//! Implements the `Probe` port: ICMP echoes and DNS queries, from this host or on behalf of a
+//! container.
 
 mod attempt;
 mod container_side;
@@ -21,14 +22,14 @@ use jaco_core::ports::{HostError, Probe};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
-use attempt::{MAX_DATAGRAM_BYTES, PROBE_TIMEOUT, TRIES, answer, told};
+use attempt::{MAX_DATAGRAM_BYTES, PROBE_TIMEOUT, TRIES, answer, probe_error};
 use container_side::ContainerSide;
 use packet::Echo;
 
-/// Where resolvers listen.
+/// The standard port of DNS resolvers.
 const DNS_PORT: u16 = 53;
 
-/// Tries this host's network.
+/// Probes the network from this host.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HostProbe;
 
@@ -37,7 +38,7 @@ impl Probe for HostProbe {
     async fn echo(&self, to: Ipv4Addr, size: u16) -> Result<(), HostError> {
         let echo = tokio::task::spawn_blocking(move || echo(to, size));
         let done = echo.await.map_err(io::Error::other).flatten();
-        done.map_err(|error| told(&error))
+        done.map_err(|error| probe_error(&error))
     }
 
     async fn resolve(
@@ -47,15 +48,15 @@ impl Probe for HostProbe {
     ) -> Result<BTreeSet<Ipv4Addr>, HostError> {
         for _ in 0..TRIES {
             match tokio::time::timeout(PROBE_TIMEOUT, ask(resolver, name)).await {
-                Ok(answer) => return answer.map_err(|error| told(&error)),
+                Ok(answer) => return answer.map_err(|error| probe_error(&error)),
                 Err(_) => continue,
             }
         }
-        Err(told(&io::ErrorKind::TimedOut.into()))
+        Err(probe_error(&io::ErrorKind::TimedOut.into()))
     }
 
     async fn echo_as(&self, bridge: &str, from: Ipv4Addr, to: Ipv4Addr) -> Result<(), HostError> {
-        let echo = Echo::new(from, to, SMALL_PROBE_BYTES).map_err(|error| told(&error))?;
+        let echo = Echo::new(from, to, SMALL_PROBE_BYTES).map_err(|error| probe_error(&error))?;
         let packet = echo.packet.clone();
         let read = move |packet: &[u8]| echo.is_answered_by(packet).then_some(());
         let side = ContainerSide::open(bridge, from, to).await?;
@@ -69,9 +70,9 @@ impl Probe for HostProbe {
         resolver: Ipv4Addr,
         name: &str,
     ) -> Result<BTreeSet<Ipv4Addr>, HostError> {
-        let query = query(name).map_err(|error| told(&error))?;
+        let query = query(name).map_err(|error| probe_error(&error))?;
         let id = query.id;
-        // Above the ports that servers have, wherever a container's own sockets may be.
+        // Use a high source port, to avoid the ports that servers in the container listen on.
         let port = id | 0x8000;
         let packet = PacketBuilder::ipv4(from.octets(), resolver.octets(), packet::TTL);
         let packet = packet.udp(port, DNS_PORT);
@@ -81,7 +82,7 @@ impl Probe for HostProbe {
             let written = packet.write(&mut bytes, &query);
             written.map_err(io::Error::other)
         });
-        written.map_err(|error| told(&error))?;
+        written.map_err(|error| probe_error(&error))?;
         let read = move |packet: &[u8]| {
             let packet = SlicedPacket::from_ip(packet).ok()?;
             let Some(TransportSlice::Udp(udp)) = packet.transport else {
@@ -96,7 +97,7 @@ impl Probe for HostProbe {
 }
 
 impl HostProbe {
-    /// What an address answers over plain HTTP for a domain and a path.
+    /// Requests `path` for the domain `host` from `address` over plain HTTP.
     pub async fn fetch(&self, address: IpAddr, host: &HostName, path: &str) -> Probed {
         fetch::fetch(address, host, path).await
     }
@@ -104,7 +105,7 @@ impl HostProbe {
 
 fn echo(to: Ipv4Addr, size: u16) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
-    // The header is ours, since only there it can be said that nobody may cut the packet.
+    // Build the IP header ourselves, so that we can set the don't-fragment flag.
     socket.set_header_included_v4(true)?;
     let echo = Echo::new(Ipv4Addr::UNSPECIFIED, to, size)?;
     let address = SocketAddr::from((to, 0)).into();
@@ -135,7 +136,7 @@ async fn ask(resolver: Ipv4Addr, name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
     }
 }
 
-/// Asks for the addresses of a name.
+/// Builds a query for the A records of `name`.
 fn query(name: &str) -> io::Result<Message> {
     let mut id = [0; 2];
     rand::fill(&mut id).map_err(io::Error::other)?;
@@ -160,17 +161,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn this_host_echoes_packets_of_every_size() {
+    async fn local_echo_succeeds_for_every_size() {
         for size in [64, 1420, 9000] {
             assert_eq!(HostProbe.echo(Ipv4Addr::LOCALHOST, size).await, Ok(()));
         }
-        // Nothing may be sent to everybody.
-        let everybody = Ipv4Addr::BROADCAST;
-        assert!(HostProbe.echo(everybody, 64).await.is_err());
+        // Sending to the broadcast address is not permitted.
+        let broadcast = Ipv4Addr::BROADCAST;
+        assert!(HostProbe.echo(broadcast, 64).await.is_err());
     }
 
     #[tokio::test]
-    async fn a_resolver_that_is_not_there_is_an_error() {
+    async fn unreachable_resolver_is_an_error() {
         let nobody = Ipv4Addr::new(127, 99, 99, 99);
         assert!(HostProbe.resolve(nobody, "web").await.is_err());
     }

@@ -1,4 +1,4 @@
-//! Echo requests as IPv4 packets, and telling their answers from other packets.
+//! Builds ICMP echo requests as IPv4 packets and recognizes their replies.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -6,14 +6,14 @@ use std::net::Ipv4Addr;
 use aws_lc_rs::rand;
 use etherparse::{Icmpv4Type, PacketBuilder, SlicedPacket, TransportSlice};
 
-/// Bytes of the headers of IPv4 and ICMP.
+/// Combined size of the IPv4 and ICMP headers, in bytes.
 const HEADERS: usize = 28;
-/// Bytes by which an echo is known as ours.
+/// Size of the random token that identifies our echo, in bytes.
 const TOKEN: usize = 16;
-/// Hops, as many as are common.
+/// The customary initial TTL.
 pub(super) const TTL: u8 = 64;
 
-/// An echo request that may not be fragmented on its way.
+/// An echo request with the don't-fragment flag set.
 pub(super) struct Echo {
     to: Ipv4Addr,
     id: u16,
@@ -22,7 +22,7 @@ pub(super) struct Echo {
 }
 
 impl Echo {
-    /// One of `size` bytes. From the unspecified address, the kernel fills in the source.
+    /// Builds a request of `size` bytes. If `from` is unspecified, the kernel fills in the source.
     pub(super) fn new(from: Ipv4Addr, to: Ipv4Addr, size: u16) -> io::Result<Self> {
         let mut token = [0; TOKEN];
         rand::fill(&mut token).map_err(io::Error::other)?;
@@ -43,7 +43,7 @@ impl Echo {
         })
     }
 
-    /// True for the whole answer, from where the request was sent to.
+    /// Returns true if `packet` is the complete reply to this request, from its destination.
     pub(super) fn is_answered_by(&self, packet: &[u8]) -> bool {
         let Ok(packet) = SlicedPacket::from_ip(packet) else {
             return false;
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_the_size_that_is_asked_for_and_may_not_be_fragmented() {
+    fn request_has_exact_size_and_dont_fragment_flag() {
         for size in [64, 65, 1420] {
             let echo = Echo::new(HERE, THERE, size).unwrap();
             assert_eq!(echo.packet.len(), usize::from(size));
@@ -87,18 +87,21 @@ mod tests {
     }
 
     #[test]
-    fn only_the_whole_answer_to_this_request_counts() {
+    fn only_complete_matching_reply_is_accepted() {
         let echo = || Echo::new(HERE, THERE, 64).unwrap();
         let ours = echo();
         assert!(ours.is_answered_by(&answer(&ours)));
         assert!(!ours.is_answered_by(&ours.packet), "the request itself");
         assert!(!ours.is_answered_by(&answer(&echo())));
-        assert!(!ours.is_answered_by(&answer(&ours)[..60]), "cut short");
+        assert!(
+            !ours.is_answered_by(&answer(&ours)[..60]),
+            "a truncated reply"
+        );
     }
 
     proptest! {
         #[test]
-        fn no_packet_panics(bytes in prop::collection::vec(any::<u8>(), 0..128)) {
+        fn reply_parsing_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..128)) {
             prop_assert!(!Echo::new(HERE, THERE, 64).unwrap().is_answered_by(&bytes));
         }
     }

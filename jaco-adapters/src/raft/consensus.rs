@@ -1,4 +1,4 @@
-//! `Consensus` over openraft: writes, reads, membership, and what is known of the group.
+//! Implements `Consensus` with openraft: writes, reads, membership changes and group status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,17 +26,17 @@ use crate::transport::connect;
 use crate::transport::proto::internal::{Frame, Proposed};
 use crate::transport::spans::{SPANS, with_alias};
 
-/// A leader that has had no answer from a majority for this long has lost it; a follower that has
-/// heard nothing from the leader for this long has none.
+/// A leader that hears nothing from a majority for this long has lost its quorum. A follower that
+/// hears nothing from the leader for this long has no leader.
 const LEASE: Duration = Duration::from_millis(1_000);
 
-/// A member without a leader for so long takes it that there is no majority.
+/// A member that has no leader for this long assumes that the quorum is lost.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a write may take in all before it is given up as lost.
+/// Maximum total time for a write, after which its outcome is reported as unknown.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Everything that the port, the server and the background tasks share.
+/// State shared by the port, the server and the background tasks.
 pub(super) struct RaftShared {
     pub(super) me: MemberId,
     pub(super) raft: openraft::Raft<Types, StateMachine>,
@@ -44,15 +44,15 @@ pub(super) struct RaftShared {
     pub(super) meter: Arc<dyn Meter>,
     pub(super) peers: Peers,
     pub(super) state: watch::Receiver<Arc<ClusterState>>,
-    /// When this member led, or heard the one that leads.
+    /// The last time at which this member was the leader or heard from the leader.
     pub(super) leader_seen: parking_lot::Mutex<std::time::Instant>,
     /// Held from the check of a command that may publish ports until it is applied.
     pub(super) publishing: tokio::sync::Mutex<()>,
-    /// The term that was last looked at, and since when.
+    /// The most recently observed term, and the time at which it was first observed.
     pub(super) term_began: parking_lot::Mutex<(u64, std::time::Instant)>,
 }
 
-/// Why a member that was asked to lead a write did not.
+/// The reason why a member did not commit a write as the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum LeaderRefusal {
     NotLeader,
@@ -79,7 +79,7 @@ impl RaftShared {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// For how long the present term has been known here.
+    /// Returns the time since this member first observed the current term.
     fn term_age(&self, metrics: &RaftMetrics<Types>) -> Duration {
         let mut began = self.term_began.lock();
         if began.0 != metrics.current_term {
@@ -88,7 +88,7 @@ impl RaftShared {
         began.1.elapsed()
     }
 
-    /// Commits as the leader. Given up at once when the majority is gone.
+    /// Commits a command as the leader. Fails as soon as the quorum is lost.
     pub(super) async fn lead_write(
         &self,
         author: &Author,
@@ -124,7 +124,7 @@ impl RaftShared {
             Ok(Ok(response)) => response
                 .data
                 .0
-                .ok_or_else(|| LeaderRefusal::Failed("a command gave no outcome".to_owned())),
+                .ok_or_else(|| LeaderRefusal::Failed("the command produced no outcome".to_owned())),
             Ok(Err(RaftError::APIError(
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
             ))) => Err(LeaderRefusal::NotLeader),
@@ -132,7 +132,7 @@ impl RaftShared {
         }
     }
 
-    /// Returns once this member, leading, has had no answer from a majority for [`LEASE`].
+    /// Completes once this leader has not heard from a majority for [`LEASE`].
     async fn majority_lost(&self) {
         while !self.has_lost_majority() {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -146,7 +146,7 @@ impl RaftShared {
         !alone && silent.is_some_and(|silent| silent > LEASE)
     }
 
-    /// The index that a consistent read must have applied; leader only.
+    /// Returns the index that must be applied before a consistent read. Works only on the leader.
     pub(super) async fn read_index(&self) -> Result<u64, LeaderRefusal> {
         let read = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match tokio::time::timeout(LEASE, read).await {
@@ -157,8 +157,8 @@ impl RaftShared {
         }
     }
 
-    /// Notes that this member leads, or that the leader was heard just now.
-    pub(super) fn note_leader(&self) {
+    /// Records that this member is the leader or has just heard from the leader.
+    pub(super) fn record_leader_contact(&self) {
         *self.leader_seen.lock() = std::time::Instant::now();
     }
 
@@ -167,13 +167,14 @@ impl RaftShared {
         seen.elapsed()
     }
 
-    /// Who leads. The library goes on naming a leader that a follower is cut off from.
+    /// Returns the leader, if it was heard from recently. openraft keeps reporting a leader even
+    /// when a follower is partitioned from it.
     fn current_leader(&self, metrics: &RaftMetrics<Types>) -> Option<MemberId> {
         let heard = |leader: &MemberId| *leader == self.me || self.leader_silent_for() <= LEASE;
         metrics.current_leader.filter(heard)
     }
 
-    /// Whether this member leads or has heard of the one that does lately.
+    /// Returns true if this member is the leader or has recently heard from the leader.
     pub(super) fn hears_leader(&self) -> bool {
         self.leader_silent_for() <= LEADER_TIMEOUT
     }
@@ -187,7 +188,7 @@ impl RaftShared {
         match leader {
             Some(leader) => {
                 if leader.0 == self.me {
-                    self.note_leader();
+                    self.record_leader_contact();
                 }
                 Ok(leader)
             }
@@ -196,8 +197,8 @@ impl RaftShared {
         }
     }
 
-    /// Waits for what a leader is asked for as long as it leads.
-    async fn led<T>(
+    /// Waits for a request to the member `by`, and fails if that member stops being the leader.
+    async fn while_leader<T>(
         &self,
         by: MemberId,
         asked: impl Future<Output = T>,
@@ -214,7 +215,7 @@ impl RaftShared {
         }
     }
 
-    /// Keeps [`Self::leader`]'s clock right while nobody writes.
+    /// Keeps the timestamps that [`Self::leader`] uses up to date while there are no writes.
     pub(super) async fn follow_leader(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
         loop {
@@ -235,7 +236,7 @@ impl RaftShared {
     ) -> Result<Applied, ConsensusError> {
         let frame = super::network::encode(&(author, command)).map_err(failed)?;
         let mut client = self.peers.client(&peer.address).map_err(failed)?;
-        let answer = self.led(*leader, client.propose(frame)).await;
+        let answer = self.while_leader(*leader, client.propose(frame)).await;
         let answer = answer.map_err(|_| ConsensusError::Unknown)?;
         let answer = match answer {
             Ok(answer) => answer,
@@ -253,8 +254,8 @@ impl RaftShared {
         let answer: Result<Applied, LeaderRefusal> =
             super::network::decode(&Frame { json }).map_err(failed)?;
         let applied = answer?;
-        // Who is told that a write is done must find it here too. A member that lags far behind
-        // does not hold up the answer.
+        // Wait for the local state, so that the caller can read its own write here. The timeout
+        // keeps a lagging member from delaying the response.
         let _ = tokio::time::timeout(LEASE, self.applied_to(index)).await;
         Ok(applied)
     }
@@ -266,7 +267,7 @@ impl RaftShared {
         let mut client = self.peers.client(&peer.address).map_err(failed)?;
         let frame = super::network::encode(&()).map_err(failed)?;
         let answer = self
-            .led(*leader, client.read_index(frame))
+            .while_leader(*leader, client.read_index(frame))
             .await?
             .map_err(|_| ConsensusError::NoLeader)?;
         let answer: Result<u64, LeaderRefusal> =
@@ -276,12 +277,12 @@ impl RaftShared {
 
     async fn applied_to(&self, index: u64) {
         let mut state = self.state.clone();
-        // Fails only when the state machine is gone, which ends the process.
+        // This fails only if the state machine has stopped, which ends the process.
         let _ = state.wait_for(|state| state.index >= index).await;
     }
 }
 
-/// Refuses what would hold up the log, before anybody has it.
+/// Rejects an oversized proposal before it is appended, since it would stall the log.
 fn check_size(proposal: &Proposal) -> Result<(), LeaderRefusal> {
     struct Count(usize);
     impl std::io::Write for Count {
@@ -313,10 +314,11 @@ pub struct RaftConsensus {
 }
 
 impl RaftConsensus {
-    /// Starts a cluster of which this is the only member.
+    /// Initializes a raft group with this member as its only member.
     ///
     /// # Errors
-    /// When the log holds something already.
+    ///
+    /// Fails if the log is not empty.
     pub async fn initialize(&self, name: &NodeName, address: &str) -> Result<(), ConsensusError> {
         let peer = RaftPeer {
             name: name.to_string(),
@@ -330,9 +332,9 @@ impl RaftConsensus {
 #[async_trait]
 impl Consensus for RaftConsensus {
     async fn write(&self, author: &Author, command: Command) -> Result<Applied, ConsensusError> {
-        let begun = std::time::Instant::now();
+        let started = std::time::Instant::now();
         let leader = self.shared.leader()?;
-        // The writes of the daemon itself are many, and nobody waits for them.
+        // Do not trace the daemon's own writes: they are frequent, and no caller waits for them.
         let span = if tracing::Span::current().is_none() {
             tracing::Span::none()
         } else {
@@ -346,7 +348,9 @@ impl Consensus for RaftConsensus {
         };
         let applied: Result<Applied, ConsensusError> = applied.instrument(span).await;
         let applied = applied?;
-        self.shared.meter.record(Measured::Commit(begun.elapsed()));
+        self.shared
+            .meter
+            .record(Measured::Commit(started.elapsed()));
         Ok(applied)
     }
 
@@ -355,9 +359,11 @@ impl Consensus for RaftConsensus {
         author: &Author,
         command: Command,
     ) -> Result<Applied, ConsensusError> {
-        let begun = std::time::Instant::now();
+        let started = std::time::Instant::now();
         let applied = self.shared.lead_write(author, command).await?;
-        self.shared.meter.record(Measured::Commit(begun.elapsed()));
+        self.shared
+            .meter
+            .record(Measured::Commit(started.elapsed()));
         Ok(applied)
     }
 
@@ -438,8 +444,11 @@ impl Consensus for RaftConsensus {
             let _ = self.shared.raft.trigger().transfer_leader(successor).await;
             let handed_over = self.shared.raft.wait(Some(Duration::from_secs(1)));
             let me = self.shared.me;
-            let gone = |m: &RaftMetrics<Types>| m.current_leader.is_some_and(|id| id != me);
-            let _ = handed_over.metrics(gone, "leadership handed over").await;
+            let has_new_leader =
+                |m: &RaftMetrics<Types>| m.current_leader.is_some_and(|id| id != me);
+            let _ = handed_over
+                .metrics(has_new_leader, "leadership handed over")
+                .await;
         }
         let _ = self.shared.raft.shutdown().await;
     }
@@ -462,7 +471,7 @@ fn followers(
                 .heartbeat
                 .as_ref()
                 .and_then(|heard| heard.get(id).copied());
-            // One that never answered this leader has been silent for as long as it leads.
+            // A follower that has never responded has been silent since the term began.
             let silent_for = heard.flatten().map_or(term_age, |at| at.elapsed());
             (*id, Follower { lag, silent_for })
         })

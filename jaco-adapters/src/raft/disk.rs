@@ -1,11 +1,11 @@
-//! What a member keeps on its disk.
+//! A member's raft storage on disk.
 
 use std::path::PathBuf;
 
 use super::log_store::LogStore;
 use super::state_machine::SnapshotDisk;
 
-/// The log's file in a member's directory.
+/// Name of the log file in a member's raft directory.
 pub(super) const LOG_FILE: &str = "log.redb";
 
 /// The log and the snapshots.
@@ -16,11 +16,11 @@ pub(super) struct RaftStorage {
     pub(super) snapshots: SnapshotDisk,
 }
 
-/// Why the replicated log cannot be opened.
+/// The reason why the replicated log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    #[error("open the raft log in {dir}: {reason}")]
+    #[error("cannot open the raft log in {dir}: {reason}")]
     Log { dir: String, reason: String },
-    #[error("start consensus: {0}")]
+    #[error("cannot start consensus: {0}")]
     Start(String),
 }

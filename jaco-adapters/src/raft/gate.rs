@@ -1,5 +1,5 @@
-//! Who may call a member: on each call the key of the connection must belong to a present member
-//! (spec 10, Between members), so that a removed one is locked out at once.
+//! Authorizes calls between members. The connection's key must belong to a current member on every
+//! call, so a removed member is locked out immediately. See `docs/operations/security.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::inquiries::{self, Inquiry};
 use crate::transport::gate::Gate;
 use crate::transport::incoming::Connection;
 
-/// The member that calls.
+/// The authenticated member that made a call.
 #[derive(Clone, Debug)]
 pub(super) struct CallingMember(pub(super) NodeName);
 
@@ -26,29 +26,31 @@ pub(super) struct CallingMember(pub(super) NodeName);
 #[derive(Clone)]
 pub struct MemberGate {
     pub(super) shared: Arc<RaftShared>,
-    /// Keys of no known member that were accepted while there was no leader: this copy of the state
-    /// was too old to know them.
+    /// Unknown keys that were accepted because the local state may be too stale to include their
+    /// members.
     pub(super) newer: Arc<Mutex<BTreeSet<String>>>,
-    /// Keys that other members are being asked about.
+    /// Keys for which an inquiry to other members is in progress.
     pub(super) inquiring: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// Unknown keys that other members are asked about at once.
+/// Maximum number of concurrent inquiries about unknown keys.
 const MAX_INQUIRIES: usize = 64;
-/// The pause before the next inquiry about a key that no member vouched for.
+/// Delay before another inquiry about a key that no member vouched for.
 const INQUIRY_RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Calls allowed to members that this copy does not know yet: without them it would stay outdated.
+/// Calls that are allowed from members missing from the local state. Without them, the state could
+/// never catch up.
 const CONSENSUS: [&str; 5] = ["Append", "Vote", "PreVote", "TransferLeader", "Snapshot"];
 
 impl MemberGate {
-    /// Who calls; `None` for a member that this copy of the state does not know yet.
-    #[allow(clippy::result_large_err)] // what the gate answers with
+    /// Identifies the calling member. Returns `None` for an accepted member that is not in the
+    /// local state yet.
+    #[allow(clippy::result_large_err)] // the gate responds with `Status`
     fn member(&self, request: &Request<Body>) -> Result<Option<NodeName>, Status> {
         let refused = |why: &str| Err(Status::unauthenticated(why.to_owned()));
         let connection = request.extensions().get::<Connection>();
         let Some(shown) = connection.and_then(|it| it.certificate.as_ref()) else {
-            return refused("a member's certificate is needed on this address");
+            return refused("this address requires a member certificate");
         };
         let key = &*shown.key_hash;
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
@@ -56,10 +58,10 @@ impl MemberGate {
         let standing = {
             let state = self.shared.state.borrow();
             match state.cluster.is_some() {
-                true => state.standing(key, &shown.serial),
-                // Nothing has arrived yet; the handshake checked the CA.
+                true => state.certificate_status(key, &shown.serial),
+                // No state has been replicated yet, but the handshake verified the CA.
                 false if is_consensus => return Ok(None),
-                false => return refused("this node does not know its members yet"),
+                false => return refused("this node has not received the member list yet"),
             }
         };
         let mut newer = self.newer.lock();
@@ -70,7 +72,7 @@ impl MemberGate {
             }
             CertificateStatus::Removed => {
                 newer.remove(key);
-                refused("this certificate belongs to a member that was removed")
+                refused("this certificate belongs to a removed member")
             }
             CertificateStatus::Unknown => {
                 if is_consensus && (newer.contains(key) || self.accepts(key, &shown.serial)) {
@@ -82,7 +84,8 @@ impl MemberGate {
         }
     }
 
-    /// Returns true if an unknown key needs no member to vouch for it.
+    /// Returns true if an unknown key can be accepted without a member vouching for it. Otherwise
+    /// starts an inquiry if one is needed.
     fn accepts(&self, key: &str, serial: &str) -> bool {
         let shared = &self.shared;
         let response = unknown_key(&shared.state.borrow(), shared.me, shared.hears_leader());
@@ -91,7 +94,8 @@ impl MemberGate {
         };
         let mut inquiring = self.inquiring.lock();
         if inquiring.len() < MAX_INQUIRIES && inquiring.insert(key.to_owned()) {
-            // An inquiry can take longer than the sender waits; raft repeats the message.
+            // Inquire in the background, since it can outlast the sender's timeout. Raft resends
+            // the message.
             tokio::spawn(
                 self.clone()
                     .inquire(addresses, key.to_owned(), serial.to_owned()),
@@ -111,7 +115,7 @@ impl MemberGate {
             tracing::warn!(
                 subsystem = "raft",
                 key_hash,
-                "refused a key that no member vouches for"
+                "rejected a key that no member vouches for"
             );
             tokio::time::sleep(INQUIRY_RETRY_AFTER).await;
         }

@@ -1,4 +1,4 @@
-//! Questions to other members, outside the consensus protocol.
+//! Yes-or-no queries to other members, outside the consensus protocol.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A question that a member answers with true or false.
 #[derive(Clone, Copy)]
 pub(super) enum Inquiry<'a> {
-    /// Does this certificate belong to a member?
+    /// Checks whether a certificate belongs to a member.
     IsMember { key_hash: &'a str, serial: &'a str },
-    /// Is this command too new for the member's version?
+    /// Checks whether a command is too new for the member's version.
     IsTooNew(&'a Command),
 }
 
-/// Returns true as soon as one of these members does. Unreachable members do not count.
+/// Returns true as soon as any of these members answers true. Unreachable members are ignored.
 pub(super) async fn any(peers: &Peers, addresses: &[String], inquiry: Inquiry<'_>) -> bool {
     let mut replies = FuturesUnordered::new();
     for address in addresses {
@@ -51,7 +51,8 @@ async fn ask(peers: &Peers, address: &str, inquiry: Inquiry<'_>) -> Option<bool>
     };
     match reply {
         Ok(reply) => Some(decode::<bool>(reply.get_ref()).ok()? == expected),
-        // A version without these calls accepts every signed key, and lacks the newer commands.
+        // A version without these calls accepts every signed key and does not support the newer
+        // commands.
         Err(status) => (status.code() == Code::Unimplemented).then_some(true),
     }
 }

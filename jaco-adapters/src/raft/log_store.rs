@@ -1,8 +1,8 @@
-//! The log and the vote on disk, in one redb file.
+//! Stores the raft log and the vote in one redb file.
 //!
-//! Durable before acknowledged: a vote is synced before `save_vote` returns, entries before
-//! their callback runs. redb keeps its last synced commit through a crash at any moment, a torn
-//! write included (`tests/raft_store.rs`).
+//! Writes are durable before they are acknowledged: a vote is synced before `save_vote` returns,
+//! and entries before their callback runs. redb preserves its last synced commit through any crash,
+//! including a torn write (see `tests/raft_store.rs`).
 
 mod reseal;
 
@@ -27,20 +27,21 @@ const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
 
-/// A handle to the log; clones share the file.
+/// A handle to the log. Clones share the file.
 #[derive(Clone)]
 pub struct LogStore {
-    /// Held for reading by whoever reads or writes the file, for writing while another file takes
-    /// its place.
+    /// Locked for reading during any access to the file, and for writing while the file is
+    /// replaced.
     db: Arc<RwLock<Database>>,
     sealer: Arc<dyn Sealer>,
 }
 
 impl LogStore {
-    /// Takes over an open database, making its tables when they are missing.
+    /// Wraps an open database and creates its tables if they are missing.
     ///
     /// # Errors
-    /// When the database cannot be written.
+    ///
+    /// Fails if the database cannot be written.
     pub fn new(db: Database, sealer: Arc<dyn Sealer>) -> io::Result<Self> {
         let write = db.begin_write().map_err(io::Error::other)?;
         write.open_table(LOG).map_err(io::Error::other)?;
@@ -52,7 +53,7 @@ impl LogStore {
         })
     }
 
-    /// Runs a change of the file off the async threads.
+    /// Runs a write transaction on a blocking thread.
     async fn change<F>(&self, durability: Durability, change: F) -> io::Result<()>
     where
         F: FnOnce(&Self, &redb::WriteTransaction) -> Result<(), redb::Error> + Send + 'static,
@@ -88,7 +89,7 @@ impl LogStore {
     }
 
     fn get<T: DeserializeOwned>(&self, key: &str) -> io::Result<Option<T>> {
-        // Held until the end: another file may take the place of this one.
+        // Hold the lock until the end, because the file may be replaced.
         let db = self.db.read();
         let read = db.begin_read().map_err(io::Error::other)?;
         let table = read.open_table(META).map_err(io::Error::other)?;
@@ -126,7 +127,7 @@ impl LogStore {
     }
 }
 
-/// Bytes of the entries that are sent to a follower at once; a single one may have more.
+/// Maximum size in bytes of a batch of entries for a follower. A single entry may exceed it.
 const MAX_BATCH: usize = 8 << 20;
 
 fn record_name(index: u64) -> String {
@@ -152,7 +153,7 @@ impl RaftLogReader<Types> for LogStore {
             .collect()
     }
 
-    /// As many as fit in one message; never none of those that are there.
+    /// Returns as many entries as fit in one message, and at least one if any exist.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -200,7 +201,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // Losing it only delays the state after a restart until the leader tells it again.
+        // No sync is needed: if this is lost, the leader resends the commit index after a restart.
         self.put(Durability::None, COMMITTED, &committed).await
     }
 
@@ -217,7 +218,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.change(Durability::Immediate, move |store, write| {
             let mut table = write.open_table(LOG)?;
             for entry in &entries {
-                // Sealed here, so that no change of the key comes in between.
+                // Encrypt inside the transaction, so that a key rotation cannot intervene.
                 let (index, sealed) = store.seal(entry).map_err(redb::Error::Io)?;
                 table.insert(index, sealed.as_slice())?;
             }

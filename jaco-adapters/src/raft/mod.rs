@@ -1,4 +1,5 @@
-//! Replication of the cluster state: openraft over redb, mutual TLS between members (spec 04).
+//! Replicates the cluster state with openraft, using redb for storage and mutual TLS between
+//! members. See `docs/concepts/cluster.md`.
 
 mod consensus;
 mod disk;
@@ -44,14 +45,15 @@ use inquiries::Inquiry;
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
 const ELECTION_MAX: Duration = Duration::from_millis(600);
-/// Entries between two snapshots, and how many of them stay in the log for slow followers.
+/// Number of entries between snapshots, and number of entries kept in the log for slow followers.
 const SNAPSHOT_EVERY: u64 = 5_000;
 const KEPT_ENTRIES: u64 = 1_000;
 
-/// Opens this member's log and state and starts taking part.
+/// Opens this member's log and state, and starts participating in consensus.
 ///
 /// # Errors
-/// When the directory does not hold an intact log and snapshot of this cluster's state key.
+///
+/// Fails if the log or snapshot is corrupt or cannot be decrypted with the state key.
 pub async fn open(
     dir: &Path,
     member: MemberId,
@@ -96,7 +98,7 @@ pub async fn open(
 }
 
 fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).expect("timeouts are short")
+    u64::try_from(duration.as_millis()).expect("raft timeouts fit in a u64")
 }
 
 fn config() -> Result<Config, openraft::ConfigError> {
@@ -114,12 +116,12 @@ fn config() -> Result<Config, openraft::ConfigError> {
 }
 
 impl RaftConsensus {
-    /// The gRPC service that the other members talk to.
+    /// Returns the gRPC service for consensus messages from other members.
     pub fn service(&self) -> RaftServer<Handler> {
         server::service(Arc::clone(&self.shared))
     }
 
-    /// The check that every call of another member must pass before it reaches a service.
+    /// Returns the gate that every call from another member must pass.
     pub fn gate(&self) -> MemberGate {
         MemberGate {
             shared: Arc::clone(&self.shared),
@@ -128,7 +130,7 @@ impl RaftConsensus {
         }
     }
 
-    /// Channels to the other members, for everything besides consensus.
+    /// Returns the channels to the other members, for calls other than consensus.
     pub fn peers(&self) -> Peers {
         self.shared.peers.clone()
     }

@@ -1,4 +1,4 @@
-//! Sending consensus messages to the other members, over mutual TLS.
+//! Sends consensus messages to the other members over mutual TLS.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -27,7 +27,7 @@ use crate::transport::{MAX_MESSAGE, connect};
 
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
-/// Channels to the other members by address, shared by everything that talks to them.
+/// Channels to the other members by address, shared by all member-to-member calls.
 #[derive(Clone)]
 pub struct Peers {
     tls: Arc<ArcSwap<ClientConfig>>,
@@ -35,7 +35,8 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Dials with this configuration, as it is at the time.
+    /// Creates an empty set of channels. Each connection uses the TLS configuration that is current
+    /// when it is opened.
     pub fn new(tls: Arc<ArcSwap<ClientConfig>>) -> Self {
         Self {
             tls,
@@ -43,10 +44,11 @@ impl Peers {
         }
     }
 
-    /// A channel to a member's raft listener.
+    /// Returns a channel to a member's raft listener.
     ///
     /// # Errors
-    /// When the address is not `host:port`.
+    ///
+    /// Fails if the address is not `host:port`.
     pub fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
@@ -57,7 +59,7 @@ impl Peers {
         Ok(channel)
     }
 
-    /// Whether the member at this address refuses this node as one that was removed.
+    /// Returns true if the member at `address` rejects this node because it was removed.
     pub async fn is_revoked_by(&self, address: &str) -> bool {
         connect::is_revoked(address, &self.tls).await
     }
@@ -90,14 +92,14 @@ impl RaftNetworkFactory<Types> for Peers {
     }
 }
 
-/// The way to one member.
+/// The raft network client for one member.
 pub struct Link {
     peers: Peers,
     target: u64,
     address: String,
 }
 
-/// Which unary call.
+/// The unary calls of the consensus protocol.
 #[derive(Clone, Copy)]
 enum Call {
     Append,

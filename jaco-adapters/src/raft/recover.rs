@@ -1,8 +1,9 @@
-//! Reads what a stopped member has, and lets it continue alone (spec 04, Failure).
+//! Reads the data of a stopped member and makes it the only member. See
+//! `docs/operations/recovery.md`.
 //!
-//! The whole log counts as committed: what a majority had acknowledged is in it wherever this
-//! member had it. Going on alone is one new snapshot, which replaces the old one whole; a crash
-//! before leaves the member as it was.
+//! The entire log is treated as committed, so every acknowledged entry that reached this member is
+//! kept. Recovery atomically replaces the snapshot; a crash before that leaves the member
+//! unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,7 +23,7 @@ use super::log_store::LogStore;
 use super::state_machine::StateMachine;
 use super::types::{LogId, RaftPeer, StoredMembership, Vote};
 
-/// A member whose daemon does not run.
+/// The log and state of a member whose daemon is not running.
 pub struct StoppedMember {
     log: LogStore,
     machine: StateMachine,
@@ -30,10 +31,12 @@ pub struct StoppedMember {
 }
 
 impl StoppedMember {
-    /// Reads all that the member in `dir` has; changes nothing.
+    /// Loads the log and state in `dir` without modifying them.
     ///
     /// # Errors
-    /// When there is no intact log of this state key, or a daemon has it open.
+    ///
+    /// Fails if the log is missing, corrupt or encrypted with a different key, or if a daemon has
+    /// it open.
     pub async fn open(dir: &Path, sealer: Arc<dyn Sealer>) -> Result<Self, OpenError> {
         let failed = |reason: String| OpenError::Log {
             dir: dir.display().to_string(),
@@ -47,22 +50,23 @@ impl StoppedMember {
         let first = machine.last_applied().map_or(0, |last| last.index() + 1);
         let entries = log.try_get_log_entries(first..).await;
         for entry in entries.map_err(|error| failed(error.to_string()))? {
-            machine.take(entry);
+            machine.apply_entry(entry);
         }
         let last = machine.last_applied();
         Ok(Self { log, machine, last })
     }
 
-    /// The state with every entry of the log.
+    /// Returns the state after applying every entry of the log.
     pub fn state(&self) -> &ClusterState {
         self.machine.state()
     }
 
-    /// Writes these commands after the log, and makes `member` the one that there is.
+    /// Applies `commands` after the log and makes `member` the only member. Returns the new index.
     ///
     /// # Errors
-    /// When the disk fails, or a command is refused; the member is then as it was.
-    pub async fn go_on_alone(
+    ///
+    /// Fails on a disk error or if a command is rejected. The member is then unchanged.
+    pub async fn make_only_member(
         mut self,
         member: MemberId,
         name: &NodeName,
@@ -78,7 +82,7 @@ impl StoppedMember {
             .map_err(|error| failed(error.to_string()))?;
         let voted = vote.map_or(0, |vote| vote.leader_id.term);
         let logged = self.last.map_or(0, |last| last.committed_leader_id().term);
-        // Newer than anything that a lost member may still say.
+        // Use a term higher than any that a lost member might still send.
         let term = voted.max(logged) + 1;
         let mut state = self.machine.state().clone();
         for command in commands {
@@ -93,16 +97,23 @@ impl StoppedMember {
             done.map_err(|error| failed(error.to_string()))?;
         }
         let index = state.index;
-        let alone = continue_alone(self.log, self.machine, state, term, (member, name, address));
-        alone.await.map_err(|error| failed(error.to_string()))?;
+        let written = write_single_member_snapshot(
+            self.log,
+            self.machine,
+            state,
+            term,
+            (member, name, address),
+        );
+        written.await.map_err(|error| failed(error.to_string()))?;
         Ok(index)
     }
 }
 
-/// Makes this state that of a new member, who is alone, in an empty directory.
+/// Initializes an empty directory with `state`, for a new cluster with a single member.
 ///
 /// # Errors
-/// When the disk fails.
+///
+/// Fails on a disk error.
 pub async fn seed(
     dir: &Path,
     sealer: Arc<dyn Sealer>,
@@ -119,15 +130,15 @@ pub async fn seed(
     let log = LogStore::new(db, Arc::clone(&sealer));
     let log = log.map_err(|error| failed(error.to_string()))?;
     let machine = StateMachine::open(dir, sealer).map_err(|error| failed(error.to_string()))?;
-    let alone = continue_alone(log, machine, state, term, voter);
-    alone.await.map_err(|error| failed(error.to_string()))
+    let written = write_single_member_snapshot(log, machine, state, term, voter);
+    written.await.map_err(|error| failed(error.to_string()))
 }
 
-/// A member's number, its name, and the `host:port` at which others reach it.
+/// A member's ID, its name and the `host:port` at which others reach it.
 pub type Voter<'a> = (MemberId, &'a NodeName, &'a str);
 
-/// Writes a snapshot whose only member is this one.
-async fn continue_alone(
+/// Writes a snapshot with this member as the only member.
+async fn write_single_member_snapshot(
     mut log: LogStore,
     machine: StateMachine,
     state: ClusterState,

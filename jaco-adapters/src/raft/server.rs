@@ -1,4 +1,4 @@
-//! Answering the other members' consensus messages.
+//! Handles consensus messages from other members.
 
 use std::sync::Arc;
 
@@ -19,17 +19,17 @@ use crate::transport::Reply;
 use crate::transport::proto::internal::raft_server::{Raft as Service, RaftServer};
 use crate::transport::proto::internal::{Chunk, Frame, Proposed};
 
-/// Bytes of the largest snapshot that is taken from another member.
+/// Maximum size in bytes of a snapshot received from another member.
 const MAX_SNAPSHOT: usize = 1 << 30;
 
-/// The service for the raft listener.
+/// Creates the service for the raft listener.
 pub(super) fn service(shared: Arc<RaftShared>) -> RaftServer<Handler> {
     RaftServer::new(Handler { shared })
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE)
 }
 
-/// Hands frames to the consensus library. Frames that do not decode change nothing.
+/// A service that passes frames to openraft. Malformed frames are rejected without any effect.
 pub struct Handler {
     shared: Arc<RaftShared>,
 }
@@ -41,7 +41,7 @@ fn decode<T: DeserializeOwned>(frame: &Frame) -> Result<T, Status> {
 
 fn encode<T: Serialize>(answer: &T) -> Reply<Frame> {
     let json = serde_json::to_vec(answer)
-        .map_err(|error| Status::internal(format!("encode answer: {error}")))?;
+        .map_err(|error| Status::internal(format!("cannot encode response: {error}")))?;
     Ok(Response::new(Frame { json }))
 }
 
@@ -55,9 +55,9 @@ impl Service for Handler {
         let rpc = decode(&request.into_inner())?;
         let answer = self.shared.raft.append_entries(rpc).await;
         let answer = answer.map_err(failed)?;
-        // One with an older vote does not lead any more.
+        // A sender with an older vote is no longer the leader.
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.shared.note_leader();
+            self.shared.record_leader_contact();
         }
         encode(&answer)
     }
@@ -97,7 +97,7 @@ impl Service for Handler {
                 return Err(Status::resource_exhausted("the snapshot is too large"));
             }
         }
-        // A state machine that cannot take a snapshot ends the member, so look at it before.
+        // Validate the snapshot first, because a failed install would stop this member.
         let (data, read) = tokio::task::spawn_blocking(move || {
             let read = read_state(&data).map(drop);
             (data, read)
@@ -119,7 +119,7 @@ impl Service for Handler {
         let (author, command): (Author, Command) = decode(&sent)?;
         let CallingMember(member) =
             member.ok_or_else(|| Status::unauthenticated("only a member can propose"))?;
-        let checked = entry::may_pass_on(&member, &author, &command)
+        let checked = entry::may_forward(&member, &author, &command)
             .and_then(|()| version_skew::check_decoded(&sent.json, &author, &command));
         let answer: Result<Applied, LeaderRefusal> = match checked {
             Err(refused) => Ok(Err(refused)),

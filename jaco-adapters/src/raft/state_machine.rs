@@ -1,7 +1,7 @@
 //! The replicated state in memory, published to readers, and its snapshots on disk.
 //!
-//! The state itself is not written on every entry: after a restart it is the newest snapshot
-//! plus the committed log.
+//! The state is not written for every entry. After a restart, it is rebuilt from the newest
+//! snapshot and the committed log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use super::types::{
 const FILE: &str = "snapshot";
 const PARTIAL: &str = "snapshot.partial";
 
-/// The state machine that the consensus library drives.
+/// The state machine that openraft drives.
 pub struct StateMachine {
     state: Arc<ClusterState>,
     last_applied: Option<LogId>,
@@ -35,28 +35,28 @@ pub struct StateMachine {
     meter: Option<Arc<dyn Meter>>,
 }
 
-/// Where the newest snapshot stands.
+/// The on-disk storage of the newest snapshot.
 #[derive(Clone)]
 pub(super) struct SnapshotDisk {
     dir: PathBuf,
     sealer: Arc<dyn Sealer>,
-    /// Held while one is written, so that none takes the place of a newer one.
+    /// Held while a snapshot is written, so that an older one cannot replace a newer one.
     writing: Arc<Mutex<()>>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct StoredSnapshot {
     meta: SnapshotMeta,
-    /// JSON of the state.
+    /// The state, serialized as JSON.
     data: String,
 }
 
 impl StateMachine {
-    /// Starts from the newest snapshot in `dir`, or from nothing.
+    /// Loads the newest snapshot in `dir`, or starts with an empty state if there is none.
     ///
     /// # Errors
-    /// When a snapshot is there and cannot be opened, or is of a format that this version does
-    /// not know.
+    ///
+    /// Fails if the snapshot cannot be decrypted or has an unsupported format.
     pub fn open(dir: &Path, sealer: Arc<dyn Sealer>) -> io::Result<Self> {
         let disk = SnapshotDisk {
             dir: dir.to_owned(),
@@ -77,35 +77,35 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Has the time that applying takes measured.
+    /// Records the time spent applying entries in `meter`.
     #[must_use]
     pub fn metered(mut self, meter: Arc<dyn Meter>) -> Self {
         self.meter = Some(meter);
         self
     }
 
-    /// Readers' end: the newest applied state.
+    /// Returns a receiver of the most recently applied state.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.published.subscribe()
     }
 
-    /// Where its snapshots stand.
+    /// Returns a handle to the snapshot storage.
     pub(super) fn disk(&self) -> SnapshotDisk {
         self.disk.clone()
     }
 
-    /// The last entry that is in the state.
+    /// Returns the ID of the last applied entry.
     pub(super) fn last_applied(&self) -> Option<LogId> {
         self.last_applied
     }
 
-    /// The state as it is.
+    /// Returns the current state, which may not be published yet.
     pub(super) fn state(&self) -> &ClusterState {
         &self.state
     }
 
-    /// Applies one entry; nobody is shown the state yet.
-    pub(super) fn take(&mut self, entry: RaftEntry) -> RaftResponse {
+    /// Applies one entry without publishing the state.
+    pub(super) fn apply_entry(&mut self, entry: RaftEntry) -> RaftResponse {
         self.last_applied = Some(entry.log_id);
         let index = entry.log_id.index();
         let state = Arc::make_mut(&mut self.state);
@@ -131,10 +131,11 @@ impl StateMachine {
         RaftResponse(answer)
     }
 
-    /// Makes another state the newest snapshot.
+    /// Saves `state` as the newest snapshot.
     ///
     /// # Errors
-    /// When it cannot be written; the old one is then still there.
+    ///
+    /// Fails if the snapshot cannot be written. The old snapshot then remains in place.
     pub(super) async fn replace(
         self,
         state: ClusterState,
@@ -162,12 +163,12 @@ impl StateMachine {
     }
 }
 
-/// Reads what a snapshot holds.
+/// Parses the state in a snapshot and checks its format.
 pub(super) fn read_state(data: &[u8]) -> io::Result<ClusterState> {
     let state: ClusterState = serde_json::from_slice(data).map_err(io::Error::other)?;
     if state.format != STATE_FORMAT {
         let message = format!(
-            "the state has format {}, this version knows {STATE_FORMAT}",
+            "the state has format {}, but this version supports only {STATE_FORMAT}",
             state.format
         );
         return Err(io::Error::other(message));
@@ -190,12 +191,12 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
-            let begun = Instant::now();
-            let answer = self.take(entry);
-            // Publish before answering: who is told that a write is done must find it.
+            let started = Instant::now();
+            let answer = self.apply_entry(entry);
+            // Publish before responding, so that the caller can read its own write.
             self.publish();
             if let Some(meter) = &self.meter {
-                meter.record(Measured::Apply(begun.elapsed()));
+                meter.record(Measured::Apply(started.elapsed()));
             }
             if let Some(responder) = responder {
                 responder.send(answer);
@@ -233,7 +234,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// Writes one snapshot of the state as it was when asked for; the state moves on meanwhile.
+/// Writes a snapshot of the state as of the request, while new entries continue to be applied.
 pub struct SnapshotWriter {
     state: Arc<ClusterState>,
     meta: SnapshotMeta,
@@ -259,14 +260,14 @@ impl RaftSnapshotBuilder<Types> for SnapshotWriter {
 }
 
 impl SnapshotDisk {
-    /// Written beside the old one, synced, then renamed over it.
+    /// Saves a snapshot atomically: writes a temporary file, syncs it and renames it.
     async fn save(&self, meta: SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
         let disk = self.clone();
         let save = move || {
             let data = String::from_utf8(data).map_err(io::Error::other)?;
             let stored = StoredSnapshot { meta, data };
             let plain = serde_json::to_vec(&stored).map_err(io::Error::other)?;
-            let _alone = disk.writing.lock();
+            let _guard = disk.writing.lock();
             disk.write(&plain)
         };
         tokio::task::spawn_blocking(save)
@@ -279,7 +280,7 @@ impl SnapshotDisk {
         let written = std::fs::write(&partial, self.sealer.seal(FILE, plain))
             .and_then(|()| std::fs::File::open(&partial)?.sync_all());
         if let Err(error) = written {
-            // It would keep the room that the log needs.
+            // Free the disk space, which the log may need.
             let _ = std::fs::remove_file(&partial);
             return Err(error);
         }
@@ -302,9 +303,9 @@ impl SnapshotDisk {
         stored.transpose().map_err(io::Error::other)
     }
 
-    /// Writes the newest one again, sealed with the newest key.
+    /// Re-encrypts the newest snapshot with the newest key.
     pub(super) fn reseal(&self) -> io::Result<()> {
-        let _alone = self.writing.lock();
+        let _guard = self.writing.lock();
         match self.read()? {
             Some(plain) => self.write(&plain),
             None => Ok(()),

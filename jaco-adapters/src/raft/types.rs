@@ -1,4 +1,4 @@
-//! The consensus library's type parameters, and how core types travel through it.
+//! The type parameters of openraft, and wrappers for the `jaco_core` types that it carries.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use jaco_core::cluster::{Applied, Proposal};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// What JACO replicates.
+    /// JACO's type configuration for openraft.
     pub Types:
         D = RaftRecord,
         R = RaftResponse,
@@ -21,12 +21,12 @@ pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Types>;
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<Types, Vec<u8>>;
 
-/// A member as the consensus library knows it.
+/// The node information that openraft stores for a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftPeer {
-    /// Hostname.
+    /// The hostname of the member.
     pub name: String,
-    /// `host:port` of its raft listener.
+    /// The `host:port` of the member's raft listener.
     pub address: String,
 }
 
@@ -36,14 +36,14 @@ impl fmt::Display for RaftPeer {
     }
 }
 
-/// One log record. Neither `Display` nor `Debug` shows its content: it may hold secrets.
+/// A log record. `Display` and `Debug` omit its content, which may contain secrets.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RaftRecord(pub Proposal);
 
 impl fmt::Display for RaftRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a command of {}", self.0.identity)
+        write!(f, "a command from {}", self.0.identity)
     }
 }
 
@@ -53,7 +53,7 @@ impl fmt::Debug for RaftRecord {
     }
 }
 
-/// What applying a record gave; empty for the library's own entries.
+/// The result of applying a record. `None` for openraft's own entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RaftResponse(pub Option<Applied>);

@@ -1,8 +1,9 @@
-//! Seals archives of any size, piece by piece (spec 10, At rest).
+//! Encrypts archives of any size, chunk by chunk. See `docs/operations/security.md`.
 //!
-//! An archive has a key of its own, sealed with the state key. Each chunk is encrypted under its
-//! number and whether it is the last one (the STREAM construction), so that chunks which were
-//! swapped, repeated, left out or cut off do not open. What is sealed is compressed before.
+//! Each archive has its own key, which is encrypted with the state key. The nonce of each chunk
+//! encodes its index and whether it is the last one (the STREAM construction), so swapped,
+//! repeated, missing or truncated chunks fail to decrypt. The data is compressed before it is
+//! encrypted.
 
 use std::io::{self, Write};
 use std::mem;
@@ -20,24 +21,25 @@ use zeroize::Zeroizing;
 
 use super::{KEY_LEN, TAG_LEN, WRAPPED_LEN, key};
 
-/// What a sealed archive begins with.
+/// Magic bytes at the start of an encrypted archive.
 const MAGIC: &[u8] = b"jaco sealed archive 1\n";
-/// Bytes for the name of the deployment that it is of, filled up with zeros.
+/// Size of the header field with the owning deployment's name, which is padded with zeros.
 const OWNER_BYTES: usize = 64;
 const HEADER_BYTES: usize = MAGIC.len() + OWNER_BYTES + WRAPPED_LEN + NONCE_LEN + KEY_LEN + TAG_LEN;
-/// Bytes of a chunk; the last one may have fewer.
+/// Size of a plaintext chunk, in bytes. The last chunk may be shorter.
 const CHUNK_BYTES: usize = 64 << 10;
 const SEALED_CHUNK_BYTES: usize = CHUNK_BYTES + TAG_LEN;
 
-/// Decides by the name of its deployment whether an archive is opened for somebody.
+/// A predicate that decides, from the owning deployment's name, if the caller may decrypt an
+/// archive.
 pub type MayOpen = Box<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// The name under which the key of an archive is sealed.
+/// Returns the record name under which an archive's key is encrypted.
 fn key_name(owner: &str) -> String {
     format!("archive-key {owner}")
 }
 
-/// Compresses an archive of a deployment and seals it.
+/// Compresses and encrypts an archive that belongs to the deployment `owner`.
 pub fn seal(sealer: &dyn Sealer, owner: &str, archive: Box<dyn Archive>) -> Box<dyn Archive> {
     let output = GzEncoder::new(SealingWriter::new(sealer, owner), Compression::fast());
     Box::new(Sealed {
@@ -46,46 +48,51 @@ pub fn seal(sealer: &dyn Sealer, owner: &str, archive: Box<dyn Archive>) -> Box<
     })
 }
 
-/// Whether an archive that begins with these bytes is sealed.
+/// Returns true if an archive that starts with these bytes is encrypted.
 pub fn is_sealed(begin: &[u8]) -> bool {
     begin.starts_with(MAGIC)
 }
 
-/// Opens an archive if it is sealed; any other one stays as it is. An archive that does not open
-/// breaks off, and then [`Damage::check`] says why.
+/// Decrypts an archive if it is encrypted, and passes it through unchanged otherwise. If decryption
+/// fails, the stream ends with an error and [`DecryptionStatus::check`] returns the reason.
 pub fn open(
     sealer: Arc<dyn Sealer>,
     may_open: MayOpen,
     archive: Box<dyn Archive>,
-) -> (Box<dyn Archive>, Damage) {
-    let damage = Damage::default();
+) -> (Box<dyn Archive>, DecryptionStatus) {
+    let decryption = DecryptionStatus::default();
     let opened = UnsealedArchive {
         archive,
         content: UnsealState::Unknown(sealer, may_open),
         read: Vec::new(),
-        damage: damage.clone(),
+        decryption: decryption.clone(),
     };
-    (Box::new(opened), damage)
+    (Box::new(opened), decryption)
 }
 
-/// The reason why a sealed archive does not open.
+/// The reason why an encrypted archive cannot be decrypted.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 enum UnsealError {
-    #[error("the archive is sealed with another state key, or its first bytes were changed")]
+    #[error(
+        "the archive was encrypted with a different state key, or its header has been modified"
+    )]
     WrongKey,
-    #[error("the archive is sealed and of a deployment that you have no right to deploy")]
+    #[error("the encrypted archive belongs to a deployment that you have no right to deploy")]
     Foreign,
-    #[error("the sealed archive was changed, or a part of it is missing")]
+    #[error("the encrypted archive has been modified or is incomplete")]
     Damaged,
 }
 
-/// What was found to be wrong with an archive.
+/// The decryption error of an archive, if one has occurred.
 #[derive(Clone, Default)]
-pub struct Damage(Arc<OnceLock<UnsealError>>);
+pub struct DecryptionStatus(Arc<OnceLock<UnsealError>>);
 
-impl Damage {
+impl DecryptionStatus {
+    /// Checks that the archive has decrypted successfully so far.
+    ///
     /// # Errors
-    /// `backup_invalid` when what was read of the archive did not open.
+    ///
+    /// Returns `backup_invalid` if decryption failed.
     pub fn check(&self) -> Result<(), Error> {
         let found = self.0.get();
         found.map_or(Ok(()), |found| {
@@ -94,7 +101,7 @@ impl Damage {
     }
 }
 
-/// Encrypts or decrypts the chunks of one archive, in their order.
+/// Encrypts or decrypts the chunks of one archive, in order.
 struct Chunks {
     key: LessSafeKey,
     next: u64,
@@ -108,7 +115,7 @@ impl Chunks {
         }
     }
 
-    /// No two chunks of a key have the same.
+    /// Returns the next nonce, which is unique for each chunk under a key.
     fn nonce(&mut self, is_last: bool) -> Nonce {
         let mut nonce = [0; NONCE_LEN];
         nonce[0] = u8::from(is_last);
@@ -135,12 +142,12 @@ impl Chunks {
     }
 }
 
-/// Seals what is written to it.
+/// A writer that encrypts its input.
 struct SealingWriter {
     chunks: Chunks,
-    /// The next chunk. A full one waits: it may be the last.
+    /// The current chunk. A full chunk is held back, because it may be the last.
     plain: Vec<u8>,
-    /// What nobody has taken yet.
+    /// Encrypted output that has not been consumed yet.
     sealed: Vec<u8>,
 }
 
@@ -149,7 +156,7 @@ impl SealingWriter {
         let mut field = owner.as_bytes().to_vec();
         field.resize(OWNER_BYTES, 0);
         let mut file_key = Zeroizing::new([0; KEY_LEN]);
-        rand::fill(&mut *file_key).expect("the operating system gives random bytes");
+        rand::fill(&mut *file_key).expect("the OS random number generator works");
         Self {
             chunks: Chunks::new(&file_key),
             plain: Vec::new(),
@@ -180,7 +187,7 @@ impl Write for SealingWriter {
 
 struct Sealed {
     archive: Box<dyn Archive>,
-    /// None at the end.
+    /// The encoder, or `None` once the archive has ended.
     output: Option<GzEncoder<SealingWriter>>,
 }
 
@@ -188,16 +195,16 @@ struct Sealed {
 impl Archive for Sealed {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         while self.output.is_some() {
-            let piece = match self.archive.next().await.transpose() {
-                Ok(piece) => piece,
+            let chunk = match self.archive.next().await.transpose() {
+                Ok(chunk) => chunk,
                 Err(reason) => {
                     self.output = None;
                     return Some(Err(reason));
                 }
             };
             let output = self.output.take()?;
-            // Compression takes its time.
-            let sealed = tokio::task::spawn_blocking(move || add(output, piece)).await;
+            // Compression is slow, so run it on a blocking thread.
+            let sealed = tokio::task::spawn_blocking(move || add(output, chunk)).await;
             match sealed.map_err(io::Error::other).flatten() {
                 Ok((sealed, output)) => {
                     self.output = output;
@@ -212,14 +219,14 @@ impl Archive for Sealed {
     }
 }
 
-/// Adds a piece, or the end; returns what is ready.
+/// Adds a chunk, or finishes the archive for `None`. Returns the output that is ready.
 fn add(
     mut output: GzEncoder<SealingWriter>,
-    piece: Option<Vec<u8>>,
+    chunk: Option<Vec<u8>>,
 ) -> io::Result<(Vec<u8>, Option<GzEncoder<SealingWriter>>)> {
-    match piece {
-        Some(piece) => {
-            output.write_all(&piece)?;
+    match chunk {
+        Some(chunk) => {
+            output.write_all(&chunk)?;
             let sealed = mem::take(&mut output.get_mut().sealed);
             Ok((sealed, Some(output)))
         }
@@ -234,13 +241,13 @@ fn add(
 struct UnsealedArchive {
     archive: Box<dyn Archive>,
     content: UnsealState,
-    /// What was read and not opened.
+    /// Input that has been read but not decrypted yet.
     read: Vec<u8>,
-    damage: Damage,
+    decryption: DecryptionStatus,
 }
 
 enum UnsealState {
-    /// The beginning was not read yet.
+    /// The header has not been read yet.
     Unknown(Arc<dyn Sealer>, MayOpen),
     Sealed(Chunks),
     Plain,
@@ -248,17 +255,18 @@ enum UnsealState {
 }
 
 impl UnsealedArchive {
-    /// Looks at the beginning, as soon as there is enough of it.
+    /// Detects whether the archive is encrypted and parses its header, once enough bytes are
+    /// available.
     fn begin(&mut self, is_end: bool) -> Result<(), UnsealError> {
         let UnsealState::Unknown(sealer, may_open) = &self.content else {
             return Ok(());
         };
-        let begins_alike = self
+        let matches_magic = self
             .read
             .iter()
             .zip(MAGIC)
             .all(|(byte, magic)| byte == magic);
-        if !begins_alike || (is_end && self.read.len() < MAGIC.len()) {
+        if !matches_magic || (is_end && self.read.len() < MAGIC.len()) {
             self.content = UnsealState::Plain;
         } else if let Some((header, rest)) = self.read.split_at_checked(HEADER_BYTES) {
             let (owner, sealed) = header[MAGIC.len()..].split_at(OWNER_BYTES);
@@ -281,7 +289,7 @@ impl UnsealedArchive {
         Ok(())
     }
 
-    /// What can be given on of what was read: all but the last chunk, and at the end that too.
+    /// Decrypts the buffered input. Holds back the last chunk until the input has ended.
     fn open(&mut self, is_end: bool) -> Result<Vec<u8>, UnsealError> {
         self.begin(is_end)?;
         let chunks = match &mut self.content {
@@ -312,15 +320,15 @@ impl UnsealedArchive {
 impl Archive for UnsealedArchive {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
         while !matches!(self.content, UnsealState::End) {
-            let piece = match self.archive.next().await.transpose() {
-                Ok(piece) => piece,
+            let chunk = match self.archive.next().await.transpose() {
+                Ok(chunk) => chunk,
                 Err(reason) => {
                     self.content = UnsealState::End;
                     return Some(Err(reason));
                 }
             };
-            let is_end = piece.is_none();
-            self.read.extend(piece.unwrap_or_default());
+            let is_end = chunk.is_none();
+            self.read.extend(chunk.unwrap_or_default());
             let opened = self.open(is_end);
             if is_end || opened.is_err() {
                 self.content = UnsealState::End;
@@ -329,7 +337,7 @@ impl Archive for UnsealedArchive {
                 Ok(plain) if plain.is_empty() => {}
                 Ok(plain) => return Some(Ok(plain)),
                 Err(reason) => {
-                    let _ = self.damage.0.set(reason);
+                    let _ = self.decryption.0.set(reason);
                     return Some(Err(reason.to_string()));
                 }
             }
@@ -348,33 +356,35 @@ mod tests {
     use super::super::AesSealer;
     use super::*;
 
-    struct Pieces(VecDeque<Vec<u8>>);
+    struct ChunkList(VecDeque<Vec<u8>>);
 
     #[async_trait]
-    impl Archive for Pieces {
+    impl Archive for ChunkList {
         async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
             self.0.pop_front().map(Ok)
         }
     }
 
-    fn pieces(bytes: &[u8], length: usize) -> Box<dyn Archive> {
-        Box::new(Pieces(bytes.chunks(length).map(<[u8]>::to_vec).collect()))
+    fn chunked(bytes: &[u8], length: usize) -> Box<dyn Archive> {
+        Box::new(ChunkList(
+            bytes.chunks(length).map(<[u8]>::to_vec).collect(),
+        ))
     }
 
     async fn all(mut archive: Box<dyn Archive>) -> Result<Vec<u8>, String> {
         let mut bytes = Vec::new();
-        while let Some(piece) = archive.next().await {
-            let piece = piece?;
+        while let Some(chunk) = archive.next().await {
+            let chunk = chunk?;
             assert!(
-                !piece.is_empty(),
-                "an empty piece would be taken for the end"
+                !chunk.is_empty(),
+                "an empty chunk would be mistaken for the end"
             );
-            bytes.extend(piece);
+            bytes.extend(chunk);
         }
         Ok(bytes)
     }
 
-    /// Sealed without compression, which would hide where chunks end.
+    /// Encrypts without compression, which would hide the chunk boundaries.
     fn sealed(sealer: &AesSealer, plain: &[u8]) -> Vec<u8> {
         let mut writer = SealingWriter::new(sealer, "shop");
         writer.write_all(plain).unwrap();
@@ -384,9 +394,9 @@ mod tests {
 
     fn opened(key: u8, bytes: &[u8], length: usize) -> Result<Vec<u8>, Error> {
         let sealer = Arc::new(AesSealer::new(&[key; KEY_LEN]));
-        let (archive, damage) = open(sealer, Box::new(|_| true), pieces(bytes, length));
+        let (archive, decryption) = open(sealer, Box::new(|_| true), chunked(bytes, length));
         let read = block_on(all(archive));
-        damage.check()?;
+        decryption.check()?;
         Ok(read.unwrap())
     }
 
@@ -394,7 +404,7 @@ mod tests {
         opened(7, bytes, 100_000).is_err_and(|error| error.code == ErrorCode::BackupInvalid)
     }
 
-    /// Lengths around the borders of chunks, and others.
+    /// Generates lengths near chunk boundaries, and arbitrary lengths.
     fn length() -> impl Strategy<Value = usize> {
         let border = (0..4usize, 0..3usize).prop_map(|(n, d)| (n * CHUNK_BYTES + d).max(1) - 1);
         prop_oneof![border, 0..4 * CHUNK_BYTES]
@@ -404,30 +414,30 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn a_sealed_archive_opens_whole_or_not_at_all(
+        fn encrypted_archive_rejects_any_modification(
             length in length(),
-            piece in 1..200_000usize,
+            chunk in 1..200_000usize,
             at in any::<prop::sample::Index>(),
             chunks in any::<[prop::sample::Index; 2]>(),
         ) {
             let sealer = AesSealer::new(&[7; KEY_LEN]);
             let plain: Vec<u8> = (0..length).map(|i| (i / 251) as u8).collect();
             let whole = sealed(&sealer, &plain);
-            prop_assert_eq!(&opened(7, &whole, piece).unwrap(), &plain);
-            prop_assert!(opened(8, &whole, piece).is_err(), "another key");
+            prop_assert_eq!(&opened(7, &whole, chunk).unwrap(), &plain);
+            prop_assert!(opened(8, &whole, chunk).is_err(), "wrong key");
 
             let at = at.index(whole.len() - MAGIC.len()) + MAGIC.len();
             let mut changed = whole.clone();
             changed[at] ^= 1;
             prop_assert!(is_refused(&changed), "byte {at}");
-            prop_assert!(is_refused(&whole[..at]), "cut off at {at}");
+            prop_assert!(is_refused(&whole[..at]), "truncated at {at}");
             prop_assert!(is_refused(&[&whole[..], b"more"].concat()), "longer");
 
             let (header, body) = whole.split_at(HEADER_BYTES);
             let body: Vec<&[u8]> = body.chunks(SEALED_CHUNK_BYTES).collect();
             let [one, other] = chunks.map(|it| it.index(body.len()));
             let joined = |body: &[&[u8]]| [header, &body.concat()].concat();
-            prop_assert!(is_refused(&joined(&body[..one])), "cut off after chunk {one}");
+            prop_assert!(is_refused(&joined(&body[..one])), "truncated after chunk {one}");
             let mut repeated = body.clone();
             repeated.insert(one, body[one]);
             prop_assert!(is_refused(&joined(&repeated)), "chunk {one} twice");
@@ -436,34 +446,38 @@ mod tests {
             prop_assert!(one == other || is_refused(&joined(&swapped)));
         }
 
-        /// Also those that are not sealed, and that begin like one that is.
+        /// Includes unencrypted archives that start with a prefix of the magic bytes.
         #[test]
-        fn any_other_archive_stays_as_it_is(
+        fn unencrypted_archive_passes_through(
             begin in 0..MAGIC.len(),
             rest in prop::collection::vec(128u8.., 0..300),
-            piece in 1..50usize,
+            chunk in 1..50usize,
         ) {
             let plain = [&MAGIC[..begin], &rest].concat();
-            prop_assert_eq!(opened(7, &plain, piece).unwrap(), plain);
+            prop_assert_eq!(opened(7, &plain, chunk).unwrap(), plain);
         }
     }
 
     #[tokio::test]
-    async fn what_is_sealed_is_compressed_and_shows_nothing() {
+    async fn encrypted_archive_is_compressed_and_opaque() {
         let sealer = Arc::new(AesSealer::new(&[7; KEY_LEN]));
         let plain = b"a secret of the database, ".repeat(50_000);
-        let sealed = all(seal(&*sealer, "shop", pieces(&plain, 300_000)))
+        let sealed = all(seal(&*sealer, "shop", chunked(&plain, 300_000)))
             .await
             .unwrap();
         assert!(sealed.len() < plain.len() / 10, "{}", sealed.len());
         assert!(!sealed.windows(8).any(|bytes| bytes == b"a secret"));
-        let stranger: MayOpen = Box::new(|owner| owner == "blog");
-        let (archive, refused) = open(Arc::clone(&sealer) as _, stranger, pieces(&sealed, 1000));
+        let other_owner: MayOpen = Box::new(|owner| owner == "blog");
+        let (archive, refused) = open(
+            Arc::clone(&sealer) as _,
+            other_owner,
+            chunked(&sealed, 1000),
+        );
         assert!(all(archive).await.is_err() && refused.check().is_err());
         let (archive, _) = open(
             sealer,
             Box::new(|owner| owner == "shop"),
-            pieces(&sealed, 1000),
+            chunked(&sealed, 1000),
         );
         let opened = all(archive).await.unwrap();
         let mut read = Vec::new();

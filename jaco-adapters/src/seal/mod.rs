@@ -1,7 +1,7 @@
-//! Sealing of records at rest with AES-256-GCM (spec 10, State at rest).
+//! Encrypts records at rest with AES-256-GCM. See `docs/operations/security.md`.
 //!
-//! Each record has a data key of its own, wrapped by the state key; both layers are bound to
-//! the record's name. Layout: nonce (12), wrapped data key (32 + 16), nonce (12), ciphertext.
+//! Each record has its own data key, wrapped by the state key. Both layers are bound to the
+//! record's name. Layout: nonce (12), wrapped data key (32 + 16), nonce (12), ciphertext.
 
 pub mod archive;
 
@@ -11,19 +11,20 @@ use jaco_core::ports::{Keyring, SealError, Sealer};
 use parking_lot::RwLock;
 use zeroize::Zeroizing;
 
-/// Bytes of a key.
+/// Length of a key, in bytes.
 pub const KEY_LEN: usize = 32;
 const TAG_LEN: usize = 16;
 const WRAPPED_LEN: usize = NONCE_LEN + KEY_LEN + TAG_LEN;
 
-/// Seals with a state key held in memory; opens with those before it too, while one is replaced.
+/// A sealer that encrypts with a state key held in memory. During a rotation, it also decrypts with
+/// the other keys.
 pub struct AesSealer {
-    /// The newest first; never empty.
+    /// The keys, newest first. Never empty.
     state_keys: RwLock<Vec<LessSafeKey>>,
 }
 
 impl AesSealer {
-    /// A sealer for this state key.
+    /// Creates a sealer with a single state key.
     pub fn new(state_key: &[u8; KEY_LEN]) -> Self {
         Self {
             state_keys: RwLock::new(vec![key(state_key)]),
@@ -56,7 +57,7 @@ impl Keyring for AesSealer {
 impl Sealer for AesSealer {
     fn seal(&self, name: &str, plain: &[u8]) -> Vec<u8> {
         let mut data_key = Zeroizing::new([0; KEY_LEN]);
-        rand::fill(&mut *data_key).expect("the operating system gives random bytes");
+        rand::fill(&mut *data_key).expect("the OS random number generator works");
         let mut sealed = self.with_keys(|keys| encrypt(&keys[0], name, &*data_key));
         sealed.extend(encrypt(&key(&data_key), name, plain));
         sealed
@@ -67,7 +68,7 @@ impl Sealer for AesSealer {
     }
 }
 
-/// Opens with the first key that fits.
+/// Decrypts a record with the first state key that unwraps its data key.
 fn open(state_keys: &[LessSafeKey], name: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
     let refused = || SealError {
         name: name.to_owned(),
@@ -82,13 +83,13 @@ fn open(state_keys: &[LessSafeKey], name: &str, sealed: &[u8]) -> Result<Vec<u8>
 }
 
 fn key(bytes: &[u8; KEY_LEN]) -> LessSafeKey {
-    let unbound = UnboundKey::new(&AES_256_GCM, bytes).expect("a key of 32 bytes fits AES-256");
+    let unbound = UnboundKey::new(&AES_256_GCM, bytes).expect("a 32-byte key is valid for AES-256");
     LessSafeKey::new(unbound)
 }
 
 fn encrypt(key: &LessSafeKey, name: &str, plain: &[u8]) -> Vec<u8> {
     let mut nonce = [0; NONCE_LEN];
-    rand::fill(&mut nonce).expect("the operating system gives random bytes");
+    rand::fill(&mut nonce).expect("the OS random number generator works");
     let mut out = Vec::with_capacity(NONCE_LEN + plain.len() + TAG_LEN);
     out.extend_from_slice(&nonce);
     let mut body = plain.to_vec();
@@ -119,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_opens_only_whole_under_its_name_and_key() {
+    fn decryption_requires_intact_record_name_and_key() {
         let sealer = AesSealer::new(&[7; KEY_LEN]);
         let sealed = sealer.seal("log/1", b"secret");
         assert_ne!(sealed, sealer.seal("log/1", b"secret"));
@@ -134,12 +135,15 @@ mod tests {
             let mut changed = sealed.clone();
             changed[i] ^= 1;
             assert!(sealer.open("log/1", &changed).is_err(), "byte {i}");
-            assert!(sealer.open("log/1", &sealed[..i]).is_err(), "cut at {i}");
+            assert!(
+                sealer.open("log/1", &sealed[..i]).is_err(),
+                "truncated at {i}"
+            );
         }
     }
 
     #[test]
-    fn the_newest_key_seals_and_those_before_it_still_open() {
+    fn newest_key_encrypts_and_older_keys_decrypt() {
         let sealer = AesSealer::new(&[7; KEY_LEN]);
         let old = sealer.seal("log/1", b"secret");
         sealer.use_keys(&[8; KEY_LEN], &[[7; KEY_LEN]]);

@@ -1,4 +1,4 @@
-//! The host of a node: its users, disks and process limits.
+//! Linux-specific access to a node's users, disks and process limits.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -8,32 +8,31 @@ use jaco_core::ports::DataDisk;
 use jaco_core::ports::container_runtime::Disk;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Makes the kernel use only small pages for this process, even where it prefers huge ones: idle
-/// connections fill little of a huge page (ADR 0013). Has no effect if the kernel does not support
-/// it.
+/// Disables transparent huge pages for this process, because idle connections use only a small part
+/// of each (ADR 0013). Has no effect if the kernel does not support it.
 pub fn use_small_pages() {
     if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
-        tracing::debug!(%error, "huge pages stay in use");
+        tracing::debug!(%error, "failed to disable huge pages");
     }
 }
 
-/// The text of `/etc/resolv.conf`; empty if it cannot be read.
+/// Returns the text of `/etc/resolv.conf`, or an empty string if it cannot be read.
 pub fn resolv_conf() -> String {
     std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default()
 }
 
-/// True if a shell of this user would find the program.
+/// Returns true if the program is on the `PATH`.
 pub fn has_program(name: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| folder.join(name).is_file())
 }
 
-/// The number of the user that this process runs as.
+/// Returns the effective user ID of this process.
 pub fn user() -> u32 {
     nix::unistd::geteuid().as_raw()
 }
 
-/// Runs `act` with another umask. That affects the whole process, so use it only at startup.
+/// Runs `act` with a different umask. The umask is process-wide, so use this only at startup.
 pub fn with_umask<T>(mask: u32, act: impl FnOnce() -> T) -> T {
     let mask = nix::sys::stat::Mode::from_bits_truncate(mask);
     let before = nix::sys::stat::umask(mask);
@@ -42,16 +41,17 @@ pub fn with_umask<T>(mask: u32, act: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Returns the name of a user, or its number if it has no name.
+/// Returns the name of a user, or the numeric ID if the user has no name.
 pub fn user_name(uid: u32) -> String {
     let user = nix::unistd::User::from_uid(uid.into()).ok().flatten();
     user.map_or_else(|| uid.to_string(), |user| user.name)
 }
 
-/// Raises the limit of open files to the host's maximum and returns it.
+/// Raises the open-file limit to the hard limit and returns it.
 ///
 /// # Errors
-/// When the limit cannot be read or set.
+///
+/// Fails if the limit cannot be read or set.
 pub fn raise_file_limit() -> std::io::Result<u64> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if soft < hard {
@@ -60,10 +60,11 @@ pub fn raise_file_limit() -> std::io::Result<u64> {
     Ok(hard)
 }
 
-/// How many files this process may open.
+/// Returns the open-file limit of this process.
 ///
 /// # Errors
-/// When the system call fails.
+///
+/// Fails if the limit cannot be read.
 pub fn file_limit() -> std::io::Result<u64> {
     Ok(getrlimit(Resource::RLIMIT_NOFILE)?.0)
 }
@@ -71,17 +72,19 @@ pub fn file_limit() -> std::io::Result<u64> {
 /// Protects this process's memory from core dumps and from other processes of the same user.
 ///
 /// # Errors
-/// When the host does not let.
+///
+/// Fails if the kernel rejects either setting.
 pub fn forbid_core_dumps() -> std::io::Result<()> {
     setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
     nix::sys::prctl::set_dumpable(false)?;
     Ok(())
 }
 
-/// The disk of a directory, or of the next one above it that this user can reach.
+/// Returns the disk usage for a directory, or for its nearest ancestor that this user can access.
 ///
 /// # Errors
-/// When the system call fails.
+///
+/// Fails if `statvfs` fails.
 pub fn disk(directory: &Path) -> std::io::Result<Disk> {
     let mut places = directory.ancestors().map(nix::sys::statvfs::statvfs);
     let denied = |seen: &Result<_, _>| !matches!(seen, Err(nix::errno::Errno::EACCES));
@@ -111,19 +114,20 @@ impl DataDisk for DataDirectory {
     }
 }
 
-/// How many watchers of files a user may have.
+/// Returns the maximum number of inotify instances per user.
 pub fn inotify_instances() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances");
     text.ok()?.trim().parse().ok()
 }
 
-/// Bytes that a member's log may need at any moment.
+/// Free space in bytes that is always reserved for a member's log.
 const MIN_FREE_BYTES: u64 = 16 << 20;
 
-/// Checks that a member could still write to a directory if `more` bytes were added to it.
+/// Checks that a member could still write to a directory after adding `more` bytes to it.
 ///
 /// # Errors
-/// When the disk is full or fails.
+///
+/// Fails if the disk is too full or not writable.
 pub fn require_room(directory: &Path, more: u64) -> std::io::Result<()> {
     let probe = directory.join("probe");
     let written =
@@ -137,10 +141,11 @@ pub fn require_room(directory: &Path, more: u64) -> std::io::Result<()> {
     }
 }
 
-/// Creates a directory for secrets, if it does not exist.
+/// Creates a directory for secrets if it does not exist, and checks that it is safe to use.
 ///
 /// # Errors
-/// When it is on a disk, or others could put something in it.
+///
+/// Fails if the directory is not on a tmpfs or is writable by other users.
 pub fn require_memory(directory: &Path) -> std::io::Result<()> {
     let refused = |why: &str| Err(std::io::Error::other(why.to_owned()));
     if !directory.exists() {
@@ -151,16 +156,21 @@ pub fn require_memory(directory: &Path) -> std::io::Result<()> {
     }
     let kind = nix::sys::statfs::statfs(directory)?.filesystem_type();
     if kind != nix::sys::statfs::TMPFS_MAGIC {
-        return refused("secrets must not reach a disk: name a directory on a tmpfs, as /run is");
+        return refused(
+            "the directory must be on a tmpfs, such as /run, so that secrets never reach a disk",
+        );
     }
     let found = std::fs::metadata(directory)?;
     if found.mode() & 0o022 != 0 || ![0, user()].contains(&found.uid()) {
-        return refused("others may write there: it must belong to the daemon's user, mode 0750");
+        return refused(
+            "the directory is writable by other users; it must belong to the daemon's user with \
+             mode 0750",
+        );
     }
     Ok(())
 }
 
-/// The number of a group of this host.
+/// Returns the ID of the local group called `name`.
 pub fn group(name: &str) -> Option<u32> {
     nix::unistd::Group::from_name(name)
         .ok()
@@ -175,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_kept_in_memory_only() {
+    fn secrets_directory_must_be_private_tmpfs() {
         let name = format!("jaco-memory-{}", std::process::id());
         let (memory, disk) = (
             Path::new("/dev/shm").join(&name),
@@ -187,7 +197,10 @@ mod tests {
         std::fs::remove_dir(&disk).unwrap();
         let open = std::fs::Permissions::from_mode(0o777);
         std::fs::set_permissions(&memory, open).unwrap();
-        assert!(require_memory(&memory).is_err(), "others may write there");
+        assert!(
+            require_memory(&memory).is_err(),
+            "the directory is writable by other users"
+        );
         std::fs::remove_dir(&memory).unwrap();
     }
 }

@@ -1,9 +1,9 @@
-//! What the service manager is told (systemd's `Type=notify` and `WatchdogSec=`). Without a manager
-//! nothing happens.
+//! Notifications to the service manager (systemd's `Type=notify` and `WatchdogSec=`). They do
+//! nothing without a manager.
 
 use sd_notify::NotifyState;
 
-/// Says that the daemon is up.
+/// Notifies the service manager that the daemon is ready.
 pub fn ready() {
     notify(NotifyState::Ready);
 }
@@ -22,6 +22,6 @@ pub fn is_present() -> bool {
 
 fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(subsystem = "cluster", %error, "service manager not notified");
+        tracing::warn!(subsystem = "cluster", %error, "failed to notify the service manager");
     }
 }

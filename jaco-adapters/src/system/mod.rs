@@ -1,4 +1,4 @@
-//! The host: its clock, its source of random values, its name and limits.
+//! Access to the host's clock, randomness, hostname and limits.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -18,7 +18,7 @@ use jaco_core::ports::{Clock, Ids};
 use jaco_core::time::{SteadyTime, Timestamp};
 use parking_lot::Mutex;
 
-/// The host's wall clock, without jumps that are soon reversed.
+/// The host's wall clock, with short-lived jumps filtered out.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -30,9 +30,9 @@ impl Clock for SystemClock {
         let clock = Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
         static STEADY: LazyLock<(Instant, Mutex<SteadyTime>)> =
             LazyLock::new(|| (Instant::now(), Mutex::default()));
-        let (begun, steady) = &*STEADY;
+        let (started, steady) = &*STEADY;
         let mut steady = steady.lock();
-        steady.read(clock, begun.elapsed())
+        steady.read(clock, started.elapsed())
     }
 }
 
@@ -42,11 +42,11 @@ pub struct SystemIds;
 
 impl Ids for SystemIds {
     fn fill(&self, bytes: &mut [u8]) {
-        rand::fill(bytes).expect("the operating system gives random bytes");
+        rand::fill(bytes).expect("the OS random number generator works");
     }
 }
 
-/// The operating system's hostname.
+/// Returns the system hostname, or `localhost` if it is unavailable.
 pub fn hostname() -> String {
     let name = hostname::get()
         .ok()

@@ -1,19 +1,19 @@
-//! What this host uses, from the files of its kernel.
+//! Reads this host's CPU and memory usage from `/sys` and `/proc`.
 
 use std::path::PathBuf;
 
 use jaco_core::node::usage::{self, Counters};
 use jaco_core::ports::SystemProbe;
 
-/// The host's counters. Where the daemon sees a control group of its own in the place of the root,
-/// as in a container that is a host, that group is the host; else it is what `/proc` says.
+/// The host's usage counters. If the daemon's root cgroup is not the real root, as when the host is
+/// itself a container, that cgroup represents the host. Otherwise the counters come from `/proc`.
 #[derive(Clone, Debug)]
 pub struct HostUsage {
     root: PathBuf,
 }
 
 impl HostUsage {
-    /// Reads below `root`, which is `/` but in tests.
+    /// Creates a reader for the file system at `root`, which is `/` except in tests.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
@@ -23,7 +23,7 @@ impl HostUsage {
     }
 
     fn cgroup_v2(&self) -> Option<Counters> {
-        // The root group has no `memory.current`.
+        // The real root cgroup has no `memory.current`.
         let memory = self.read("sys/fs/cgroup/memory.current")?;
         let stat = self.read("sys/fs/cgroup/memory.stat")?;
         usage::cgroup_v2(&self.read("sys/fs/cgroup/cpu.stat")?, &memory, &stat)
@@ -32,7 +32,7 @@ impl HostUsage {
     fn cgroup_v1(&self) -> Option<Counters> {
         let memory = "sys/fs/cgroup/memory";
         if self.root.join(memory).join("release_agent").exists() {
-            // The root group: its figures have cache in them that is not use.
+            // This is the real root cgroup, whose figures include reclaimable cache.
             return None;
         }
         let spent = self.read("sys/fs/cgroup/cpuacct/cpuacct.usage")?;
@@ -47,21 +47,21 @@ impl HostUsage {
 
 impl SystemProbe for HostUsage {
     fn real_path(&self, path: &str) -> String {
-        let mut there = std::path::Path::new(path);
+        let mut existing = std::path::Path::new(path);
         let mut missing = Vec::new();
         loop {
-            if let Ok(real) = there.canonicalize() {
-                let whole = missing
+            if let Ok(real) = existing.canonicalize() {
+                let resolved = missing
                     .iter()
                     .rev()
                     .fold(real, |path, name| path.join(name));
-                return whole.to_string_lossy().into_owned();
+                return resolved.to_string_lossy().into_owned();
             }
-            let (Some(parent), Some(name)) = (there.parent(), there.file_name()) else {
+            let (Some(parent), Some(name)) = (existing.parent(), existing.file_name()) else {
                 return path.to_owned();
             };
             missing.push(name.to_owned());
-            there = parent;
+            existing = parent;
         }
     }
 

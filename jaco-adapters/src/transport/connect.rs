@@ -1,4 +1,4 @@
-//! gRPC channels over TLS and over unix sockets.
+//! gRPC channels over TLS, Unix sockets and the standard streams of a program.
 
 use std::io::{self, Cursor, ErrorKind};
 use std::path::PathBuf;
@@ -19,19 +19,20 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a server has to answer before the next of several is tried as well.
-const HEAD_START: Duration = Duration::from_millis(200);
-/// How long a server may leave a ping without an answer.
-const SILENCE: Duration = Duration::from_secs(5);
-/// The same behind a program, which holds back much before a ping when the line is slow.
-const PROGRAM_SILENCE: Duration = Duration::from_secs(60);
+/// Delay before also trying the next of several servers.
+const HAPPY_EYEBALLS_DELAY: Duration = Duration::from_millis(200);
+/// Maximum time to wait for the response to a ping.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Ping timeout for a channel through `ssh`, which can buffer a lot of data ahead of a ping on a
+/// slow link.
+const PROGRAM_PING_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Nobody was reached, so that nothing was said.
+/// A failure to connect, which guarantees that no request was sent.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 struct NotConnected(std::io::Error);
 
-/// Whether somebody may have taken a call that failed.
+/// Returns true if a server may have received a call that failed.
 pub fn was_reached(status: &tonic::Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -63,29 +64,31 @@ pub(crate) fn is_untrusted(status: &tonic::Status) -> bool {
         })
 }
 
-/// A channel to `host:port` that connects when first used and again when it breaks. If that server
-/// is silent, it takes one of the others, which are its equals.
+/// Creates a channel to `host:port` that connects on first use and reconnects when needed. If that
+/// server does not respond, it connects to one of `others`, which must be equivalent.
 ///
 /// # Errors
-/// When an address is not a valid authority.
+///
+/// Fails if an address is not a valid authority.
 pub fn tls(
     address: &str,
     others: &[String],
     client: Arc<ArcSwap<ClientConfig>>,
 ) -> Result<Channel, tonic::transport::Error> {
     let endpoint = |address: &str| Endpoint::from_shared(format!("http://{address}"));
-    let first = kept_alive(endpoint(address)?, SILENCE).tcp_nodelay(true);
+    let first = kept_alive(endpoint(address)?, PING_TIMEOUT).tcp_nodelay(true);
     let mut uris = vec![first.uri().clone()];
     for other in others {
         uris.push(endpoint(other)?.uri().clone());
     }
     Ok(first.connect_with_connector_lazy(service_fn(move |_: Uri| {
-        // As it is now: certificates are renewed while the channel lives.
+        // Load the configuration for each connection, because certificates are renewed while the
+        // channel exists.
         let connector = TlsConnector::from(client.load_full());
         let attempts = uris.iter().cloned().zip(0..).map(|(uri, turn)| {
             let connector = connector.clone();
             Box::pin(async move {
-                tokio::time::sleep(HEAD_START * turn).await;
+                tokio::time::sleep(HAPPY_EYEBALLS_DELAY * turn).await;
                 let dialled = tokio::time::timeout(CONNECT_TIMEOUT, dial(connector, uri)).await;
                 dialled.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
             })
@@ -110,8 +113,8 @@ async fn dial(
     Ok(TokioIo::new(connector.connect(name, tcp).await?))
 }
 
-/// Whether a member refuses this client's certificate as revoked. Only what it says after the
-/// handshake counts, in the place of its first data: before, anybody on the way could have said it.
+/// Returns true if a member rejects this client's certificate as revoked. Only an alert received
+/// after the handshake counts, because an earlier one is not authenticated.
 pub async fn is_revoked(address: &str, client: &ArcSwap<ClientConfig>) -> bool {
     let first_data = async {
         let uri = format!("http://{address}").parse().ok()?;
@@ -129,7 +132,7 @@ pub async fn is_revoked(address: &str, client: &ArcSwap<ClientConfig>) -> bool {
     )
 }
 
-/// A channel to the daemon of this host.
+/// Creates a channel to the local daemon.
 pub fn unix(path: PathBuf) -> Channel {
     let endpoint = Endpoint::from_static("http://localhost");
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
@@ -144,10 +147,14 @@ pub fn unix(path: PathBuf) -> Channel {
     }))
 }
 
-/// A channel through the standard input and output of a program, which is started when first used.
-/// `commands` are its arguments; the next ones are for when it ends without a word.
+/// Creates a channel through the standard input and output of a program, which is started on first
+/// use. Each entry of `commands` is an argument list; the next is tried if the program exits
+/// without output.
 pub fn program(name: &'static str, commands: Vec<Vec<String>>) -> Channel {
-    let endpoint = kept_alive(Endpoint::from_static("http://localhost"), PROGRAM_SILENCE);
+    let endpoint = kept_alive(
+        Endpoint::from_static("http://localhost"),
+        PROGRAM_PING_TIMEOUT,
+    );
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let commands = commands.clone();
         async move {
@@ -163,8 +170,8 @@ pub fn program(name: &'static str, commands: Vec<Vec<String>>) -> Channel {
     }))
 }
 
-/// Starts a program that leads to a server, and waits until that says something: in HTTP/2, it does
-/// not wait for the client.
+/// Starts a program that connects to a server, and waits for its first output. An HTTP/2 server
+/// sends its settings without waiting for the client.
 async fn start(
     name: &str,
     arguments: &[String],
@@ -180,17 +187,19 @@ async fn start(
     let mut begin = vec![0; 1 << 10];
     let count = output.read(&mut begin).await?;
     if count == 0 {
-        return Err(io::Error::other(format!("{name} did not reach a daemon")));
+        return Err(io::Error::other(format!(
+            "{name} exited before connecting to a daemon"
+        )));
     }
     begin.truncate(count);
     Ok(tokio::io::join(Cursor::new(begin).chain(output), input))
 }
 
-/// Finds out when the other end is gone without a word.
-fn kept_alive(endpoint: Endpoint, silence: Duration) -> Endpoint {
+/// Enables keep-alive pings, which detect a peer that has disappeared.
+fn kept_alive(endpoint: Endpoint, ping_timeout: Duration) -> Endpoint {
     endpoint
         .http2_keep_alive_interval(Duration::from_secs(10))
-        .keep_alive_timeout(silence)
+        .keep_alive_timeout(ping_timeout)
 }
 
 #[cfg(test)]
@@ -200,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_rejected_certificate_counts_as_untrusted() {
+    fn only_rejected_certificate_is_untrusted() {
         let status = |error| tonic::Status::from_error(Box::new(NotConnected(error)));
         let rejected = rustls::Error::from(CertificateError::UnknownIssuer);
         assert!(is_untrusted(&status(io::Error::other(rejected))));

@@ -1,4 +1,4 @@
-//! Limits the connections of a listener: when it is full, the connection idle longest is closed.
+//! Limits the connections of a listener. At the limit, the longest-idle connection is closed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -11,16 +11,16 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A scan remembers one in this many connections, those idle longest, as the next to close, so that
-/// few closes need a scan.
+/// Each scan caches this fraction (1/n) of the connections, the longest idle, as eviction
+/// candidates, so that most evictions need no scan.
 const CANDIDATE_DIVISOR: usize = 16;
 
 /// The slots of one listener, or of one worker's listeners.
 pub(crate) struct ConnectionSlots {
     size: AtomicUsize,
-    /// Grows whenever something comes or goes over any of them. No clock is asked for that, and
-    /// two that grow it at once may find the same number.
-    beat: AtomicU64,
+    /// A logical clock that is incremented on any activity, which avoids reading the real clock.
+    /// Concurrent increments may produce the same value.
+    activity_counter: AtomicU64,
     taken: Mutex<Taken>,
 }
 
@@ -28,20 +28,20 @@ pub(crate) struct ConnectionSlots {
 struct Taken {
     last: u64,
     slots: BTreeMap<u64, Arc<ConnectionSlot>>,
-    /// The longest idle when it was last looked, as beat and number.
+    /// Eviction candidates from the last scan, as (last activity, slot number).
     idle: VecDeque<(u64, u64)>,
 }
 
-/// One connection's slot.
+/// The slot of one connection.
 #[derive(Default)]
 pub(crate) struct ConnectionSlot {
-    /// The beat of the last bytes either way.
-    heard: AtomicU64,
+    /// Value of the logical clock at the last read or write.
+    last_activity: AtomicU64,
     is_lost: AtomicBool,
     waiting: AtomicWaker,
 }
 
-/// A connection that has a slot, and loses it when another one needs it more.
+/// A connection that holds a slot, and is aborted if the slot is evicted.
 pub struct LimitedStream<S> {
     inner: S,
     slot: Arc<ConnectionSlot>,
@@ -53,7 +53,7 @@ impl ConnectionSlots {
     pub(crate) fn new(size: usize) -> Arc<Self> {
         Arc::new(Self {
             size: AtomicUsize::new(size),
-            beat: AtomicU64::new(0),
+            activity_counter: AtomicU64::new(0),
             taken: Mutex::default(),
         })
     }
@@ -63,19 +63,19 @@ impl ConnectionSlots {
         self.size.store(size, Ordering::Relaxed);
     }
 
-    fn beat(&self) -> u64 {
-        let beat = self.beat.load(Ordering::Relaxed) + 1;
-        self.beat.store(beat, Ordering::Relaxed);
-        beat
+    fn tick(&self) -> u64 {
+        let now = self.activity_counter.load(Ordering::Relaxed) + 1;
+        self.activity_counter.store(now, Ordering::Relaxed);
+        now
     }
 
-    /// Gives a connection a slot.
+    /// Assigns a slot to a connection, evicting others if necessary.
     pub(crate) fn take<S>(self: &Arc<Self>, inner: S) -> LimitedStream<S> {
         let slot = Arc::new(ConnectionSlot::default());
-        slot.heard.store(self.beat(), Ordering::Relaxed);
+        slot.last_activity.store(self.tick(), Ordering::Relaxed);
         let mut taken = self.taken.lock();
         while taken.slots.len() >= self.size.load(Ordering::Relaxed)
-            && let Some(slot) = taken.give_up()
+            && let Some(slot) = taken.evict()
         {
             slot.is_lost.store(true, Ordering::Release);
             slot.waiting.wake();
@@ -93,17 +93,19 @@ impl ConnectionSlots {
 }
 
 impl Taken {
-    /// Takes the slot of the longest idle connection.
-    fn give_up(&mut self) -> Option<Arc<ConnectionSlot>> {
-        while let Some((heard, number)) = self.idle.pop_front() {
-            // Whoever was heard since is not the longest idle any more.
+    /// Removes and returns the slot of the longest-idle connection.
+    fn evict(&mut self) -> Option<Arc<ConnectionSlot>> {
+        while let Some((last_activity, number)) = self.idle.pop_front() {
+            // Skip candidates that have been active since the scan.
             let slot = self.slots.get(&number);
-            if slot.is_some_and(|slot| slot.heard() == heard) {
+            if slot.is_some_and(|slot| slot.last_activity() == last_activity) {
                 return self.slots.remove(&number);
             }
         }
         let slots = self.slots.iter();
-        let mut all: Vec<_> = slots.map(|(number, it)| (it.heard(), *number)).collect();
+        let mut all: Vec<_> = slots
+            .map(|(number, it)| (it.last_activity(), *number))
+            .collect();
         let few = all.len().div_ceil(CANDIDATE_DIVISOR);
         if few < all.len() {
             all.select_nth_unstable(few);
@@ -117,12 +119,12 @@ impl Taken {
 }
 
 impl ConnectionSlot {
-    /// Differs from an earlier answer when bytes came or went since.
-    pub(crate) fn heard(&self) -> u64 {
-        self.heard.load(Ordering::Relaxed)
+    /// Returns a value that changes whenever the connection reads or writes.
+    pub(crate) fn last_activity(&self) -> u64 {
+        self.last_activity.load(Ordering::Relaxed)
     }
 
-    /// Ready once another connection has the slot.
+    /// Returns `Ready` once the slot has been evicted.
     pub(crate) fn poll_lost(&self, cx: &Context<'_>) -> Poll<()> {
         self.waiting.register(cx.waker());
         if self.is_lost.load(Ordering::Acquire) {
@@ -140,7 +142,7 @@ impl<S> Drop for LimitedStream<S> {
 }
 
 impl<S> LimitedStream<S> {
-    /// The connection itself.
+    /// Returns the underlying connection.
     pub(crate) fn get_ref(&self) -> &S {
         &self.inner
     }
@@ -161,12 +163,12 @@ impl<S> LimitedStream<S> {
         }
     }
 
-    /// Notes that bytes came or went, or has whoever waits woken when the slot is lost. A client
-    /// that reads nothing has the connection wait in writing.
-    fn noted<T>(&self, cx: &Context<'_>, done: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    /// Records activity if the operation completed, and otherwise registers a wake-up for eviction.
+    /// This covers writes too, which block when a client stops reading.
+    fn track<T>(&self, cx: &Context<'_>, done: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if done.is_ready() {
-            let beat = self.slots.beat();
-            self.slot.heard.store(beat, Ordering::Relaxed);
+            let now = self.slots.tick();
+            self.slot.last_activity.store(now, Ordering::Relaxed);
             return done;
         }
         self.slot.waiting.register(cx.waker());
@@ -183,7 +185,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LimitedStream<S> {
     ) -> Poll<io::Result<()>> {
         self.check()?;
         let read = Pin::new(&mut self.inner).poll_read(cx, buf);
-        self.noted(cx, read)
+        self.track(cx, read)
     }
 }
 
@@ -195,7 +197,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LimitedStream<S> {
     ) -> Poll<io::Result<usize>> {
         self.check()?;
         let wrote = Pin::new(&mut self.inner).poll_write(cx, buf);
-        self.noted(cx, wrote)
+        self.track(cx, wrote)
     }
 
     fn poll_write_vectored(
@@ -205,7 +207,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LimitedStream<S> {
     ) -> Poll<io::Result<usize>> {
         self.check()?;
         let wrote = Pin::new(&mut self.inner).poll_write_vectored(cx, bufs);
-        self.noted(cx, wrote)
+        self.track(cx, wrote)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -215,9 +217,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LimitedStream<S> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.check()?;
         match Pin::new(&mut self.inner).poll_flush(cx) {
-            // What was flushed was written before.
+            // The writes have already been recorded as activity.
             Poll::Ready(flushed) => Poll::Ready(flushed),
-            Poll::Pending => self.noted(cx, Poll::Pending),
+            Poll::Pending => self.track(cx, Poll::Pending),
         }
     }
 
@@ -233,7 +235,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_longest_idle_connection_makes_room() {
+    async fn full_listener_closes_longest_idle_connection() {
         let slots = ConnectionSlots::new(2);
         let mut clients = Vec::new();
         let mut served = Vec::new();
@@ -253,13 +255,16 @@ mod tests {
             .map_err(|error| error.kind());
         assert_eq!(lost, Err(io::ErrorKind::ConnectionAborted));
         clients[0].write_all(b"y").await.expect("sent");
-        served[0].read_exact(&mut byte).await.expect("still there");
+        served[0]
+            .read_exact(&mut byte)
+            .await
+            .expect("the connection is still open");
         drop(served);
         assert!(slots.taken.lock().slots.is_empty());
     }
 
     #[tokio::test]
-    async fn a_connection_that_waits_to_write_loses_its_slot_too() {
+    async fn blocked_writer_can_be_evicted() {
         let slots = ConnectionSlots::new(1);
         let (_silent, server) = duplex(8);
         let mut stuck = slots.take(server);
@@ -268,13 +273,15 @@ mod tests {
         let (_client, server) = duplex(8);
         let _other = slots.take(server);
         let ended = tokio::time::timeout(std::time::Duration::from_secs(5), writing).await;
-        let ended = ended.expect("it is woken").expect("it does not panic");
+        let ended = ended
+            .expect("the writer is woken")
+            .expect("the writer does not panic");
         let kind = ended.map_err(|error| error.kind());
         assert_eq!(kind, Err(io::ErrorKind::ConnectionAborted));
     }
 
     #[tokio::test]
-    async fn whoever_says_something_outlives_a_crowd_that_does_not() {
+    async fn active_connections_outlive_idle_ones() {
         let slots = ConnectionSlots::new(50);
         let (mut client, server) = duplex(64);
         let mut talker = slots.take(server);
@@ -284,12 +291,12 @@ mod tests {
             talker
                 .read_exact(&mut [0])
                 .await
-                .expect("it keeps its slot");
+                .expect("the active connection keeps its slot");
             let (other, server) = duplex(64);
             crowd.push_back((other, slots.take(server)));
             assert!(slots.taken.lock().slots.len() <= 50);
         }
-        // They went in the order in which they came.
+        // Idle connections are evicted in order of arrival.
         for (number, (_, served)) in crowd.iter().enumerate() {
             assert_eq!(served.check().is_err(), number < 500 - 49, "{number}");
         }

@@ -1,4 +1,4 @@
-//! A check that every request passes before it reaches a service.
+//! A tower layer that checks every request before it reaches a service.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,20 +9,20 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// Decides who gets in.
+/// A check that admits or rejects requests.
 pub trait Gate: Clone + Send + Sync + 'static {
-    /// The request as the service should see it, or why it is refused.
+    /// Returns the request to pass to the service, or the status with which it is rejected.
     fn admit(
         &self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Request<Body>, Status>> + Send;
 }
 
-/// Puts a gate in front of services.
+/// A layer that puts a gate in front of services.
 #[derive(Clone)]
 pub struct Gated<G>(pub G);
 
-/// A service behind its gate.
+/// A service that is protected by a gate.
 #[derive(Clone)]
 pub struct GatedService<G, S> {
     gate: G,
@@ -55,7 +55,7 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let gate = self.gate.clone();
-        // The one that is ready is used; its clone takes its place.
+        // Use the instance that was polled ready, and leave its clone in its place.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         Box::pin(async move {

@@ -1,4 +1,4 @@
-//! Durations, counted without a lock, and how counters are written.
+//! Lock-free duration histograms, and helpers for encoding counters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,10 +7,11 @@ use jaco_core::cluster::traffic::{BUCKET_ENDS, BUCKETS};
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-/// Writes counters without labels: name, help, count.
+/// Encodes counters without labels, each given as (name, help, count).
 ///
 /// # Errors
-/// Those of the writer.
+///
+/// Returns the encoder's errors.
 pub(crate) fn encode_counters<const N: usize>(
     encoder: &mut DescriptorEncoder<'_>,
     counters: [(&str, &str, &AtomicU64); N],
@@ -23,16 +24,16 @@ pub(crate) fn encode_counters<const N: usize>(
     Ok(())
 }
 
-/// How many durations were how long.
+/// A histogram of durations.
 #[derive(Debug, Default)]
 pub(crate) struct Histogram {
     buckets: [AtomicU64; BUCKETS],
-    /// Microseconds.
+    /// Sum of all durations, in microseconds.
     sum: AtomicU64,
 }
 
 impl Histogram {
-    /// Counts one.
+    /// Adds a duration to the histogram.
     pub(crate) fn observe(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let at = BUCKET_ENDS.iter().position(|&end| micros <= end);
@@ -40,21 +41,22 @@ impl Histogram {
         self.sum.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// How many are in each bucket.
+    /// Returns the count of each bucket.
     pub(crate) fn counts(&self) -> [u64; BUCKETS] {
         self.buckets
             .each_ref()
             .map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// Writes what was counted, in seconds.
+    /// Encodes the histogram, with durations in seconds.
     ///
     /// # Errors
-    /// Those of the writer.
+    ///
+    /// Returns the encoder's errors.
     pub(crate) fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
         let seconds = |micros: u64| Duration::from_micros(micros).as_secs_f64();
         let counts = self.counts();
-        // The writer adds the bucket without an end, from the count of all.
+        // The encoder derives the `+Inf` bucket from the total count.
         let ends = BUCKET_ENDS.iter().map(|&end| seconds(end));
         let buckets: Vec<_> = ends.zip(counts).collect();
         let count = counts.iter().sum();

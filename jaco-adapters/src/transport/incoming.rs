@@ -1,7 +1,7 @@
-//! Accepting TLS connections for a gRPC server. No slow or silent client holds up another.
+//! Accepts TLS connections for a gRPC server, without letting a slow or silent client block others.
 //!
-//! Handshakes are limited per address and in total (`jaco_core::node::handshakes`), connections in
-//! total; above the limit, the oldest handshake or the connection idle longest is closed.
+//! Handshakes are limited per address and in total (`jaco_core::node::handshakes`), and connections
+//! are limited in total. At a limit, the oldest handshake or the longest-idle connection is closed.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -24,26 +24,26 @@ use super::connection_slots::{ConnectionSlots, LimitedStream};
 use super::pki;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Finished handshakes that wait for the server to take them.
+/// Maximum number of established connections that are queued for the server.
 const READY_CONNECTIONS: usize = 64;
-/// How long an accept loop rests that found no descriptor free.
+/// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// Says whether an address is a member's.
+/// A predicate that returns true if an address belongs to a member.
 pub type IsMember = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
 
-/// What a gRPC server of ours accepts.
+/// An established connection to one of our gRPC servers.
 pub type AcceptedStream = LimitedStream<TlsStream<TcpStream>>;
 
-/// The handshakes of one listener, and how each is given up.
+/// The pending handshakes of one listener, with handles to abort them.
 #[derive(Default)]
 struct InProgress {
     handshakes: Handshakes,
     tasks: BTreeMap<Ticket, AbortHandle>,
 }
 
-/// The connections that finished their handshake, for `serve_with_incoming`; at most `connections`
-/// at once.
+/// Returns a stream of established TLS connections for `serve_with_incoming`. At most `connections`
+/// are open at a time.
 pub fn tls(
     listener: TcpListener,
     server: Arc<ArcSwap<ServerConfig>>,
@@ -62,17 +62,17 @@ pub fn tls(
             let (tcp, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // Out of file descriptors, most likely; let some close.
-                    tracing::debug!(%error, "accept");
+                    // File descriptors have probably run out, so wait for some to close.
+                    tracing::debug!(%error, "failed to accept connection");
                     tokio::time::sleep(ACCEPT_RETRY_AFTER).await;
                     continue;
                 }
             };
-            let (ticket, given_up) = in_progress
+            let (ticket, evicted) = in_progress
                 .lock()
                 .handshakes
                 .begin(peer.ip(), is_member(peer.ip()));
-            if let Some(task) = given_up.and_then(|old| in_progress.lock().tasks.remove(&old)) {
+            if let Some(task) = evicted.and_then(|old| in_progress.lock().tasks.remove(&old)) {
                 task.abort();
             }
             let acceptor = TlsAcceptor::from(server.load_full());
@@ -80,13 +80,13 @@ pub fn tls(
             let (slots, ended) = (Arc::clone(&slots), Arc::clone(&in_progress));
             let task = tokio::spawn(async move {
                 let _ = tcp.set_nodelay(true);
-                let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(tcp)).await;
+                let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(tcp)).await;
                 {
                     let mut ended = ended.lock();
                     ended.handshakes.end(ticket);
                     ended.tasks.remove(&ticket);
                 }
-                match shaken {
+                match handshake {
                     Ok(Ok(stream)) => drop(ready.send(Ok(slots.take(stream))).await),
                     Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
                     Err(_) => tracing::debug!(%peer, "TLS handshake timed out"),
@@ -101,7 +101,7 @@ pub fn tls(
     ReceiverStream::new(incoming)
 }
 
-/// A task that ended before it was noted leaves its note behind.
+/// Removes the handles of tasks that finished before they were registered.
 fn forget_finished(in_progress: &Mutex<InProgress>) {
     let mut in_progress = in_progress.lock();
     if in_progress.tasks.len() > in_progress.handshakes.len() {
@@ -109,21 +109,21 @@ fn forget_finished(in_progress: &Mutex<InProgress>) {
     }
 }
 
-/// The other end of a connection, for the requests that come over it.
+/// Information about a connection's peer, attached to each of its requests.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// Where it came from.
+    /// The socket address of the peer.
     pub address: Option<SocketAddr>,
-    /// What its certificate is known by; absent where none was asked for.
+    /// The peer's certificate, or `None` if the listener does not request one.
     pub certificate: Option<PeerCertificate>,
 }
 
-/// What a certificate is known by, lower-case hex.
+/// The identifiers of a certificate, in lower-case hex.
 #[derive(Clone, Debug)]
 pub struct PeerCertificate {
-    /// SHA-256 of its public key.
+    /// SHA-256 of the certificate's public key.
     pub key_hash: Arc<str>,
-    /// Its serial.
+    /// The certificate's serial number.
     pub serial: Arc<str>,
 }
 
@@ -145,7 +145,7 @@ impl Connected for AcceptedStream {
     }
 }
 
-/// The host at the other end, from a request.
+/// Returns the IP address of the peer that sent a request.
 pub fn peer(extensions: &http::Extensions) -> Option<IpAddr> {
     let connection = extensions.get::<Connection>()?;
     connection.address.map(|address| address.ip())

@@ -1,4 +1,4 @@
-//! A `Document` message with the type of its JSON.
+//! A `Document` message that carries the Rust type of its JSON.
 
 use std::marker::PhantomData;
 
@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::proto::v1::Document;
 
-/// The JSON of a `T`. On the wire it is a [`Document`].
+/// The JSON encoding of a `T`. On the wire, it is a [`Document`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Json<T>(Document, PhantomData<fn() -> T>);
 
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_a_document_on_the_wire() {
+    fn json_encodes_as_document() {
         let json = "[1,2]".to_owned();
         let bytes = Document { json }.encode_to_vec();
         assert_eq!(Json::new(&[1, 2]).unwrap().encode_to_vec(), bytes);

@@ -1,4 +1,4 @@
-//! The kernel's links, addresses and routes over netlink: one connection, one kind of error.
+//! A netlink connection and error conversions for the kernel's links, addresses and routes.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::{Error, Handle};
 use tokio::task::AbortHandle;
 
-/// A connection to the kernel; ends when dropped.
+/// A netlink connection, which is closed on drop.
 pub(crate) struct Links {
     pub(crate) handle: Handle,
     connection: AbortHandle,
@@ -27,19 +27,19 @@ impl Links {
         Ok(Self { handle, connection })
     }
 
-    /// An interface's number, if it exists.
+    /// Returns the index of an interface, or `None` if it does not exist.
     pub(crate) async fn index(&self, name: &str) -> Result<Option<u32>, HostError> {
         Ok(self.find(name).await?.map(|link| link.header.index))
     }
 
-    /// An interface's number; an error when it does not exist.
+    /// Returns the index of an interface. Fails if it does not exist.
     pub(crate) async fn existing(&self, name: &str) -> Result<u32, HostError> {
         Ok(self.link(name).await?.header.index)
     }
 
-    /// An interface; an error when it does not exist.
+    /// Returns an interface. Fails if it does not exist.
     pub(crate) async fn link(&self, name: &str) -> Result<LinkMessage, HostError> {
-        let missing = || HostError::Failed(format!("there is no interface {name}"));
+        let missing = || HostError::Failed(format!("interface {name} does not exist"));
         self.find(name).await?.ok_or_else(missing)
     }
 
@@ -52,7 +52,7 @@ impl Links {
     }
 }
 
-/// The largest packet that an interface takes.
+/// Returns the MTU of an interface.
 pub(crate) fn mtu(link: &LinkMessage) -> Option<u32> {
     let mut attributes = link.attributes.iter();
     attributes.find_map(|attribute| match attribute {
@@ -61,7 +61,7 @@ pub(crate) fn mtu(link: &LinkMessage) -> Option<u32> {
     })
 }
 
-/// The kernel's error number, when it is the kernel that refused.
+/// Returns the errno, if the error came from the kernel.
 pub(crate) fn code(error: &Error) -> Option<i32> {
     match error {
         Error::NetlinkError(message) => message.to_io().raw_os_error(),
@@ -76,7 +76,7 @@ pub(crate) fn failed(error: &Error) -> HostError {
     }
 }
 
-/// A refusal for want of a capability is told apart.
+/// Converts an I/O error, distinguishing a missing capability from other failures.
 pub(crate) fn io_failed(error: &io::Error) -> HostError {
     match error.kind() {
         io::ErrorKind::PermissionDenied => HostError::Unavailable(error.to_string()),

@@ -1,5 +1,4 @@
-//! Tracks which listeners are open, which are closing and which could not be opened, and retries
-//! the latter.
+//! Tracks which listeners are open, closing or failed, and retries the failed ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,27 +10,27 @@ use jaco_core::node::listeners::retry_after;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-/// How often it is looked whether an address has become free, or is due to be tried again.
+/// Interval between checks for addresses that have become free or are due for a retry.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A server whose listeners follow what is published.
+/// A server whose listeners follow its published configuration.
 pub(crate) trait Serving {
-    /// What a listener is for.
+    /// The identifier of a listener.
     type Key: Copy + Ord;
 
     fn shared(&self) -> &Mutex<Listeners<Self::Key>>;
 
-    /// Opens and closes as what was published last asks for.
+    /// Opens and closes listeners to match the most recently published configuration.
     fn reconcile(&self, listeners: &mut Listeners<Self::Key>);
 
-    /// Where a listener is, or should be.
+    /// Returns the address that a listener should be bound to.
     fn address(&self, key: Self::Key) -> SocketAddr;
 
     fn listeners(&self) -> MutexGuard<'_, Listeners<Self::Key>> {
         self.shared().lock()
     }
 
-    /// Those that could not be opened, with the reason, by address.
+    /// Returns the address and error of each listener that could not be opened.
     fn failed(&self) -> Vec<(String, String)> {
         let listeners = self.listeners();
         let failed = listeners.failed.iter();
@@ -41,8 +40,8 @@ pub(crate) trait Serving {
     }
 }
 
-/// Tries again for as long as the server exists what did not succeed: whoever held an address
-/// may have gone, and what was published does not change for that.
+/// Retries failed listeners for as long as the server exists. An address can become free without
+/// any change to the published configuration.
 pub(crate) async fn retry<S: Serving>(server: Weak<S>) {
     loop {
         tokio::time::sleep(CLOSE_POLL_INTERVAL).await;
@@ -56,27 +55,27 @@ pub(crate) async fn retry<S: Serving>(server: Weak<S>) {
     }
 }
 
-/// The listeners of one server, by what they are for.
+/// The listeners of one server, by key.
 pub(crate) struct Listeners<K> {
     open: BTreeMap<K, Listening>,
-    /// Told to close; the loops hold their sockets for a moment longer.
+    /// Listeners that were asked to close, but whose loops may still hold their sockets.
     closing: BTreeMap<K, Listening>,
     failed: BTreeMap<K, FailedListener>,
 }
 
-/// One that could not be opened.
+/// A listener that could not be opened.
 struct FailedListener {
     why: String,
-    /// Times in a row.
+    /// Number of consecutive failures.
     times: u32,
-    /// When it is tried again.
+    /// Time of the next attempt.
     due: Instant,
 }
 
-/// One open listener.
+/// A handle to an open listener.
 pub(crate) struct Listening {
     pub(crate) address: SocketAddr,
-    /// The loops end when this is false, and drop their receivers after their sockets.
+    /// Set to false to stop the loops, which drop their receivers after their sockets.
     pub(crate) open: watch::Sender<bool>,
 }
 
@@ -91,8 +90,8 @@ impl<K> Default for Listeners<K> {
 }
 
 impl<K: Copy + Ord> Listeners<K> {
-    /// Closes what is not wanted and opens what is missing. An address that is still closing
-    /// is opened by a later call.
+    /// Closes unwanted listeners and opens missing ones. A listener that is still closing is
+    /// reopened by a later call.
     pub(crate) fn reconcile(
         &mut self,
         wanted: &BTreeSet<K>,
@@ -121,7 +120,7 @@ impl<K: Copy + Ord> Listeners<K> {
                     self.open.insert(key, listening);
                 }
                 Err(error) => {
-                    // A listener that is still closing may hold the address for a moment.
+                    // Retry immediately if a closing listener may still hold the address.
                     let pause = if self.closing.is_empty() {
                         retry_after(times)
                     } else {
@@ -138,12 +137,12 @@ impl<K: Copy + Ord> Listeners<K> {
         }
     }
 
-    /// Something is to be done that could not be done at once.
+    /// Returns true if any listener has failed or is still closing.
     fn unfinished(&self) -> bool {
         !self.failed.is_empty() || !self.closing.is_empty()
     }
 
-    /// Where a listener is.
+    /// Returns the address of an open listener.
     pub(crate) fn address(&self, key: K) -> Option<SocketAddr> {
         self.open.get(&key).map(|listening| listening.address)
     }

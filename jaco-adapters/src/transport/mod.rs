@@ -1,5 +1,5 @@
-//! What several adapters share: certificates, TLS connections, the generated messages, listeners,
-//! counted durations, connections to the kernel and to web servers.
+//! Code shared by several adapters: certificates, TLS, generated messages, listeners, histograms,
+//! netlink and an HTTP client.
 
 pub mod connect;
 #[cfg(target_os = "linux")]
@@ -22,27 +22,27 @@ pub mod spans;
 pub mod tls;
 pub(crate) mod web;
 
-/// Generated from `src/api/proto`.
+/// Code generated from the files in `src/api/proto`.
 #[allow(clippy::all, unreachable_pub)]
 pub mod proto {
-    /// The public interface.
+    /// Messages and services of the public API.
     pub mod v1 {
         tonic::include_proto!("jaco.v1");
     }
-    /// Between members.
+    /// Messages and services for calls between members.
     pub mod internal {
         tonic::include_proto!("jaco.internal.v1");
     }
 }
 
-// Where the generated code of the one package looks for messages of the other.
+// The generated code of the internal package looks for the public messages here.
 use proto::v1;
 
-/// The largest message that is taken from the network, bytes.
+/// Maximum size of a message received from the network, in bytes.
 pub const MAX_MESSAGE: usize = 64 << 20;
 
-/// The size of one chunk of a streamed blob, bytes.
+/// Size of one chunk of a streamed blob, in bytes.
 pub(crate) const CHUNK_BYTES: usize = 512 << 10;
 
-/// What a service answers a call with.
+/// The result type of a gRPC handler.
 pub(crate) type Reply<T> = Result<tonic::Response<T>, tonic::Status>;

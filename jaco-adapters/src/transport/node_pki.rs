@@ -1,4 +1,4 @@
-//! `NodePki` for a member's TLS configuration.
+//! Implements `NodePki` for a member's TLS configuration.
 
 use jaco_core::ports::node_pki::{CertifiedKey, NodePki, PkiError, SuccessorCa};
 use jaco_core::secret::Secret;

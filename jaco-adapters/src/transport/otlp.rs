@@ -1,4 +1,4 @@
-//! An OpenTelemetry collector, over OTLP/HTTP (spec 11, Telemetry).
+//! Exports to an OpenTelemetry collector over OTLP/HTTP. See `docs/operations/monitoring.md`.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ use tracing_subscriber::registry::LookupSpan;
 use super::spans::SPANS;
 use super::web::{self, WebClient};
 
-/// For connecting, and for the whole answer.
+/// Timeout for connecting, and for the complete response.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a program waits at its end until the collector has its last spans.
+/// Maximum time that a program waits at exit to flush its remaining spans.
 const LAST_SPANS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Of an answer, which says little.
+/// Maximum size of a collector's response, in bytes.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 
 /// The reason why spans cannot be exported.
@@ -37,7 +37,7 @@ pub enum ExporterError {
     Build(#[from] opentelemetry_otlp::ExporterBuildError),
 }
 
-/// Where measurements go, and whose they are.
+/// A collector's URL and the resource attributes that identify this program.
 #[derive(Clone, Debug)]
 pub struct Collector {
     url: String,
@@ -45,8 +45,8 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// The collector at a URL such as `http://collector.example:4318`, for a program of this host.
-    /// `OTEL_RESOURCE_ATTRIBUTES` adds attributes.
+    /// Describes the collector at a URL such as `http://collector.example:4318`, for a program on
+    /// this host. `OTEL_RESOURCE_ATTRIBUTES` adds further attributes.
     pub fn new(url: &str, program: &'static str, hostname: &str) -> Self {
         let resource = Resource::builder()
             .with_service_name(program)
@@ -61,15 +61,16 @@ impl Collector {
         }
     }
 
-    /// Where one kind of signal goes.
+    /// Returns the endpoint for a signal, such as `traces` or `metrics`.
     pub(crate) fn url(&self, signal: &str) -> String {
         format!("{}/v1/{signal}", self.url)
     }
 
-    /// Begins to send spans, in the background.
+    /// Starts exporting spans in the background.
     ///
     /// # Errors
-    /// When the URL is invalid, or the runtime does not start.
+    ///
+    /// Fails if the URL is invalid or the runtime cannot be started.
     pub fn spans(&self) -> Result<Spans, ExporterError> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let sender = SpanSender {
@@ -89,12 +90,12 @@ impl Collector {
     }
 }
 
-/// Sends spans until the program ends. To be dropped outside any runtime.
+/// A span exporter that runs until the program exits. It must be dropped outside any runtime.
 #[derive(Debug)]
 pub struct Spans(SdkTracerProvider);
 
 impl Spans {
-    /// Takes the spans of [`SPANS`], and nothing else.
+    /// Returns a layer that exports only the spans with the target [`SPANS`].
     pub fn layer<S>(&self) -> impl Layer<S> + use<S>
     where
         S: Subscriber + for<'span> LookupSpan<'span>,
@@ -108,14 +109,14 @@ impl Spans {
             .with_filter(is_ours)
     }
 
-    /// Sends what is left.
+    /// Flushes the remaining spans and stops the exporter.
     pub fn finish(&self) {
-        // A collector that is down is no reason for a program to fail.
+        // An unreachable collector must not make the program fail.
         let _ = self.0.shutdown_with_timeout(LAST_SPANS_TIMEOUT);
     }
 }
 
-/// Sends from the thread that collects spans, which belongs to no runtime.
+/// An HTTP client for the exporter's thread, which has no runtime of its own.
 #[derive(Debug)]
 struct SpanSender {
     runtime: Runtime,
@@ -129,16 +130,17 @@ impl HttpClient for SpanSender {
     }
 }
 
-/// Sends one batch.
+/// Sends one batch to the collector.
 ///
 /// # Errors
-/// Why there was no answer.
+///
+/// Fails if no complete response arrives in time.
 pub(crate) async fn post(
     client: &WebClient,
     request: Request<Bytes>,
 ) -> Result<Response<Bytes>, HttpError> {
-    let answer = web::timely(TIMEOUT, client.request(request.map(Full::new))).await?;
+    let answer = web::with_timeout(TIMEOUT, client.request(request.map(Full::new))).await?;
     let (head, body) = answer.into_parts();
-    let body = web::whole(body, TIMEOUT, MAX_ANSWER_BYTES).await?;
+    let body = web::read_body(body, TIMEOUT, MAX_ANSWER_BYTES).await?;
     Ok(Response::from_parts(head, body))
 }

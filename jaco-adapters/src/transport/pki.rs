@@ -1,7 +1,7 @@
 //! The cluster's certificate authority and the certificates of its nodes.
 //!
-//! P-256 throughout. A node's certificate serves both directions: as a server to clients and
-//! peers, and as a client to peers.
+//! All keys use P-256. A node uses its certificate both as a server, for clients and peers, and as
+//! a client of its peers.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -21,7 +21,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 const CA_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
 const HEADER: &str = "-----BEGIN CERTIFICATE-----";
-/// Certificates are valid from a little before now, for hosts whose clocks differ.
+/// Certificates are backdated by this much, to tolerate clock differences between hosts.
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> PkiError {
@@ -31,12 +31,12 @@ fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> PkiErro
     }
 }
 
-/// A certificate with its private key, both PEM.
+/// A certificate chain and its private key, both in PEM format.
 #[derive(Clone)]
 pub struct TlsIdentity {
-    /// The leaf certificate, then the CA's.
+    /// The leaf certificate, followed by the CA's.
     pub chain: String,
-    /// PKCS#8.
+    /// The private key, in PKCS#8 format.
     pub key: String,
 }
 
@@ -48,12 +48,13 @@ impl std::fmt::Debug for TlsIdentity {
     }
 }
 
-/// Makes a new authority: certificate and private key, PEM.
+/// Creates a CA and returns its certificate and private key in PEM format.
 ///
 /// # Errors
-/// When the key cannot be drawn.
+///
+/// Fails if the key cannot be generated.
 pub fn new_authority(cluster: &str) -> Result<(String, String), PkiError> {
-    let key = KeyPair::generate().map_err(failed("make CA key"))?;
+    let key = KeyPair::generate().map_err(failed("generate CA key"))?;
     let certificate = authority_params(cluster)
         .self_signed(&key)
         .map_err(failed("sign CA certificate"))?;
@@ -65,14 +66,14 @@ fn authority_params(cluster: &str) -> CertificateParams {
     params
         .distinguished_name
         .push(DnType::CommonName, format!("JACO cluster {cluster}"));
-    // Older authorities may stand above.
+    // Do not limit the path length, because cross-signing puts older CAs above newer ones.
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_validity(&mut params, CA_LIFETIME);
     params
 }
 
-/// An authority that signs: its certificate and its private key, PEM.
+/// A signing CA: its certificate and private key in PEM format.
 #[derive(Clone, Copy)]
 pub struct Authority<'a> {
     pub cert: &'a str,
@@ -86,11 +87,12 @@ impl Authority<'_> {
     }
 }
 
-/// The certificate of a new authority as signed by the one before it, PEM: who trusts only that
-/// one is led to the new one by it.
+/// Returns the new CA's certificate in PEM format, signed by the old CA. It lets peers that trust
+/// only the old CA verify certificates from the new one.
 ///
 /// # Errors
-/// When a key or certificate does not parse.
+///
+/// Fails if a key or certificate cannot be parsed.
 pub fn cross_sign(cluster: &str, old: Authority<'_>, new_key: &str) -> Result<String, PkiError> {
     let new_key = KeyPair::from_pem(new_key).map_err(failed("read CA key"))?;
     let certificate = authority_params(cluster)
@@ -99,28 +101,32 @@ pub fn cross_sign(cluster: &str, old: Authority<'_>, new_key: &str) -> Result<St
     Ok(certificate.pem())
 }
 
-/// Draws a node's key and the request for its certificate, both PEM.
+/// Generates a node's key and certificate signing request, both in PEM format.
 ///
 /// # Errors
-/// When the key cannot be drawn.
+///
+/// Fails if the key cannot be generated.
 pub fn new_request(hostname: &str) -> Result<(String, String), PkiError> {
-    let key = KeyPair::generate().map_err(failed("make node key"))?;
+    let key = KeyPair::generate().map_err(failed("generate node key"))?;
     let params = CertificateParams::new(vec![hostname.to_owned()])
-        .map_err(failed("make certificate request"))?;
+        .map_err(failed("create certificate request"))?;
     let request = params
         .serialize_request(&key)
-        .map_err(failed("make certificate request"))?;
+        .map_err(failed("create certificate request"))?;
     Ok((
         key.serialize_pem(),
-        request.pem().map_err(failed("make certificate request"))?,
+        request
+            .pem()
+            .map_err(failed("create certificate request"))?,
     ))
 }
 
-/// Signs a node's request. Only the key is taken from it; name and SANs are what the cluster
-/// approved. Returns the certificate, PEM, and the serial, lower-case hex.
+/// Signs a node's request, using only its key; the name and SANs are those that the cluster
+/// approved. Returns the PEM certificate and its serial number in lower-case hex.
 ///
 /// # Errors
-/// When the request does not parse or prove possession of its key.
+///
+/// Fails if the request cannot be parsed or does not prove possession of its key.
 pub fn sign_node(
     authority: Authority<'_>,
     request: &str,
@@ -137,10 +143,11 @@ pub fn sign_node(
     Ok((certificate.pem(), serial))
 }
 
-/// A new certificate for a node's present key and names, PEM.
+/// Issues a new PEM certificate for a node's current key and names.
 ///
 /// # Errors
-/// When a key or certificate does not parse.
+///
+/// Fails if a key or certificate cannot be parsed.
 pub fn renew_node(
     authority: Authority<'_>,
     identity: &TlsIdentity,
@@ -169,7 +176,7 @@ fn node_params(hostname: &str, sans: &[String]) -> Result<(CertificateParams, St
     Ok((params, hex(&serial)))
 }
 
-/// The names and addresses that the first certificate of a chain is good for.
+/// Returns the subject alternative names of the first certificate of a chain.
 fn sans(chain: &str) -> Result<Vec<String>, PkiError> {
     let leaf = leaf(chain)?;
     let (_, parsed) = X509Certificate::from_der(&leaf).map_err(failed("read certificate"))?;
@@ -195,18 +202,22 @@ fn leaf(chain: &str) -> Result<CertificateDer<'static>, PkiError> {
     Ok(certificates.swap_remove(0))
 }
 
-/// From when to when the first certificate of a chain is good.
+/// Returns the validity period of the first certificate of a chain.
 ///
 /// # Errors
-/// When it does not parse.
+///
+/// Fails if the certificate cannot be parsed.
 pub fn validity(chain: &str) -> Result<(Timestamp, Timestamp), PkiError> {
     let leaf = leaf(chain)?;
     let (_, parsed) = X509Certificate::from_der(&leaf).map_err(failed("read certificate"))?;
-    let moment = |at: x509_parser::time::ASN1Time| {
+    let timestamp = |at: x509_parser::time::ASN1Time| {
         Timestamp(u64::try_from(at.timestamp()).unwrap_or_default() * 1000)
     };
     let validity = parsed.validity();
-    Ok((moment(validity.not_before), moment(validity.not_after)))
+    Ok((
+        timestamp(validity.not_before),
+        timestamp(validity.not_after),
+    ))
 }
 
 fn names(hostname: &str, sans: &[String]) -> Result<Vec<SanType>, PkiError> {
@@ -224,10 +235,11 @@ fn names(hostname: &str, sans: &[String]) -> Result<Vec<SanType>, PkiError> {
     names.into_iter().map(name).collect()
 }
 
-/// 127 random bits: positive, and without the leading zero byte that encoders disagree about.
+/// Generates a random serial number that is positive and has no leading zero byte, which encoders
+/// treat inconsistently.
 fn random_serial() -> [u8; 16] {
     let mut serial = [0; 16];
-    aws_lc_rs::rand::fill(&mut serial).expect("the operating system gives random bytes");
+    aws_lc_rs::rand::fill(&mut serial).expect("the OS random number generator works");
     serial[0] = (serial[0] & 0x7f) | 0x40;
     serial
 }
@@ -238,10 +250,11 @@ fn set_validity(params: &mut CertificateParams, lifetime: Duration) {
     params.not_after = (now + lifetime).into();
 }
 
-/// The certificates of a PEM text.
+/// Parses the certificates in a PEM text.
 ///
 /// # Errors
-/// When one does not parse, or there is none.
+///
+/// Fails if a certificate cannot be parsed or there is none.
 pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let found = found.map_err(failed("read certificate"))?;
@@ -254,31 +267,32 @@ pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError>
     Ok(found)
 }
 
-/// The certificates of a PEM text, each as it stands there.
+/// Splits a PEM text into its certificates, without parsing them.
 pub fn split(pem: &str) -> Vec<String> {
     let starts = pem.match_indices(HEADER).map(|(at, _)| at);
     let starts: Vec<usize> = starts.chain([pem.len()]).collect();
-    let pieces = starts
+    let blocks = starts
         .windows(2)
         .map(|ends| pem[ends[0]..ends[1]].to_owned());
-    pieces.collect()
+    blocks.collect()
 }
 
-/// The private key of a PEM text.
+/// Parses the private key in a PEM text.
 ///
 /// # Errors
-/// When it does not parse.
+///
+/// Fails if the key cannot be parsed.
 pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, PkiError> {
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(failed("read private key"))
 }
 
-/// A certificate's serial, lower-case hex; `None` for bytes that are no certificate.
+/// Returns a certificate's serial number in lower-case hex, or `None` if it cannot be parsed.
 pub fn serial(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some(hex(parsed.raw_serial()))
 }
 
-/// Hex SHA-256 of a certificate's public key, as join tokens carry it.
+/// Returns the hex SHA-256 of a certificate's public key, as used in join tokens.
 pub fn public_key_hash(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some(hex(digest::digest(
@@ -288,10 +302,12 @@ pub fn public_key_hash(certificate: &CertificateDer<'_>) -> Option<String> {
     .as_ref()))
 }
 
-/// The last certificate of a chain, PEM, with the hash of its public key.
+/// Returns the hash of the public key of a chain's last certificate, and that certificate in PEM
+/// format.
 ///
 /// # Errors
-/// When the chain does not parse.
+///
+/// Fails if the chain cannot be parsed.
 pub fn authority(chain: &str) -> Result<(String, String), PkiError> {
     let certificates = certificates(chain)?;
     let last = certificates
@@ -301,7 +317,7 @@ pub fn authority(chain: &str) -> Result<(String, String), PkiError> {
         what: "read certificate",
         reason: "not X.509".to_owned(),
     })?;
-    // PEM blocks stand in chain order; the last one begins at the last header.
+    // PEM blocks are in chain order, so the last certificate starts at the last header.
     let begin = chain.rfind(HEADER).unwrap_or(0);
     Ok((hash, chain[begin..].to_owned()))
 }

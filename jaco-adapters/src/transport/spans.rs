@@ -1,4 +1,4 @@
-//! Spans of a distributed trace, from one process to the next (W3C Trace Context).
+//! Propagates distributed traces between processes (W3C Trace Context).
 
 use std::collections::HashMap;
 
@@ -8,20 +8,20 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// The target of the spans that a collector gets. Logs leave them out.
+/// The `tracing` target of spans that are exported to a collector. Logs omit them.
 pub const SPANS: &str = "jaco::spans";
-/// The header, and the environment variable in small letters.
+/// Name of the trace header. The environment variable has the same name in upper case.
 pub const TRACEPARENT: &str = "traceparent";
 
-/// Makes a new span part of a trace that began elsewhere.
+/// Attaches a new span to a trace that started in another process.
 pub fn continue_trace(span: &Span, parent: &TraceParent) {
     let carrier = HashMap::from([(TRACEPARENT.to_owned(), parent.to_string())]);
     let context = TraceContextPropagator::new().extract(&carrier);
-    // It fails only where no collector gets the span.
+    // This fails only if the span is not being exported.
     let _ = span.set_parent(context);
 }
 
-/// What a call within this span says of its origin; `None` where no collector gets the span.
+/// Returns the `traceparent` for calls made within `span`, or `None` if the span is not exported.
 pub fn parent_of_calls(span: &Span) -> Option<TraceParent> {
     let mut carrier = HashMap::new();
     TraceContextPropagator::new().inject_context(&span.context(), &mut carrier);

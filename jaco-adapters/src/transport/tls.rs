@@ -1,6 +1,6 @@
-//! TLS as spec 10 requires it: version 1.3, the cluster's CA as the only root, certificates on both
-//! sides between daemons, removed members refused. Sessions are never resumed, since a resumed
-//! handshake would skip these checks.
+//! TLS for the cluster: version 1.3, the cluster's CA as the only root, mutual authentication
+//! between daemons, and rejection of removed members. Sessions are never resumed, since a resumed
+//! handshake would skip these checks. See `docs/operations/security.md`.
 
 use std::sync::Arc;
 
@@ -19,28 +19,29 @@ use super::pki::{self, PkiError, TlsIdentity};
 
 const H2: &[u8] = b"h2";
 
-/// Says whether a certificate of the CA is not to be trusted, by the hash of its public key and its
-/// serial, both lower-case hex.
+/// A predicate that returns true if a certificate from the CA must be rejected. It receives the
+/// hash of the public key and the serial number, both in lower-case hex.
 pub type Refused = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
-/// What a member's listeners show and what it dials with. Replaced while they are in use: each new
-/// connection takes what is there.
+/// A member's server and client TLS configurations. They can be replaced at any time, and each new
+/// connection uses the current ones.
 #[derive(Clone)]
 pub struct MemberTls {
-    /// For the API.
+    /// Configuration of the API listener.
     pub api: Arc<ArcSwap<ServerConfig>>,
-    /// For the listener of the members.
+    /// Configuration of the listener for other members.
     pub members: Arc<ArcSwap<ServerConfig>>,
-    /// For dialling members.
+    /// Configuration for connecting to other members.
     pub client: Arc<ArcSwap<ClientConfig>>,
     refused: Refused,
 }
 
 impl MemberTls {
-    /// Trusts the CAs of `cas`, PEM, and shows `identity`.
+    /// Creates configurations that trust the PEM certificates in `cas` and present `identity`.
     ///
     /// # Errors
-    /// When certificates or key do not parse or do not fit together.
+    ///
+    /// Fails if a certificate or the key cannot be parsed, or if they do not match.
     pub fn new(cas: &str, identity: &TlsIdentity, refused: Refused) -> Result<Self, TlsError> {
         Ok(Self {
             api: Arc::new(api_server(identity)?.into()),
@@ -50,10 +51,11 @@ impl MemberTls {
         })
     }
 
-    /// The same with other CAs or another certificate. A failure changes nothing.
+    /// Replaces the trusted CAs and the identity. On failure, nothing changes.
     ///
     /// # Errors
-    /// As [`MemberTls::new`].
+    ///
+    /// Fails in the same cases as [`MemberTls::new`].
     pub fn replace(&self, cas: &str, identity: &TlsIdentity) -> Result<(), TlsError> {
         let api = api_server(identity)?;
         let members = member_server(cas, identity, Arc::clone(&self.refused))?;
@@ -65,12 +67,12 @@ impl MemberTls {
     }
 }
 
-/// A TLS configuration that cannot be made.
+/// An error in building a TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(transparent)]
     Pki(#[from] PkiError),
-    #[error("make TLS configuration: {0}")]
+    #[error("cannot build TLS configuration: {0}")]
     Config(String),
 }
 
@@ -78,7 +80,7 @@ fn config<E: std::fmt::Display>(error: E) -> TlsError {
     TlsError::Config(error.to_string())
 }
 
-/// The provider that every configuration uses. Idempotent.
+/// Returns the crypto provider that every configuration uses.
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
@@ -91,22 +93,24 @@ fn roots(ca: &str) -> Result<Arc<RootCertStore>, TlsError> {
     Ok(Arc::new(roots))
 }
 
-/// For the API listener: shows the node's certificate, asks for none.
+/// Builds the API listener's configuration, which presents the node's certificate and requests
+/// none.
 ///
 /// # Errors
-/// When certificate or key do not parse or do not fit together.
+///
+/// Fails if the certificate or the key cannot be parsed, or if they do not match.
 pub fn api_server(identity: &TlsIdentity) -> Result<Arc<ServerConfig>, TlsError> {
     server(WebPkiClientVerifier::no_client_auth(), identity)
 }
 
 fn server(
-    visitors: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     identity: &TlsIdentity,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])
         .map_err(config)?
-        .with_client_cert_verifier(visitors)
+        .with_client_cert_verifier(client_verifier)
         .with_single_cert(
             pki::certificates(&identity.chain)?,
             pki::private_key(&identity.key)?,
@@ -118,10 +122,12 @@ fn server(
     Ok(Arc::new(server))
 }
 
-/// For the raft listener: only certificates of the CA that are not refused get in.
+/// Builds the raft listener's configuration, which accepts only client certificates that the CA
+/// signed and `refused` does not reject.
 ///
 /// # Errors
-/// When certificates or key do not parse or do not fit together.
+///
+/// Fails if a certificate or the key cannot be parsed, or if they do not match.
 pub fn member_server(
     ca: &str,
     identity: &TlsIdentity,
@@ -133,10 +139,11 @@ pub fn member_server(
     server(Arc::new(MemberVerifier { inner, refused }), identity)
 }
 
-/// For dialling a member's raft listener.
+/// Builds the configuration for connecting to a member's raft listener.
 ///
 /// # Errors
-/// When certificates or key do not parse or do not fit together.
+///
+/// Fails if a certificate or the key cannot be parsed, or if they do not match.
 pub fn member_client(
     ca: &str,
     identity: &TlsIdentity,
@@ -154,18 +161,20 @@ pub fn member_client(
     Ok(http2_only(client))
 }
 
-/// For the command line: verifies the server against the cluster's CA.
+/// Builds the CLI's configuration, which verifies the server against the cluster's CA.
 ///
 /// # Errors
-/// When the CA does not parse.
+///
+/// Fails if the CA certificate cannot be parsed.
 pub fn api_client(ca: &str) -> Result<Arc<ClientConfig>, TlsError> {
     api_client_of(roots(ca)?)
 }
 
-/// The same for a CA that this host trusts.
+/// Builds a CLI configuration that verifies the server against the system's trusted CAs.
 ///
 /// # Errors
-/// When it trusts none.
+///
+/// Fails if the system has no trusted CAs.
 pub fn api_client_of_host() -> Result<Arc<ClientConfig>, TlsError> {
     api_client_of(Arc::new(roots_of_host()))
 }
@@ -175,7 +184,7 @@ pub(crate) fn roots_of_host() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     #[cfg(not(target_os = "macos"))]
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    // Reading the keychain takes Apple's SDK to link (ADR 0021).
+    // Reading the keychain would require Apple's SDK at link time (ADR 0021).
     #[cfg(target_os = "macos")]
     {
         let file = std::env::var_os("SSL_CERT_FILE").unwrap_or("/etc/ssl/cert.pem".into());
@@ -193,11 +202,13 @@ fn api_client_of(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsErro
     Ok(http2_only(client))
 }
 
-/// For a joiner, who knows only the hash of the CA's public key: the peer's chain must contain
-/// a CA with that key, end in it, and name the dialled host. Nothing secret is sent before.
+/// Builds the configuration for a joining host, which has only the hash of the CA's public key. The
+/// peer's chain must contain a CA with that key, be signed by it and match the dialled host. No
+/// secret is sent before that is verified.
 ///
 /// # Errors
-/// When the configuration cannot be made.
+///
+/// Fails if rustls rejects the configuration.
 pub fn joining_client(ca_hash: &str) -> Result<Arc<ClientConfig>, TlsError> {
     let verifier = PinnedAuthority {
         ca_hash: ca_hash.to_owned(),
@@ -206,11 +217,11 @@ pub fn joining_client(ca_hash: &str) -> Result<Arc<ClientConfig>, TlsError> {
     Ok(http2_only(client))
 }
 
-/// For servers outside the cluster, which have certificates of these CAs.
+/// Builds a client configuration for servers outside the cluster, which trusts `roots`.
 pub fn web_client(roots: Arc<RootCertStore>) -> ClientConfig {
     ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(rustls::ALL_VERSIONS)
-        .expect("the provider has suites of both versions")
+        .expect("the provider has suites for both versions")
         .with_root_certificates(roots)
         .with_no_client_auth()
 }
@@ -244,7 +255,7 @@ fn refuse_untrusted(
     }
 }
 
-/// Who a certificate belongs to is each verifier's own question; signatures are checked alike.
+/// Implements the signature checks, which are the same for all of our verifiers.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -274,7 +285,7 @@ macro_rules! verify_signatures {
     };
 }
 
-/// The CA's own verifier, and who is refused although the CA signed for it.
+/// A verifier that also rejects certificates that the CA signed but that have been revoked.
 struct MemberVerifier<V> {
     inner: V,
     refused: Refused,
@@ -328,7 +339,7 @@ struct PinnedAuthority {
 }
 
 impl PinnedAuthority {
-    /// A verifier whose only root is the certificate of the chain that has the pinned key.
+    /// Returns a verifier whose only root is the certificate in `chain` with the pinned key.
     fn pinned(
         &self,
         chain: &[CertificateDer<'_>],

@@ -17,20 +17,20 @@ use tower::BoxError;
 
 use super::tls;
 
-/// With or without TLS, as the URL says.
+/// An HTTP client that uses TLS if the URL's scheme requires it.
 pub(crate) type WebClient<B = Full<Bytes>, R = GaiResolver> =
     Client<HttpsConnector<HttpConnector<R>>, B>;
 
 /// The reason why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
 pub enum WebError {
-    #[error("no answer")]
+    #[error("no response")]
     Timeout,
     #[error("{}", innermost(.0.as_ref()))]
     Failed(BoxError),
 }
 
-/// Trusts the CAs that the host trusts.
+/// Creates a client that trusts the system's CAs.
 pub(crate) fn client<B>(connect_timeout: Duration) -> WebClient<B>
 where
     B: Body + Send,
@@ -76,21 +76,21 @@ where
     Client::builder(TokioExecutor::new()).build(connector)
 }
 
-/// Reads a response body of at most `most` bytes within `timeout`.
-pub(crate) async fn whole(
+/// Reads a response body of at most `max_bytes` within `timeout`.
+pub(crate) async fn read_body(
     body: Incoming,
     timeout: Duration,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Bytes, WebError> {
-    let body = tokio::time::timeout(timeout, Limited::new(body, most).collect()).await;
+    let body = tokio::time::timeout(timeout, Limited::new(body, max_bytes).collect()).await;
     Ok(body
         .map_err(|_| WebError::Timeout)?
         .map_err(WebError::Failed)?
         .to_bytes())
 }
 
-/// Waits for a response for at most `timeout`.
-pub(crate) async fn timely<T, E: Into<BoxError>>(
+/// Waits up to `timeout` for a response.
+pub(crate) async fn with_timeout<T, E: Into<BoxError>>(
     timeout: Duration,
     answer: impl Future<Output = Result<T, E>>,
 ) -> Result<T, WebError> {

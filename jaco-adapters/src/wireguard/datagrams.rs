@@ -1,6 +1,5 @@
-//! The UDP socket of the mesh in this process: a run of datagrams of one length to one peer goes
-//! through the kernel as one (`UDP_SEGMENT`), and comes out of it as one on the other side
-//! (`UDP_GRO`).
+//! The UDP socket of the user-space mesh. Equal-sized datagrams to one peer pass through the kernel
+//! as a single batch, both when sent (`UDP_SEGMENT`) and when received (`UDP_GRO`).
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -19,25 +18,26 @@ use tokio::net::UdpSocket;
 
 use super::tunnels::Datagram;
 
-/// Segments of one run; older kernels take no more.
+/// Maximum number of segments in a batch, as limited by older kernels.
 const MAX_SEGMENTS: usize = 64;
-/// Bytes of one run: what one UDP datagram over IPv6 can hold.
+/// Maximum size of a batch in bytes, which must fit in one UDP datagram over IPv6.
 const MAX_RUN_BYTES: usize = 65_000;
-/// Runs taken from the queue at once.
+/// Maximum number of batches read per call.
 const BATCH: usize = 4;
-/// Bytes of each socket buffer: a burst of a busy peer fits while the process is not scheduled.
+/// Size of each socket buffer in bytes. It must absorb a burst from a busy peer while the process
+/// is not scheduled.
 const SOCKET_BUFFER: usize = 4 << 20;
 
 /// The socket that all peers share.
 pub(super) struct Datagrams {
     socket: UdpSocket,
-    /// False once the kernel refused a run.
-    in_runs: bool,
+    /// False once the kernel has rejected a segmented send.
+    uses_gso: bool,
     buffer: Box<[u8]>,
 }
 
 impl Datagrams {
-    /// Listens on `port` of every address.
+    /// Binds `port` on all addresses.
     pub(super) fn bind(port: u16) -> io::Result<Self> {
         let any = [Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()];
         let [both, v4] = any.map(|address| SocketAddr::new(address, port));
@@ -45,21 +45,22 @@ impl Datagrams {
             Err(error) if is_without_v6(&error) => bind(v4)?,
             bound => bound?,
         };
-        // Without it each datagram comes alone.
+        // Without GRO, datagrams are received one at a time.
         if let Err(error) = setsockopt(&socket, sockopt::UdpGroSegment, &true) {
-            tracing::info!(subsystem = "mesh", %error, "datagrams are received one by one");
+            tracing::info!(subsystem = "mesh", %error, "UDP GRO is unavailable");
         }
         Ok(Self {
             socket: UdpSocket::from_std(socket.into())?,
-            in_runs: true,
+            uses_gso: true,
             buffer: vec![0; usize::from(u16::MAX)].into_boxed_slice(),
         })
     }
 
-    /// Waits for datagrams and adds them. Nothing is lost when the wait is given up.
+    /// Waits for datagrams and appends them to `datagrams`. Cancel-safe.
     ///
     /// # Errors
-    /// When the socket is of no more use.
+    ///
+    /// Fails if the socket is no longer usable.
     pub(super) async fn receive(&mut self, datagrams: &mut Vec<Datagram>) -> io::Result<()> {
         let (socket, buffer) = (&self.socket, &mut self.buffer);
         let mut receive = || receive_run(socket, buffer, datagrams);
@@ -73,20 +74,20 @@ impl Datagrams {
         Ok(())
     }
 
-    /// Sends datagrams, as far as there is a way.
+    /// Sends and clears `datagrams`, dropping those that cannot be sent.
     pub(super) async fn send(&mut self, datagrams: &mut Vec<Datagram>) {
         let mut rest = datagrams.as_slice();
         while !rest.is_empty() {
             let (run, after) = rest.split_at(run_length(rest));
             rest = after;
-            let sent = if self.in_runs && run.len() > 1 {
+            let sent = if self.uses_gso && run.len() > 1 {
                 self.send_run(run).await
             } else {
                 self.send_each(run).await
             };
-            // Who is not reached for now is sent to again by the flows and the protocol.
+            // Dropping is safe, because WireGuard and the tunnelled flows retransmit.
             if let Err(error) = sent {
-                tracing::debug!(subsystem = "mesh", %error, "datagrams were not sent");
+                tracing::debug!(subsystem = "mesh", %error, "failed to send datagrams");
             }
         }
         datagrams.clear();
@@ -103,13 +104,13 @@ impl Datagrams {
         let socket = &self.socket;
         let sent = socket.async_io(Interest::WRITABLE, || send_run(socket, run));
         match sent.await {
-            // No checksums by the interface, or no such option in this kernel.
+            // The interface has no checksum offload, or the kernel does not support GSO.
             Err(error) if is_refusal(&error) => {
-                tracing::info!(subsystem = "mesh", %error, "datagrams are sent one by one");
-                self.in_runs = false;
+                tracing::info!(subsystem = "mesh", %error, "UDP GSO is unavailable");
+                self.uses_gso = false;
                 self.send_each(run).await
             }
-            // The path is narrower than the mesh, and only single datagrams can be fragmented.
+            // The path MTU is below the mesh MTU, and only single datagrams can be fragmented.
             Err(error) if error.raw_os_error() == Some(Errno::EMSGSIZE as i32) => {
                 self.send_each(run).await
             }
@@ -130,7 +131,7 @@ fn bind(address: SocketAddr) -> io::Result<socket2::Socket> {
     Ok(socket)
 }
 
-/// Whether this host has no IPv6, or has it switched off.
+/// Returns true if the error means that IPv6 is unavailable or disabled.
 fn is_without_v6(error: &io::Error) -> bool {
     let code = error.raw_os_error().map(Errno::from_raw);
     matches!(code, Some(Errno::EAFNOSUPPORT | Errno::EADDRNOTAVAIL))
@@ -161,7 +162,7 @@ fn receive_run(
     Ok(())
 }
 
-/// An address as configuration writes it: IPv4 is not mapped into IPv6.
+/// Converts an address to its canonical form, in which IPv4 is not mapped into IPv6.
 fn plain(address: SockaddrStorage) -> Option<SocketAddr> {
     let v4 = address.as_sockaddr_in().map(|v4| SocketAddr::from(*v4));
     let v6 = || address.as_sockaddr_in6().map(|v6| SocketAddr::from(*v6));
@@ -189,8 +190,8 @@ fn send_run(socket: &UdpSocket, run: &[Datagram]) -> io::Result<()> {
     sent.map(drop).map_err(io::Error::from)
 }
 
-/// How many datagrams from the first on go out as one: all to one peer and of one length, but
-/// for the last, which may be shorter.
+/// Returns the number of leading datagrams that can be sent as one batch. They must have the same
+/// peer and the same length, except that the last may be shorter.
 fn run_length(datagrams: &[Datagram]) -> usize {
     let Some((first, destination)) = datagrams.first() else {
         return 0;
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_of_one_length_and_one_peer_and_may_end_with_a_shorter_one() {
+    fn gso_batch_has_one_peer_and_equal_segments_except_last() {
         let sizes = |sizes: &[(usize, u8)]| {
             let datagrams = sizes.iter().map(|&(size, peer)| datagram(size, peer));
             run_length(&datagrams.collect::<Vec<_>>())
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_sent_in_runs_is_received_as_it_was() {
+    async fn gso_gro_round_trip() {
         let (mut from, mut to) = (Datagrams::bind(0).unwrap(), Datagrams::bind(0).unwrap());
         let port = |end: &Datagrams| end.socket.local_addr().unwrap().port();
         let lengths = [1452; 100].into_iter().chain([700, 1, 1452, 32]);

@@ -1,7 +1,7 @@
-//! The TUN device of the mesh in this process.
+//! The TUN device of the user-space mesh.
 //!
-//! The kernel hands over and takes runs of segments of one flow as one packet (`IFF_VNET_HDR`),
-//! so that one system call carries up to 64 KiB instead of one MTU.
+//! With `IFF_VNET_HDR`, consecutive segments of one flow are read and written as a single packet,
+//! so one system call carries up to 64 KiB instead of one MTU.
 
 use std::io;
 
@@ -10,29 +10,30 @@ use gotatun::packet::Packet;
 use nix::errno::Errno;
 use tun_rs::{AsyncDevice, DeviceBuilder, GROTable, VIRTIO_NET_HDR_LEN};
 
-/// Segments of one read, and packets of one write. 64 KiB in segments of 536 bytes fit.
+/// Maximum number of segments per read and packets per write. Enough for 64 KiB in segments of 536
+/// bytes.
 const BATCH: usize = 128;
-/// The largest packet of the kernel with its header.
+/// Size of the largest packet from the kernel, including its header.
 const MAX_READ_BYTES: usize = VIRTIO_NET_HDR_LEN + u16::MAX as usize;
-/// Room for one segment; none is larger than the device's MTU.
+/// Buffer size for one segment, which never exceeds the device's MTU.
 const SEGMENT: usize = 2048;
-/// Packets are padded to a multiple of this before they are sealed.
+/// Packets are padded to a multiple of this size before they are encrypted.
 const PADDING: usize = 16;
 
-/// One end of the device, the other being this host's network.
+/// A TUN device that connects this process to the host's network stack.
 pub(super) struct Tun {
     device: AsyncDevice,
     raw: Box<[u8]>,
     segments: Box<[[u8; SEGMENT]]>,
     sizes: [usize; BATCH],
-    /// The first packet of a run grows by those that follow it, within its room: the library
-    /// takes the capacity for the limit.
+    /// Buffers in which consecutive packets are coalesced. The library treats each buffer's
+    /// capacity as its size limit.
     runs: Vec<Vec<u8>>,
     flows: GROTable,
 }
 
 impl Tun {
-    /// Makes the device `name`; it lasts as long as this does.
+    /// Creates the device `name`, which is deleted when this value is dropped.
     pub(super) fn open(name: &str) -> io::Result<Self> {
         let device = DeviceBuilder::new().name(name).offload(true);
         Ok(Self {
@@ -45,19 +46,20 @@ impl Tun {
         })
     }
 
-    /// Waits for packets of this host and adds them. Nothing is lost when the wait is given up.
+    /// Waits for packets from this host and appends them to `packets`. Cancel-safe.
     ///
     /// # Errors
-    /// When the device was deleted.
+    ///
+    /// Fails if the device was deleted.
     pub(super) async fn read(&mut self, packets: &mut Vec<Packet>) -> io::Result<()> {
         let count = loop {
             let (segments, sizes) = (&mut self.segments, &mut self.sizes);
             let read = self.device.recv_multiple(&mut self.raw, segments, sizes, 0);
             match read.await {
                 Ok(count) => break count,
-                Err(error) if is_gone(&error) => return Err(error),
-                // A container can send what cannot be cut into segments; that ends nothing.
-                Err(error) => tracing::debug!(subsystem = "mesh", %error, "a packet was dropped"),
+                Err(error) if is_deleted(&error) => return Err(error),
+                // A container can send a packet that cannot be segmented, which is not fatal.
+                Err(error) => tracing::debug!(subsystem = "mesh", %error, "failed to read packet"),
             }
         };
         let segments = self.segments[..count].iter().zip(self.sizes);
@@ -69,10 +71,11 @@ impl Tun {
         Ok(())
     }
 
-    /// Hands packets to this host, in runs where they follow each other.
+    /// Writes packets to this host, coalescing consecutive segments.
     ///
     /// # Errors
-    /// When the device was deleted.
+    ///
+    /// Fails if the device was deleted.
     pub(super) async fn write(&mut self, packets: &mut Vec<Packet>) -> io::Result<()> {
         while !packets.is_empty() {
             let count = packets.len().min(BATCH);
@@ -82,9 +85,10 @@ impl Tun {
             let (runs, flows) = (&mut self.runs[..count], &mut self.flows);
             let written = self.device.send_multiple(flows, runs, VIRTIO_NET_HDR_LEN);
             match written.await {
-                Err(error) if is_gone(&error) => return Err(error),
-                // Like a full queue or a bad checksum: the flow it belongs to sends again.
-                Err(error) => tracing::debug!(subsystem = "mesh", %error, "a packet was not taken"),
+                Err(error) if is_deleted(&error) => return Err(error),
+                // Errors such as a full queue or a bad checksum are not fatal, since the flow
+                // retransmits.
+                Err(error) => tracing::debug!(subsystem = "mesh", %error, "failed to write packet"),
                 Ok(_) => {}
             }
         }
@@ -98,15 +102,15 @@ fn room_for_runs() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Puts a packet where a run may begin with it.
+/// Resets a buffer to an empty virtio header followed by `packet`.
 fn begin(run: &mut Vec<u8>, packet: &[u8]) {
     run.clear();
     run.extend_from_slice(&[0; VIRTIO_NET_HDR_LEN]);
     run.extend_from_slice(packet);
 }
 
-/// Whether the device itself was deleted.
-fn is_gone(error: &io::Error) -> bool {
+/// Returns true if the error means that the device was deleted.
+fn is_deleted(error: &io::Error) -> bool {
     let code = error.raw_os_error().map(Errno::from_raw);
     matches!(code, Some(Errno::EBADF | Errno::EBADFD | Errno::ENODEV))
 }
@@ -118,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segments_that_follow_each_other_are_written_as_one() {
+    fn consecutive_tcp_segments_are_coalesced() {
         let (headers, size, count) = (40, 1380, 45);
         let length = headers + size * count;
         let mut whole = vec![7; length];
@@ -126,7 +130,7 @@ mod tests {
         (whole[0], whole[8], whole[9]) = (0x45, 64, 6);
         whole[2..4].copy_from_slice(&u16::try_from(length).unwrap().to_be_bytes());
         whole[12..20].copy_from_slice(&[10, 245, 0, 1, 10, 245, 0, 2]);
-        // A header of five words; an acknowledgement.
+        // Set a header length of five words and the ACK flag.
         (whole[32], whole[33]) = (5 << 4, 0x10);
         let header = VirtioNetHdr {
             flags: 1,

@@ -1,8 +1,8 @@
-//! The loop that carries all packets of the mesh in this process.
+//! The loop that forwards all packets of the user-space mesh.
 //!
-//! It has a thread to itself, so that a busy mesh does not delay the control plane, and does one
-//! thing after the other: a run of packets goes from one system call to the next without being
-//! handed from task to task.
+//! It has its own thread, so that a busy mesh does not delay the control plane. It works
+//! sequentially: a batch of packets goes from one system call to the next without passing between
+//! tasks.
 
 use std::io;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use super::datagrams::Datagrams;
 use super::device::Tun;
 use super::tunnels::Tunnels;
 
-/// How often the protocol looks at its timers.
+/// Interval at which WireGuard's timers are updated.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Something to be done with the peers between two runs of packets.
+/// An operation on the peers, which runs between two batches of packets.
 pub(super) type PeerUpdate = Box<dyn FnOnce(&mut Tunnels) + Send>;
 
-/// Device, socket and what lies between them.
+/// The TUN device, the UDP socket and the tunnels between them.
 pub(super) struct PacketForwarder {
     tun: Tun,
     socket: Datagrams,
@@ -28,7 +28,7 @@ pub(super) struct PacketForwarder {
 }
 
 impl PacketForwarder {
-    /// Makes the device and listens; must be called within a runtime.
+    /// Creates the device and binds the socket. Must be called within a tokio runtime.
     pub(super) fn open(interface: &str, port: u16, tunnels: Tunnels) -> io::Result<Self> {
         Ok(Self {
             socket: Datagrams::bind(port)?,
@@ -37,11 +37,12 @@ impl PacketForwarder {
         })
     }
 
-    /// Carries until nobody gives orders any more.
+    /// Forwards packets until the sender of `updates` is dropped.
     ///
     /// # Errors
-    /// When the device or the socket is gone.
-    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<PeerUpdate>) -> io::Result<()> {
+    ///
+    /// Fails if the device or the socket is no longer usable.
+    pub(super) async fn run(mut self, mut updates: mpsc::Receiver<PeerUpdate>) -> io::Result<()> {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut outward, mut inward) = (Vec::new(), Vec::new());
@@ -53,16 +54,16 @@ impl PacketForwarder {
                     let datagram = |packet| self.tunnels.outgoing(packet);
                     sending.extend(outward.drain(..).filter_map(datagram));
                 }
-                came = self.socket.receive(&mut received) => {
-                    came?;
+                result = self.socket.receive(&mut received) => {
+                    result?;
                     let replies = &mut sending;
                     let packet = |(datagram, from)| self.tunnels.incoming(datagram, from, replies);
                     inward.extend(received.drain(..).filter_map(packet));
                     self.tun.write(&mut inward).await?;
                 }
                 _ = ticks.tick() => self.tunnels.tick(&mut sending),
-                order = orders.recv() => match order {
-                    Some(order) => order(&mut self.tunnels),
+                update = updates.recv() => match update {
+                    Some(update) => update(&mut self.tunnels),
                     None => return Ok(()),
                 },
             }

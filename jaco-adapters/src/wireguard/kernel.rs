@@ -1,4 +1,4 @@
-//! WireGuard in the kernel, over generic netlink.
+//! Configures kernel WireGuard over generic netlink.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -18,8 +18,9 @@ use tokio::task::AbortHandle;
 
 use crate::transport::links::io_failed;
 
-/// Addresses in one message: an attribute holds at most 64 KiB, an address takes some 30 bytes.
-const ADDRESSES_AT_ONCE: usize = 1000;
+/// Maximum number of addresses per message. An attribute holds at most 64 KiB, and an address needs
+/// about 30 bytes.
+const ADDRESSES_PER_MESSAGE: usize = 1000;
 
 pub(super) struct Kernel {
     handle: GenetlinkHandle,
@@ -39,7 +40,7 @@ impl Kernel {
         Ok(Self { handle, connection })
     }
 
-    /// Sets the interface's own key and port; peers that it has stay.
+    /// Sets the interface's private key and port, keeping its existing peers.
     pub(super) async fn configure(&self, private: [u8; 32], port: u16) -> Result<(), HostError> {
         self.send(vec![
             WireguardAttribute::PrivateKey(private),
@@ -78,7 +79,7 @@ impl Kernel {
                 }
             }
         }
-        let whole = |(key, (endpoint, allowed))| {
+        let complete = |(key, (endpoint, allowed))| {
             let endpoint: Option<SocketAddr> = endpoint;
             Some(Peer {
                 key,
@@ -86,7 +87,7 @@ impl Kernel {
                 allowed,
             })
         };
-        Ok(found.into_iter().filter_map(whole).collect())
+        Ok(found.into_iter().filter_map(complete).collect())
     }
 
     async fn send(&self, mut attributes: Vec<WireguardAttribute>) -> Result<(), HostError> {
@@ -125,10 +126,11 @@ impl Kernel {
     }
 }
 
-/// The messages that make a peer like this: the first replaces its addresses, others add.
+/// Builds the messages that configure a peer. The first replaces its addresses, and the others add
+/// to them.
 fn messages(peer: &Peer, moved: bool) -> Vec<WireguardPeer> {
     let addresses: Vec<Ipv4Addr> = peer.allowed.iter().copied().collect();
-    let mut chunks: Vec<&[Ipv4Addr]> = addresses.chunks(ADDRESSES_AT_ONCE).collect();
+    let mut chunks: Vec<&[Ipv4Addr]> = addresses.chunks(ADDRESSES_PER_MESSAGE).collect();
     if chunks.is_empty() {
         chunks.push(&[]);
     }
@@ -159,7 +161,7 @@ fn allowed(address: Ipv4Addr) -> WireguardAllowedIp {
 
 type Found = BTreeMap<MeshKey, (Option<SocketAddr>, std::collections::BTreeSet<Ipv4Addr>)>;
 
-/// A peer with many addresses comes in several messages.
+/// Merges one peer message into `found`. A peer with many addresses spans several messages.
 fn collect(peer: &WireguardPeer, found: &mut Found) {
     let key = peer.iter().find_map(|attribute| match attribute {
         WireguardPeerAttribute::PublicKey(key) => Some(MeshKey(*key)),
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_survives_the_way_to_messages_and_back() {
+    fn peer_netlink_round_trip() {
         for count in [0, 1, 999, 1000, 1001, 2500] {
             let peer = peer(count);
             let messages = messages(&peer, true);
@@ -214,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_message_replaces_what_was_there() {
+    fn only_first_message_replaces_allowed_ips() {
         let replaces = |message: &WireguardPeer| {
             let flag = WireguardPeerAttribute::Flags(WireguardPeerFlags::ReplaceAllowedIps);
             message.contains(&flag)

@@ -1,4 +1,4 @@
-//! The mesh interface as a link: made, given its address, brought up.
+//! Creates the mesh interface, assigns its address and MTU, and brings it up.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
@@ -12,14 +12,14 @@ use rtnetlink::{LinkUnspec, LinkWireguard, RouteMessageBuilder};
 
 use crate::transport::links::{self, Links, code, failed};
 
-/// Makes the interface in the kernel; one that is there already is no error.
-/// `Unavailable` when this kernel has no WireGuard.
+/// Creates the kernel WireGuard interface, unless it exists. Returns `Unavailable` if the kernel
+/// does not support WireGuard.
 pub(super) async fn add_wireguard(links: &Links, name: &str) -> Result<(), HostError> {
     let link = LinkWireguard::new(name).build();
     match links.handle.link().add(link).execute().await {
         Err(error) if code(&error) != Some(nix::libc::EEXIST) => match code(&error) {
             Some(nix::libc::EOPNOTSUPP) => {
-                let reason = "this kernel has no WireGuard".to_owned();
+                let reason = "this kernel lacks WireGuard support".to_owned();
                 Err(HostError::Unavailable(reason))
             }
             _ => Err(failed(&error)),
@@ -28,7 +28,7 @@ pub(super) async fn add_wireguard(links: &Links, name: &str) -> Result<(), HostE
     }
 }
 
-/// Gives the interface its address and only that, and brings it up.
+/// Sets `address` as the interface's only IPv4 address and brings the interface up.
 pub(super) async fn bring_up(
     links: &Links,
     name: &str,
@@ -39,16 +39,16 @@ pub(super) async fn bring_up(
     let list = addresses.get().set_link_index_filter(index).execute();
     let present: Vec<_> = list.try_collect().await.map_err(|error| failed(&error))?;
     let ours = AddressAttribute::Local(address.into());
-    let mut there = false;
+    let mut has_address = false;
     for message in present {
         if message.attributes.contains(&ours) {
-            there = true;
+            has_address = true;
         } else if message.attributes.iter().any(is_v4) {
             let removed = addresses.del(message).execute().await;
             removed.map_err(|error| failed(&error))?;
         }
     }
-    if !there {
+    if !has_address {
         let added = addresses.add(index, address.into(), 32).execute().await;
         added.map_err(|error| failed(&error))?;
     }
@@ -57,25 +57,25 @@ pub(super) async fn bring_up(
     set.map_err(|error| failed(&error))
 }
 
-/// Gives the interface the largest MTU with which packets reach these peers whole.
-pub(super) async fn fit(
+/// Sets the largest MTU at which packets reach all `peers` without fragmentation.
+pub(super) async fn fit_mtu(
     links: &Links,
     name: &str,
     peers: impl Iterator<Item = IpAddr>,
 ) -> Result<(), HostError> {
-    let mut ways = Vec::new();
+    let mut routes = Vec::new();
     for peer in peers {
-        // One without a route has no MTU, and gets no packets.
-        ways.extend(way_mtu(links, peer).await.map(|mtu| (peer, mtu)));
+        // Skip peers without a route, since they receive no packets.
+        routes.extend(route_mtu(links, peer).await.map(|mtu| (peer, mtu)));
     }
     let index = links.existing(name).await?;
-    let fitted = LinkUnspec::new_with_index(index).mtu(mtu(ways.into_iter()).into());
+    let fitted = LinkUnspec::new_with_index(index).mtu(mtu(routes.into_iter()).into());
     let set = links.handle.link().set(fitted.build()).execute().await;
     set.map_err(|error| failed(&error))
 }
 
-/// The MTU of the interface that leads to an address.
-async fn way_mtu(links: &Links, to: IpAddr) -> Option<u32> {
+/// Returns the MTU of the interface through which `to` is routed.
+async fn route_mtu(links: &Links, to: IpAddr) -> Option<u32> {
     let length = if to.is_ipv4() { 32 } else { 128 };
     let wanted = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, length);
     let routes = links.handle.route().get(wanted.ok()?.build()).execute();

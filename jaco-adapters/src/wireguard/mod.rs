@@ -1,8 +1,9 @@
-//! WireGuard behind the `Mesh` port (spec 07): in the kernel if it supports WireGuard, otherwise in
-//! this process on a TUN device. Either way it is one interface, [`INTERFACE`], with one address.
+//! Implements the `Mesh` port with WireGuard: in the kernel if it is supported, and otherwise in
+//! this process on a TUN device. In both cases there is one interface, [`INTERFACE`], with one
+//! address. See `docs/concepts/networking.md`.
 //!
-//! A kernel interface outlives the daemon, so that containers stay connected while the daemon
-//! restarts; a TUN device ends with it.
+//! A kernel interface outlives the daemon, so containers stay connected while the daemon restarts.
+//! A TUN device is deleted when the daemon exits.
 
 mod datagrams;
 mod device;
@@ -37,8 +38,8 @@ pub struct WireGuardMesh {
 #[derive(Default)]
 struct State {
     backend: Option<WireguardBackend>,
-    /// Where each peer was said to be. WireGuard follows a peer that moves; that is no
-    /// difference from what was asked for.
+    /// The configured endpoint of each peer. WireGuard follows a peer that roams, which must not
+    /// count as a difference from the configuration.
     endpoints: BTreeMap<MeshKey, SocketAddr>,
 }
 
@@ -54,7 +55,8 @@ enum WireguardBackend {
 }
 
 impl WireGuardMesh {
-    /// Nothing happens before the first call. `port` is the UDP port to listen on.
+    /// Creates a mesh that will listen on the UDP port `port`. The interface is created on first
+    /// use.
     pub fn new(private_key: [u8; 32], port: u16) -> Self {
         Self {
             private: StaticSecret::from(private_key),
@@ -74,7 +76,7 @@ impl WireGuardMesh {
             Err(failed) => return Err(failed),
         };
         let userspace = Userspace::start(INTERFACE, self.private.clone(), self.port).await?;
-        tracing::info!(subsystem = "mesh", reason, "WireGuard runs in this process");
+        tracing::info!(subsystem = "mesh", reason, "using user-space WireGuard");
         Ok(WireguardBackend::Userspace(userspace))
     }
 }
@@ -85,7 +87,7 @@ impl Mesh for WireGuardMesh {
         let mut state = self.state.lock().await;
         let links = Links::open()?;
         if state.backend.is_some() && links.index(INTERFACE).await?.is_none() {
-            // Somebody deleted the interface; what was set on it went with it.
+            // The interface was deleted externally, along with its configuration.
             state.backend = None;
             state.endpoints.clear();
         }
@@ -93,7 +95,7 @@ impl Mesh for WireGuardMesh {
             state.backend = Some(self.start(&links).await?);
         }
         link::bring_up(&links, INTERFACE, address).await?;
-        link::fit(&links, INTERFACE, state.peers()).await?;
+        link::fit_mtu(&links, INTERFACE, state.peers()).await?;
         Ok(MeshEnd {
             public_key: MeshKey(PublicKey::from(&self.private).to_bytes()),
             port: self.port,
@@ -112,8 +114,8 @@ impl Mesh for WireGuardMesh {
             None => Vec::new(),
         };
         for peer in &mut peers {
-            if let Some(asked_for) = state.endpoints.get(&peer.key) {
-                peer.endpoint = *asked_for;
+            if let Some(configured) = state.endpoints.get(&peer.key) {
+                peer.endpoint = *configured;
             }
         }
         Ok(peers)
@@ -129,7 +131,7 @@ impl Mesh for WireGuardMesh {
         }
         state.endpoints.insert(peer.key, peer.endpoint);
         if moved {
-            link::fit(&Links::open()?, INTERFACE, state.peers()).await
+            link::fit_mtu(&Links::open()?, INTERFACE, state.peers()).await
         } else {
             Ok(())
         }

@@ -1,5 +1,5 @@
-//! Applies the protocol to packets and datagrams: whom a packet goes to, what a datagram contains,
-//! and what must be sent by time. Nothing here reads or writes.
+//! The WireGuard protocol without I/O: routes packets to peers, decrypts datagrams and runs the
+//! timers.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -17,29 +17,30 @@ use gotatun::x25519::{PublicKey, StaticSecret};
 use jaco_core::id::MeshKey;
 use jaco_core::node::mesh::{KEEPALIVE, MTU, Peer};
 
-/// Handshakes a second from one address, above which it must show that the address is its own.
+/// Handshake rate per address above which the sender must prove ownership of its address with a
+/// cookie.
 const MAX_HANDSHAKES_PER_SECOND: u64 = 100;
 
-/// A datagram and where it goes.
+/// A datagram and the address of its peer.
 pub(super) type Datagram = (Packet, SocketAddr);
 
-/// This end of the mesh.
+/// The local end of the tunnels to all peers.
 pub(super) struct Tunnels {
     private: StaticSecret,
     public: PublicKey,
     limiter: Arc<RateLimiter>,
     indices: IndexTable,
     peers: BTreeMap<MeshKey, Tunnel>,
-    /// Who is behind an address.
+    /// The peer that owns each allowed address.
     by_address: HashMap<Ipv4Addr, MeshKey>,
-    /// Who was given an index of ours, which datagrams name instead of a key.
+    /// The peer for each of our session indices, which datagrams carry instead of a key.
     by_index: HashMap<u32, MeshKey>,
     mtu: MtuWatcher,
 }
 
 struct Tunnel {
     protocol: Tunn,
-    /// Where the peer was last heard from; until then, where it was said to be.
+    /// The address that the peer last sent from. Initially, its configured endpoint.
     endpoint: SocketAddr,
 }
 
@@ -71,8 +72,8 @@ impl Tunnels {
         peers.collect()
     }
 
-    /// Adds a peer, or changes what is behind it. One that is known is where it was last heard
-    /// from, unless it `moved`.
+    /// Adds a peer or updates its allowed addresses. An existing peer keeps its last seen endpoint,
+    /// unless `moved` is set.
     pub(super) fn set(&mut self, peer: &Peer, moved: bool) {
         self.by_address.retain(|_, key| *key != peer.key);
         let behind = peer.allowed.iter().map(|address| (*address, peer.key));
@@ -101,19 +102,19 @@ impl Tunnels {
         self.by_index.retain(|_, key| *key != peer);
     }
 
-    /// What a packet of this host becomes. None when nobody is behind its destination, and while
-    /// a handshake is under way, after which it follows.
+    /// Encrypts a packet from this host. Returns `None` if no peer owns its destination, or if the
+    /// packet is queued behind a handshake in progress.
     pub(super) fn outgoing(&mut self, packet: Packet) -> Option<Datagram> {
         let key = *self.by_address.get(&address(&packet, DESTINATION)?)?;
         let tunnel = self.peers.get_mut(&key)?;
         let protocol = &mut tunnel.protocol;
         let datagram = protocol.handle_outgoing_packet(packet, Some(&mut self.mtu))?;
-        note(&mut self.by_index, key, &datagram);
+        record_index(&mut self.by_index, key, &datagram);
         Some((datagram.into(), tunnel.endpoint))
     }
 
-    /// The packet in a datagram, if there is one and its source is behind whoever sent it. What
-    /// is to be sent because of it is added to `replies`.
+    /// Decrypts a datagram. Returns its packet if it has one and the sending peer owns the packet's
+    /// source address. Appends any responses to `replies`.
     pub(super) fn incoming(
         &mut self,
         datagram: Packet,
@@ -133,16 +134,16 @@ impl Tunnels {
         match tunnel.protocol.handle_incoming_packet(datagram) {
             TunnResult::WriteToTunnel(packet) => {
                 tunnel.endpoint = from;
-                let packet = whole(packet)?;
+                let packet = strip_padding(packet)?;
                 let owner = self.by_address.get(&address(&packet, SOURCE)?);
                 (owner == Some(&key)).then_some(packet)
             }
             TunnResult::WriteToNetwork(reply) => {
                 tunnel.endpoint = from;
-                note(&mut self.by_index, key, &reply);
+                record_index(&mut self.by_index, key, &reply);
                 replies.push((reply.into(), from));
                 for queued in tunnel.protocol.get_queued_packets(&mut self.mtu) {
-                    note(&mut self.by_index, key, &queued);
+                    record_index(&mut self.by_index, key, &queued);
                     replies.push((queued.into(), from));
                 }
                 None
@@ -151,24 +152,26 @@ impl Tunnels {
         }
     }
 
-    /// What is to be sent because of the time: handshakes and signs of life. To be called a few
-    /// times a second.
+    /// Updates the timers and appends due handshakes and keepalives to `due`. Call this a few times
+    /// per second.
     pub(super) fn tick(&mut self, due: &mut Vec<Datagram>) {
         self.limiter.try_reset_count();
         self.by_index.retain(|index, _| self.indices.in_use(*index));
         for (key, tunnel) in &mut self.peers {
             match tunnel.protocol.update_timers() {
                 Ok(Some(datagram)) => {
-                    note(&mut self.by_index, *key, &datagram);
+                    record_index(&mut self.by_index, *key, &datagram);
                     due.push((datagram.into(), tunnel.endpoint));
                 }
                 Ok(None) | Err(WireGuardError::ConnectionExpired) => {}
-                Err(error) => tracing::debug!(subsystem = "mesh", %key, ?error, "timers"),
+                Err(error) => {
+                    tracing::debug!(subsystem = "mesh", %key, ?error, "failed to update timers");
+                }
             }
         }
     }
 
-    /// Who says to have sent a datagram; whether it is true shows when it is opened.
+    /// Returns the claimed sender of a datagram, which is verified during decryption.
     fn sender(&self, datagram: &WgKind) -> Option<MeshKey> {
         let index = match datagram {
             WgKind::HandshakeInit(first) => {
@@ -183,8 +186,8 @@ impl Tunnels {
     }
 }
 
-/// Keeps the index that a handshake gives to a peer.
-fn note(by_index: &mut HashMap<u32, MeshKey>, key: MeshKey, datagram: &WgKind) {
+/// Records the session index that a handshake assigns to a peer.
+fn record_index(by_index: &mut HashMap<u32, MeshKey>, key: MeshKey, datagram: &WgKind) {
     let index = match datagram {
         WgKind::HandshakeInit(first) => first.sender_idx.get(),
         WgKind::HandshakeResp(second) => second.sender_idx.get(),
@@ -193,19 +196,19 @@ fn note(by_index: &mut HashMap<u32, MeshKey>, key: MeshKey, datagram: &WgKind) {
     by_index.insert(index, key);
 }
 
-/// Where an IPv4 header has its addresses (RFC 791, 3.1).
+/// Offsets of the addresses in an IPv4 header (RFC 791, 3.1).
 const SOURCE: usize = 12;
 const DESTINATION: usize = 16;
 
-/// An address of an IPv4 packet; the mesh carries no other.
+/// Returns the address at offset `at` of an IPv4 packet. The mesh carries only IPv4.
 fn address(packet: &[u8], at: usize) -> Option<Ipv4Addr> {
     let is_v4 = packet.first()? >> 4 == 4;
     let octets: [u8; 4] = packet.get(at..at + 4)?.try_into().ok()?;
     is_v4.then(|| octets.into())
 }
 
-/// An IPv4 packet without what it was padded with. None for a sign of life, which is empty.
-fn whole(mut packet: Packet) -> Option<Packet> {
+/// Strips the padding from an IPv4 packet. Returns `None` for a keepalive, which is empty.
+fn strip_padding(mut packet: Packet) -> Option<Packet> {
     let length = packet.get(2..4)?.try_into().ok()?;
     let length = usize::from(u16::from_be_bytes(length));
     packet.truncate(length);
@@ -232,7 +235,7 @@ mod tests {
         }
     }
 
-    /// Two ends that know each other.
+    /// Returns two ends that are configured as each other's peers.
     fn pair() -> (Tunnels, Tunnels) {
         let [mut a, mut b] = [1, 2].map(|byte| Tunnels::new(StaticSecret::from([byte; 32])));
         a.set(&peer(&b, 2, &[THERE]), true);
@@ -241,7 +244,7 @@ mod tests {
     }
 
     fn packet(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Packet {
-        let length = u16::try_from(20 + payload.len()).expect("it is short");
+        let length = u16::try_from(20 + payload.len()).expect("the packet is short");
         let mut bytes = vec![0; 20];
         bytes[0] = 0x45;
         bytes[2..4].copy_from_slice(&length.to_be_bytes());
@@ -251,8 +254,8 @@ mod tests {
         Packet::copy_from(&bytes[..])
     }
 
-    /// Has `a` send something first, and both take and answer datagrams until there are none.
-    /// What comes out at `b`.
+    /// Sends `packet` from `a`, exchanges datagrams until both ends are idle, and returns the
+    /// packets that `b` received.
     fn deliver(a: &mut Tunnels, b: &mut Tunnels, packet: Packet) -> Vec<Packet> {
         let mut out = Vec::new();
         let mut to_b: Vec<Datagram> = a.outgoing(packet).into_iter().collect();
@@ -269,23 +272,23 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_a_handshake_comes_out_whole() {
+    fn packets_queued_during_handshake_are_delivered() {
         let (mut a, mut b) = pair();
-        // Of a length that is padded.
+        // Use a length that requires padding.
         let sent = packet(HERE, THERE, b"hello");
-        let came = deliver(&mut a, &mut b, Packet::copy_from(&sent[..]));
-        assert_eq!(came.len(), 1);
-        assert_eq!(came[0][..], sent[..]);
-        let came = deliver(&mut b, &mut a, packet(THERE, HERE, b""));
+        let delivered = deliver(&mut a, &mut b, Packet::copy_from(&sent[..]));
+        assert_eq!(delivered.len(), 1);
+        assert_eq!(delivered[0][..], sent[..]);
+        let delivered = deliver(&mut b, &mut a, packet(THERE, HERE, b""));
         assert_eq!(
-            came.len(),
+            delivered.len(),
             1,
-            "the other direction needs no handshake of its own"
+            "the reverse direction needs no separate handshake"
         );
     }
 
     #[test]
-    fn a_source_that_is_not_behind_its_peer_is_dropped() {
+    fn packet_with_disallowed_source_is_dropped() {
         let (mut a, mut b) = pair();
         assert!(deliver(&mut a, &mut b, packet(ELSEWHERE, THERE, b"")).is_empty());
         let allowed = peer(&a, 1, &[HERE, ELSEWHERE]);
@@ -297,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_goes_to_whom_its_destination_is_behind_and_to_nobody_else() {
+    fn packets_follow_allowed_ips() {
         let (mut a, _) = pair();
         let (_, to) = a.outgoing(packet(HERE, THERE, b"")).expect("a handshake");
         assert_eq!(to, endpoint(2));
@@ -308,7 +311,7 @@ mod tests {
         assert_eq!(
             to,
             endpoint(3),
-            "an address is behind the last that it was given to"
+            "an address belongs to the peer that it was last assigned to"
         );
         a.remove(MeshKey(third.public.to_bytes()));
         assert!(a.outgoing(packet(HERE, THERE, b"")).is_none());
@@ -316,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_answered_where_it_was_last_heard_from() {
+    fn replies_go_to_last_seen_endpoint() {
         let (mut a, mut b) = pair();
         deliver(&mut a, &mut b, packet(HERE, THERE, b""));
         let (datagram, _) = a.outgoing(packet(HERE, THERE, b"")).expect("a session");
@@ -335,20 +338,20 @@ mod tests {
         use jaco_testkit::fuzz::each;
 
         #[test]
-        fn no_datagram_and_no_packet_makes_it_panic() {
+        fn arbitrary_datagrams_and_packets_never_panic() {
             let (mut a, mut b) = pair();
             let first = a.outgoing(packet(HERE, THERE, b"")).expect("a handshake").0;
             let mut replies = Vec::new();
             b.incoming(Packet::copy_from(&first[..]), endpoint(1), &mut replies);
-            let second = replies.pop().expect("its answer").0;
+            let second = replies.pop().expect("the handshake response").0;
             a.incoming(Packet::copy_from(&second[..]), endpoint(2), &mut replies);
-            let data = replies.pop().expect("what waited").0;
+            let data = replies.pop().expect("the queued packet").0;
             let plain = packet(HERE, THERE, b"hello");
             let corpus = [&first[..], &second[..], &data[..], &plain[..]];
             each(&corpus, |bytes| {
                 b.incoming(Packet::copy_from(bytes), endpoint(1), &mut Vec::new());
                 a.outgoing(Packet::copy_from(bytes));
-                whole(Packet::copy_from(bytes)).and_then(|packet| address(&packet, SOURCE));
+                strip_padding(Packet::copy_from(bytes)).and_then(|packet| address(&packet, SOURCE));
             });
         }
     }

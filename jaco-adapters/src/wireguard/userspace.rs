@@ -1,4 +1,4 @@
-//! WireGuard in this process, on a TUN device.
+//! User-space WireGuard on a TUN device.
 
 use std::thread;
 
@@ -12,9 +12,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::forwarder::{PacketForwarder, PeerUpdate};
 use super::tunnels::Tunnels;
 
-/// The thread that carries the packets; it ends when this is dropped.
+/// A handle to the thread that forwards packets. Dropping it stops the thread.
 pub(super) struct Userspace {
-    orders: mpsc::Sender<PeerUpdate>,
+    updates: mpsc::Sender<PeerUpdate>,
 }
 
 impl Userspace {
@@ -23,50 +23,50 @@ impl Userspace {
         private: StaticSecret,
         port: u16,
     ) -> Result<Self, HostError> {
-        let (orders, queue) = mpsc::channel(1);
+        let (updates, queue) = mpsc::channel(1);
         let (opened, open) = oneshot::channel();
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;
-        let carry = async move {
+        let forward = async move {
             match PacketForwarder::open(interface, port, Tunnels::new(private)) {
                 Ok(forwarder) => {
                     let _ = opened.send(Ok(()));
                     if let Err(error) = forwarder.run(queue).await {
-                        tracing::warn!(subsystem = "mesh", %error, "the mesh is interrupted");
+                        tracing::warn!(subsystem = "mesh", %error, "user-space mesh stopped");
                     }
                 }
                 Err(error) => drop(opened.send(Err(failed(error)))),
             }
         };
         let thread = thread::Builder::new().name("mesh".to_owned());
-        let spawned = thread.spawn(move || runtime.block_on(carry));
+        let spawned = thread.spawn(move || runtime.block_on(forward));
         spawned.map_err(failed)?;
         open.await.map_err(failed)??;
-        Ok(Self { orders })
+        Ok(Self { updates })
     }
 
     pub(super) async fn peers(&self) -> Result<Vec<Peer>, HostError> {
-        self.order(|tunnels| tunnels.peers()).await
+        self.update(|tunnels| tunnels.peers()).await
     }
 
     pub(super) async fn set(&self, peer: &Peer, moved: bool) -> Result<(), HostError> {
         let peer = peer.clone();
-        self.order(move |tunnels| tunnels.set(&peer, moved)).await
+        self.update(move |tunnels| tunnels.set(&peer, moved)).await
     }
 
     pub(super) async fn remove(&self, key: MeshKey) -> Result<(), HostError> {
-        self.order(move |tunnels| tunnels.remove(key)).await
+        self.update(move |tunnels| tunnels.remove(key)).await
     }
 
-    /// Has something done on the thread and waits for what comes of it.
-    async fn order<T: Send + 'static>(
+    /// Runs `work` on the forwarding thread and returns its result.
+    async fn update<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Tunnels) -> T + Send + 'static,
     ) -> Result<T, HostError> {
         let (answer, answered) = oneshot::channel();
-        let order = move |tunnels: &mut Tunnels| drop(answer.send(work(tunnels)));
-        let sent = self.orders.send(Box::new(order)).await;
-        sent.map_err(|_| HostError::Failed("the mesh has ended".to_owned()))?;
+        let update = move |tunnels: &mut Tunnels| drop(answer.send(work(tunnels)));
+        let sent = self.updates.send(Box::new(update)).await;
+        sent.map_err(|_| HostError::Failed("the mesh thread has stopped".to_owned()))?;
         answered.await.map_err(failed)
     }
 }

@@ -1,4 +1,4 @@
-//! The responder keeps the promises of its port.
+//! Runs the port's contract tests against the responder.
 
 use std::net::{TcpListener, UdpSocket};
 
@@ -9,7 +9,7 @@ use jaco_testkit::contract::dns_responder::{World, gateways, suite};
 use super::support::{Client, free_port, pool, settings};
 
 #[tokio::test]
-async fn the_responder_keeps_the_contract() {
+async fn responder_satisfies_contract() {
     for over_tcp in [false, true] {
         let [free, taken] = gateways(pool());
         let port = free_port();

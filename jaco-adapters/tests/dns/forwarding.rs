@@ -1,4 +1,4 @@
-//! Names of others: upstreams, their order, and the cache.
+//! Tests of external names: upstreams, their order and the cache.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -19,38 +19,38 @@ fn code(reply: &Message) -> ResponseCode {
 
 #[test]
 fn regression_external_names_time_out_in_containers() {
-    let (dead, alive) = (Upstream::dead(), Upstream::knowing([192, 0, 2, 1], 60));
+    let (dead, alive) = (Upstream::dead(), Upstream::with_address([192, 0, 2, 1], 60));
     let rig = Rig::new(&[dead.address, alive.address]);
     let client = rig.client("web");
     for number in 0..20 {
         let addresses = client.addresses(&format!("host{number}.example.com"));
         assert_eq!(addresses.len(), 1);
     }
-    // After its first failure it is asked last, and the other one always answers.
+    // After its first failure, the dead upstream is tried last, and the other one always answers.
     assert!(dead.asked() < 20, "asked {} times", dead.asked());
     assert_eq!(alive.asked(), 20);
 }
 
 #[test]
-fn a_code_that_says_not_me_moves_on_and_nxdomain_is_final() {
+fn refused_tries_next_upstream_but_nxdomain_does_not() {
     for moves_on in [
         ResponseCode::ServFail,
         ResponseCode::Refused,
         ResponseCode::NotImp,
     ] {
         let (first, second) = (
-            Upstream::saying(moves_on),
-            Upstream::knowing([192, 0, 2, 1], 60),
+            Upstream::with_code(moves_on),
+            Upstream::with_address([192, 0, 2, 1], 60),
         );
         let rig = Rig::new(&[first.address, second.address]);
         assert_eq!(rig.client("web").addresses("example.com").len(), 1);
         assert_eq!((first.asked(), second.asked()), (1, 1), "{moves_on}");
-        // It answered: it keeps its place.
+        // An upstream that responded keeps its position.
         assert_eq!(rig.client("web").addresses("other.example.com").len(), 1);
         assert_eq!(first.asked(), 2, "{moves_on}");
     }
-    let first = Upstream::saying(ResponseCode::NXDomain);
-    let second = Upstream::knowing([192, 0, 2, 1], 60);
+    let first = Upstream::with_code(ResponseCode::NXDomain);
+    let second = Upstream::with_address([192, 0, 2, 1], 60);
     let rig = Rig::new(&[first.address, second.address]);
     let reply = rig.client("web").ask("example.com", A);
     assert_eq!(code(&reply), ResponseCode::NXDomain);
@@ -58,13 +58,13 @@ fn a_code_that_says_not_me_moves_on_and_nxdomain_is_final() {
 }
 
 #[test]
-fn a_service_has_its_own_upstreams_beside_the_names_of_its_deployment() {
-    let of_node = Upstream::knowing([192, 0, 2, 1], 60);
-    let of_service = Upstream::knowing([192, 0, 2, 2], 60);
+fn service_uses_own_upstreams_and_still_resolves_peers() {
+    let of_node = Upstream::with_address([192, 0, 2, 1], 60);
+    let of_service = Upstream::with_address([192, 0, 2, 2], 60);
     let mut own = service(1, "b");
     own.container.dns = vec![of_service.address.ip().to_string()];
     let shop = deployment("shop", [("web", service(1, "a")), ("own", own)]);
-    // Upstreams of services are on the port of the responder, which is 53 outside of tests.
+    // Service upstreams use the responder's port, which is 53 outside tests.
     let rig = Rig::at(of_service.address.port(), [shop], &[of_node.address]);
     for _ in 0..2 {
         let answers = ["web", "own"].map(|name| rig.client(name).addresses("example.com"));
@@ -75,20 +75,20 @@ fn a_service_has_its_own_upstreams_beside_the_names_of_its_deployment() {
     assert_eq!(
         (of_node.asked(), of_service.asked()),
         (1, 1),
-        "the caches differ"
+        "each forwarder has its own cache"
     );
 }
 
 #[test]
-fn a_closed_port_is_passed_over() {
+fn closed_upstream_port_is_skipped() {
     let closed = Upstream::closed();
-    let alive = Upstream::knowing([192, 0, 2, 1], 60);
+    let alive = Upstream::with_address([192, 0, 2, 1], 60);
     let rig = Rig::new(&[closed, alive.address]);
     assert_eq!(rig.client("web").addresses("example.com").len(), 1);
 }
 
 #[test]
-fn without_an_answer_it_is_servfail_and_never_nxdomain() {
+fn unanswered_query_gets_servfail_not_nxdomain() {
     let dead = [Upstream::dead(), Upstream::dead()];
     let rig = Rig::new(&[dead[0].address, dead[1].address]);
     let client = rig.client("web");
@@ -107,7 +107,7 @@ fn regression_no_upstream_resolvers() {
 }
 
 #[test]
-fn a_truncated_answer_is_fetched_over_tcp() {
+fn truncated_answer_is_retried_over_tcp() {
     let upstream = Upstream::answering(|question, over_tcp| {
         let mut answer = found(question, [192, 0, 2, 1], 60);
         answer.metadata.truncation = !over_tcp;
@@ -121,12 +121,16 @@ fn a_truncated_answer_is_fetched_over_tcp() {
     assert_eq!(whole.answers.len(), 100);
     let cut = rig.client("web").ask("example.com", A);
     assert!(cut.truncation && cut.answers.len() < 100);
-    assert_eq!(upstream.asked(), 2, "once over each, then from the cache");
+    assert_eq!(
+        upstream.asked(),
+        2,
+        "one query over UDP, one over TCP, then the cache"
+    );
 }
 
 #[test]
-fn what_was_answered_is_kept_whatever_the_case() {
-    let upstream = Upstream::knowing([192, 0, 2, 1], 1_000);
+fn cache_is_case_insensitive() {
+    let upstream = Upstream::with_address([192, 0, 2, 1], 1_000);
     let rig = Rig::new(&[upstream.address]);
     for name in ["example.com", "EXAMPLE.com", "example.com"] {
         let reply = rig.client("web").ask(name, A);
@@ -144,11 +148,11 @@ fn what_was_answered_is_kept_whatever_the_case() {
 }
 
 #[test]
-fn that_there_is_nothing_is_kept_too_if_it_says_for_how_long() {
+fn negative_answers_are_cached_for_their_soa_ttl() {
     for denial in [ResponseCode::NXDomain, ResponseCode::NoError] {
         let said = move |question: &Message, _| vec![absent(question, denial, 60)];
-        let (upstream, silent) = (Upstream::answering(said), Upstream::saying(denial));
-        // One that has never found anything is asked twice.
+        let (upstream, silent) = (Upstream::answering(said), Upstream::with_code(denial));
+        // An upstream that has never resolved a name is queried twice for each name.
         for (upstream, asked) in [(upstream, 2), (silent, 6)] {
             let rig = Rig::new(&[upstream.address]);
             for _ in 0..3 {
@@ -157,16 +161,20 @@ fn that_there_is_nothing_is_kept_too_if_it_says_for_how_long() {
             assert_eq!(upstream.asked(), asked, "{denial}");
         }
     }
-    let zero = Upstream::knowing([192, 0, 2, 1], 0);
+    let zero = Upstream::with_address([192, 0, 2, 1], 0);
     let rig = Rig::new(&[zero.address]);
     for _ in 0..2 {
         assert_eq!(rig.client("web").addresses("example.com").len(), 1);
     }
-    assert_eq!(zero.asked(), 2, "a TTL of zero is not kept");
+    assert_eq!(
+        zero.asked(),
+        2,
+        "an answer with a TTL of zero is not cached"
+    );
 }
 
 #[test]
-fn an_answer_to_another_question_is_passed_over() {
+fn answer_to_different_question_is_ignored() {
     let upstream = Upstream::answering(|question, _| {
         let mut forged = found(question, [6, 6, 6, 6], 60);
         forged.metadata.id = question.id.wrapping_add(1);
@@ -180,7 +188,7 @@ fn an_answer_to_another_question_is_passed_over() {
 }
 
 #[test]
-fn an_answer_has_the_question_letter_by_letter() {
+fn response_preserves_query_case() {
     let seen: Arc<Mutex<Vec<String>>> = Arc::default();
     let kept = Arc::clone(&seen);
     let upstream = Upstream::answering(move |question, _| {
@@ -193,7 +201,7 @@ fn an_answer_has_the_question_letter_by_letter() {
         let name = format!("Long-Name-Of-A-Host-{number}.example.com");
         let reply = rig.client("web").ask(&name, A);
         assert_eq!(addresses(&reply).len(), 1);
-        // The asker sees its own letters.
+        // The client sees the case that it used.
         assert_eq!(reply.answers[0].name.to_ascii(), format!("{name}."));
     }
     assert_eq!(upstream.asked(), 8);
@@ -205,7 +213,7 @@ fn an_answer_has_the_question_letter_by_letter() {
 }
 
 #[test]
-fn an_upstream_that_does_not_keep_letters_is_asked_once_more() {
+fn case_mismatch_is_retried_once() {
     let upstream = Upstream::answering(|question, _| {
         let mut question = question.clone();
         question.queries[0].name = question.queries[0].name.to_lowercase();
@@ -218,10 +226,10 @@ fn an_upstream_that_does_not_keep_letters_is_asked_once_more() {
 }
 
 #[test]
-fn an_upstream_that_finds_names_only_as_they_were_written_is_asked_so() {
+fn case_sensitive_upstream_gets_original_case() {
     let upstream = Upstream::answering(|question, _| {
         let name = question.queries[0].name.to_ascii();
-        if name.starts_with("a-name-that-somebody-wrote") {
+        if name.starts_with("a-name-with-many-many-dashes") {
             vec![found(question, [192, 0, 2, 1], 0)]
         } else {
             vec![absent(question, ResponseCode::NXDomain, 0)]
@@ -230,14 +238,14 @@ fn an_upstream_that_finds_names_only_as_they_were_written_is_asked_so() {
     let rig = Rig::new(&[upstream.address]);
     let client = rig.client("web");
     for asked in [2, 3, 4] {
-        let found = client.addresses("a-name-that-somebody-wrote.example.com");
+        let found = client.addresses("a-name-with-many-many-dashes.example.com");
         assert_eq!((found.len(), upstream.asked()), (1, asked));
     }
 }
 
 #[test]
-fn a_forged_answer_in_other_letters_is_not_believed() {
-    // Whoever forges knows the name, and by luck the id and the port, but not the letters.
+fn forged_answer_with_wrong_case_is_rejected() {
+    // The forger knows the name and has guessed the ID and port, but not the case.
     let upstream = Upstream::answering(|question, _| {
         let mut blind = question.clone();
         blind.queries[0].name = question.queries[0].name.to_lowercase();
@@ -258,10 +266,10 @@ fn a_forged_answer_in_other_letters_is_not_believed() {
 }
 
 #[test]
-fn both_families_are_asked_for_at_once() {
+fn a_and_aaaa_queries_are_forwarded_concurrently() {
     let waiting: Arc<Mutex<Option<Message>>> = Arc::default();
     let kept = Arc::clone(&waiting);
-    // The first question has no answer before the second has come.
+    // The upstream answers the first query only after it has received the second.
     let upstream = Upstream::answering(move |question, _| {
         let mut waiting = kept.lock().unwrap();
         match waiting.take() {
@@ -285,8 +293,8 @@ fn both_families_are_asked_for_at_once() {
 }
 
 #[test]
-fn names_of_replicas_never_leave_the_node() {
-    let upstream = Upstream::knowing([192, 0, 2, 1], 60);
+fn replica_names_are_never_forwarded() {
+    let upstream = Upstream::with_address([192, 0, 2, 1], 60);
     let rig = Rig::of(
         [
             deployment("shop", [("web", service(1, "a"))]),
@@ -313,7 +321,7 @@ fn names_of_replicas_never_leave_the_node() {
 }
 
 #[test]
-fn one_container_does_not_use_up_the_forwarder() {
+fn queries_are_limited_per_container() {
     let upstream = Upstream::answering(|question, _| {
         let name = question.queries[0].name.to_ascii();
         if name.starts_with("stuck") {
@@ -338,12 +346,12 @@ fn one_container_does_not_use_up_the_forwarder() {
             assert_eq!(other.addresses(&name).len(), 1);
         }
     }
-    // Most of them were never asked.
+    // Most of the queries never reached the upstream.
     assert!(upstream.asked() < 600, "asked {} times", upstream.asked());
 }
 
 #[test]
-fn a_question_that_many_ask_at_once_is_on_its_way_once() {
+fn identical_concurrent_queries_are_merged() {
     let upstream = Upstream::answering(|question, _| {
         std::thread::sleep(std::time::Duration::from_millis(100));
         vec![found(question, [192, 0, 2, 1], 0)]
@@ -364,7 +372,7 @@ fn a_question_that_many_ask_at_once_is_on_its_way_once() {
 }
 
 #[test]
-fn a_server_from_before_edns_is_asked_without_it() {
+fn upstream_without_edns_is_retried_without_it() {
     let upstream = Upstream::answering(|question, _| {
         if question.edns.is_some() {
             vec![empty(question, ResponseCode::FormErr)]

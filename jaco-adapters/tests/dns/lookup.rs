@@ -1,4 +1,4 @@
-//! The daemon's own lookups.
+//! Tests of the daemon's own DNS lookups.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -15,7 +15,7 @@ use super::support::upstream::empty;
 const V4: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
 
-/// Knows two names, of which one has addresses.
+/// Answers for two names, only one of which has addresses.
 fn answer(question: &Message) -> Message {
     let query = &question.queries[0];
     let name = query.name().to_ascii().to_ascii_lowercase();
@@ -31,11 +31,11 @@ fn answer(question: &Message) -> Message {
 }
 
 #[tokio::test]
-async fn the_lookup_keeps_the_contract() {
+async fn lookup_satisfies_contract() {
     let upstream = Upstream::answering(|question, _| vec![answer(question)]);
     let dead = Upstream::dead();
     let patience = Duration::from_millis(200);
-    // The one that answers comes last, so that its slowness costs no answer.
+    // The working upstream is last, so use a timeout that it cannot miss on a slow machine.
     let generous = Duration::from_secs(20);
     let lookup = UpstreamLookup::new(vec![Upstream::closed(), upstream.address], generous);
     let silent = UpstreamLookup::new(vec![Upstream::closed(), dead.address], patience);

@@ -1,8 +1,8 @@
-//! The responder on real sockets: what a container and an upstream see of it.
+//! Tests of the responder on real sockets, as seen by containers and upstreams.
 
 mod contract;
 mod forwarding;
 mod lookup;
+mod malformed;
 mod names;
-mod noise;
 mod support;

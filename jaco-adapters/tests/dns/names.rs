@@ -1,4 +1,4 @@
-//! Names of the node's own zones.
+//! Tests of the names in the node's own zones.
 
 use std::net::Ipv4Addr;
 
@@ -24,7 +24,7 @@ fn on(networks: &[&str], replicas: u32) -> ServiceSpec {
 }
 
 #[test]
-fn a_name_has_its_replicas_over_either_carrier() {
+fn service_resolves_over_udp_and_tcp() {
     let rig = Rig::new(&[]);
     let client = rig.client("web");
     let mut expected: Vec<Ipv4Addr> = rig
@@ -46,7 +46,7 @@ fn a_name_has_its_replicas_over_either_carrier() {
             assert!(reply.authoritative && reply.recursion_available);
             assert_eq!(reply.response_code, ResponseCode::NoError);
             assert!(reply.answers.iter().all(|record| record.ttl == 5));
-            // Some resolvers put entropy into the case of letters, and check it.
+            // Some resolvers randomise the case of the name and check it in the reply.
             let asked = question(name, RecordType::A);
             assert!(reply.queries[0].name.eq_case(&asked.queries[0].name));
         }
@@ -54,7 +54,7 @@ fn a_name_has_its_replicas_over_either_carrier() {
 }
 
 #[test]
-fn what_has_no_address_and_what_does_not_exist_differ() {
+fn empty_answer_differs_from_nxdomain() {
     let rig = Rig::new(&[]);
     let client = rig.client("web");
     let cases = [
@@ -90,7 +90,7 @@ fn what_has_no_address_and_what_does_not_exist_differ() {
 }
 
 #[test]
-fn an_address_has_the_name_of_its_replica() {
+fn reverse_lookup_returns_replica_name() {
     let rig = Rig::new(&[]);
     let replica = &rig.replicas("web")[1];
     let [a, b, c, d] = replica.address().unwrap().octets();
@@ -106,7 +106,7 @@ fn an_address_has_the_name_of_its_replica() {
 }
 
 #[test]
-fn who_asks_decides_what_is_seen_whatever_gateway_he_asks() {
+fn visibility_depends_on_client_not_gateway() {
     let spec = deployment(
         "shop",
         [
@@ -125,12 +125,12 @@ fn who_asks_decides_what_is_seen_whatever_gateway_he_asks() {
         [of("db", "web"), of("db", "api"), of("db", "db")],
         [0, 1, 1]
     );
-    // It is asked through one gateway only, and is on both networks.
+    // `api` is on both networks, although it queries only one gateway.
     assert_eq!([of("api", "web"), of("api", "db")], [1, 1]);
 }
 
 #[test]
-fn a_change_of_the_zones_shows_at_once() {
+fn zone_change_takes_effect_immediately() {
     let mut rig = Rig::new(&[]);
     let client = rig.client("web");
     let leaving = rig.replicas("web")[1].clone();
@@ -145,7 +145,7 @@ fn a_change_of_the_zones_shows_at_once() {
 }
 
 #[test]
-fn what_does_not_fit_is_left_out_said_so_and_whole_over_tcp() {
+fn oversized_udp_answer_sets_tc_and_is_complete_over_tcp() {
     let many = deployment("shop", [("web", service(200, "a"))]);
     let rig = Rig::of([many], &[]);
     let client = rig.client("web");
@@ -162,7 +162,7 @@ fn what_does_not_fit_is_left_out_said_so_and_whole_over_tcp() {
 }
 
 #[test]
-fn dropping_the_responder_frees_its_addresses() {
+fn dropping_responder_frees_its_addresses() {
     let rig = Rig::new(&[]);
     let client = rig.client("web");
     assert!(client.try_ask("web", RecordType::A).is_some());
@@ -173,7 +173,7 @@ fn dropping_the_responder_frees_its_addresses() {
 }
 
 #[test]
-fn an_address_counts_as_named_once_it_was_part_of_an_answer() {
+fn address_counts_as_named_after_being_answered() {
     let rig = Rig::new(&[]);
     let named = || {
         let replicas = rig.replicas("web");
@@ -187,7 +187,7 @@ fn an_address_counts_as_named_once_it_was_part_of_an_answer() {
     let first = &rig.replicas("web")[0].id;
     client.ask(first.as_str(), RecordType::A);
     assert_eq!(named(), [true, false]);
-    // It does so for the TTL, also when its name is withdrawn.
+    // The address stays marked for the TTL, even after its name is withdrawn.
     rig.dns.publish(std::sync::Arc::default());
     assert_eq!(named(), [true, false]);
 }

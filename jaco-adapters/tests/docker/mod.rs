@@ -1,4 +1,4 @@
-//! A bed of one host with the adapter on its engine.
+//! A test cluster with one host, and the adapter connected to its engine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use jaco_testkit::contract::container_runtime::{World, request};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// One engine, one adapter; `sleep:1` and `job:1` are loaded.
+/// One engine and its adapter, with the images `sleep:1` and `job:1` loaded.
 pub(crate) struct Fixture {
     pub(crate) bed: Bed,
     pub(crate) runtime: DockerRuntime,
@@ -94,7 +94,7 @@ impl Fixture {
         }
     }
 
-    /// A folder of the host.
+    /// Returns a directory on the host.
     pub(crate) fn host_dir(&self, name: &str) -> PathBuf {
         let path = self.bed.host(1).directory().join(name);
         fs::create_dir_all(&path).unwrap();
@@ -113,12 +113,12 @@ impl Fixture {
         }
     }
 
-    /// The replicas that have files on the node.
-    pub(crate) fn laid_out(&self) -> Vec<String> {
+    /// Returns the replicas that have files on the node.
+    pub(crate) fn replicas_with_files(&self) -> Vec<String> {
         names(self.files.path())
     }
 
-    /// What `docker inspect` says of a container.
+    /// Returns the output of `docker inspect` for a container.
     pub(crate) fn inspect(&self, name: &str) -> Value {
         let host = self.bed.host(1);
         let text = host.docker_text(&["inspect", name]).unwrap();
@@ -126,7 +126,7 @@ impl Fixture {
         all[0].clone()
     }
 
-    /// What a command in a container prints.
+    /// Runs a script in a container and returns its output.
     pub(crate) fn exec(&self, name: &str, script: &str) -> String {
         let host = self.bed.host(1);
         host.docker_text(&["exec", name, "/bin/sh", "-c", script])
@@ -134,7 +134,7 @@ impl Fixture {
     }
 }
 
-/// The names in a folder, sorted.
+/// Returns the sorted names of the entries in a directory.
 pub(crate) fn names(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).unwrap();
     let mut names: Vec<_> = entries

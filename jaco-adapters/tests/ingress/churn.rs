@@ -1,4 +1,5 @@
-//! Changes of the table under load: nobody notices. The long form is `make soak-ingress`.
+//! Tests that table changes under load do not affect clients. `make soak-ingress` runs a longer
+//! version.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -7,16 +8,18 @@ use std::thread;
 use jaco_adapters::ingress::IngressLimits;
 use jaco_core::id::Domain;
 
-use super::support::{Authority, Rig, Upstream, Visitor, addresses, get, route, secure, until};
+use super::support::{Authority, Rig, TlsClient, Upstream, addresses, get, route, secure, until};
 
-/// Four clients that ask until they are told to stop, and how often each was answered.
+/// Four clients that send requests until they are stopped, and the number of responses that each
+/// got.
 struct Crowd {
     stop: AtomicBool,
     answered: [AtomicUsize; 4],
 }
 
 impl Crowd {
-    /// Lets each client run while `work` does; it may go on once all have been answered again.
+    /// Runs the clients while `work` runs. Its callback waits until every client has had another
+    /// response.
     fn around(client: impl Fn(usize) + Sync, work: impl FnOnce(&dyn Fn())) {
         let crowd = Self {
             stop: AtomicBool::new(false),
@@ -41,7 +44,7 @@ impl Crowd {
                         .zip(before)
                         .all(|(now, before)| *now > before)
                 };
-                until("everybody is answered again", all);
+                until("every client gets another response", all);
             });
             crowd.stop.store(true, Ordering::Relaxed);
         });
@@ -49,7 +52,7 @@ impl Crowd {
 }
 
 #[test]
-fn no_request_is_lost_to_changes_of_routes() {
+fn route_changes_lose_no_requests() {
     let upstreams = [Upstream::text("one"), Upstream::text("two")];
     let rig = Rig::on(([127, 0, 0, 1], 0).into(), 2, IngressLimits::default());
     rig.route("a.test", "", &[&upstreams[0], &upstreams[1]]);
@@ -58,7 +61,7 @@ fn no_request_is_lost_to_changes_of_routes() {
         addresses(&[&upstreams[1]]),
         addresses(&[&upstreams[0], &upstreams[1]]),
     ];
-    // Some keep their connection, some come anew for each request.
+    // Some clients reuse their connection, and others reconnect for each request.
     let client = |number: usize| {
         let mut client = rig.client();
         for _ in 0..=(number % 2) * 20 {
@@ -83,7 +86,7 @@ fn no_request_is_lost_to_changes_of_routes() {
 }
 
 #[test]
-fn no_handshake_fails_while_certificates_change() {
+fn certificate_changes_fail_no_handshakes() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = Rig::on(([127, 0, 0, 1], 0).into(), 2, IngressLimits::default());
@@ -95,8 +98,8 @@ fn no_handshake_fails_while_certificates_change() {
     issue(1);
     let address = rig.ingress.https_address().unwrap();
     let client = |_| {
-        let visitor = Visitor::connect(address, "a.test", authority.client(&[]));
-        let mut wire = visitor.unwrap().wire();
+        let client = TlsClient::connect(address, "a.test", authority.client(&[]));
+        let mut wire = client.unwrap().wire();
         wire.send(&get("a.test", "/"));
         assert_eq!(wire.response().text(), "one");
     };

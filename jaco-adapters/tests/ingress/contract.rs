@@ -1,4 +1,4 @@
-//! The ingress keeps the promises of its port.
+//! Runs the port's contract tests against the ingress.
 
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
 
@@ -7,7 +7,7 @@ use jaco_testkit::contract::ingress_proxy::{World, suite};
 use super::support::{Rig, free_port};
 
 #[tokio::test]
-async fn the_ingress_keeps_the_contract() {
+async fn ingress_satisfies_contract() {
     let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let taken = TcpListener::bind((any, 0)).unwrap();
     let world = World {

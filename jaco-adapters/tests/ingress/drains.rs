@@ -1,5 +1,5 @@
-//! Requests and connections in progress to a replica that left the table. It is stopped when they
-//! have ended.
+//! Tests counting in-flight requests and connections to a replica that was removed from the table.
+//! The replica is stopped once they have ended.
 
 use std::sync::{Mutex, mpsc};
 
@@ -19,7 +19,7 @@ fn in_flight(rig: &Rig, upstream: &Upstream) -> (usize, usize) {
 }
 
 #[test]
-fn a_request_is_in_flight_until_its_response_has_ended() {
+fn request_is_in_flight_until_response_ends() {
     let (asked, asks) = mpsc::channel();
     let (step, steps) = mpsc::channel::<()>();
     let steps = Mutex::new(steps);
@@ -32,7 +32,11 @@ fn a_request_is_in_flight_until_its_response_has_ended() {
     let mut client = rig.client();
     client.send(&get("a.test", "/"));
     asks.recv().unwrap();
-    assert_eq!(in_flight(&rig, &upstream), (0, 0), "it is still routed");
+    assert_eq!(
+        in_flight(&rig, &upstream),
+        (0, 0),
+        "the replica is still routed"
+    );
     for _ in 0..3 {
         rig.change(|table| table.domains.clear());
         assert_eq!(in_flight(&rig, &upstream), (1, 0));
@@ -45,7 +49,7 @@ fn a_request_is_in_flight_until_its_response_has_ended() {
 }
 
 #[test]
-fn a_tcp_connection_is_in_flight_until_it_is_closed() {
+fn tcp_connection_is_in_flight_until_closed() {
     let upstream = Upstream::raw(|mut wire| {
         wire.send("hello\n");
         wire.rest();
@@ -63,7 +67,7 @@ fn a_tcp_connection_is_in_flight_until_it_is_closed() {
 }
 
 #[test]
-fn an_upgraded_connection_ends_with_its_replica() {
+fn upgraded_connection_ends_with_its_replica() {
     let upstream = Upstream::raw(|mut wire| {
         wire.head();
         wire.send("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n");

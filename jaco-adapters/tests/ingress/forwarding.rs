@@ -1,4 +1,4 @@
-//! Bodies, their framing, and connections that serve more than one request.
+//! Tests of bodies, their framing and connection reuse.
 
 use std::io::ErrorKind;
 use std::net::Shutdown;
@@ -8,7 +8,7 @@ use std::sync::{Arc, Barrier, Mutex, mpsc};
 use super::support::{DEADLINE, Rig, Upstream, Wire, get, ok, post, until};
 
 #[test]
-fn connections_are_kept_on_both_sides() {
+fn connections_are_reused_on_both_sides() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     let mut client = rig.client();
@@ -36,7 +36,7 @@ fn pipelined_requests_are_answered_in_order() {
 }
 
 #[test]
-fn what_comes_during_the_answer_to_another_request_is_answered_next() {
+fn pipelined_request_during_response_is_served_next() {
     let (asked, asks) = mpsc::channel();
     let (step, steps) = mpsc::channel::<()>();
     let steps = Mutex::new(steps);
@@ -61,7 +61,7 @@ fn what_comes_during_the_answer_to_another_request_is_answered_next() {
 }
 
 #[test]
-fn requests_wait_for_their_turn_and_not_for_the_answers_of_others() {
+fn pacing_does_not_wait_for_other_responses() {
     const CLIENTS: usize = 200;
     let all = Arc::new(Barrier::new(CLIENTS));
     let upstream = Upstream::answering(move |_| {
@@ -79,7 +79,7 @@ fn requests_wait_for_their_turn_and_not_for_the_answers_of_others() {
 }
 
 #[test]
-fn a_client_of_http_1_0_is_closed_after_the_answer() {
+fn http_1_0_client_is_closed_after_response() {
     let upstream = Upstream::answering(|_| {
         Some("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\none\r\n0\r\n\r\n".into())
     });
@@ -94,7 +94,7 @@ fn a_client_of_http_1_0_is_closed_after_the_answer() {
 }
 
 #[test]
-fn an_upstream_of_http_1_0_ends_its_body_by_closing() {
+fn http_1_0_upstream_body_ends_at_close() {
     let upstream = Upstream::raw(|mut wire| {
         wire.request();
         wire.send("HTTP/1.0 200 OK\r\n\r\nold ");
@@ -111,7 +111,7 @@ fn an_upstream_of_http_1_0_ends_its_body_by_closing() {
 }
 
 #[test]
-fn a_response_is_streamed_as_it_comes() {
+fn response_body_is_streamed() {
     let (step, steps) = mpsc::channel::<()>();
     let steps = Mutex::new(steps);
     let upstream = Upstream::raw(move |mut wire| {
@@ -136,7 +136,7 @@ fn a_response_is_streamed_as_it_comes() {
 }
 
 #[test]
-fn a_request_is_streamed_as_it_comes() {
+fn request_body_is_streamed() {
     let upstream = Upstream::raw(|mut wire| {
         wire.head();
         wire.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
@@ -163,7 +163,7 @@ fn a_request_is_streamed_as_it_comes() {
 }
 
 #[test]
-fn a_large_body_arrives_whole_both_ways() {
+fn large_bodies_arrive_intact_in_both_directions() {
     let upstream = Upstream::answering(|request| Some(ok(request.text())));
     let rig = Rig::single(&upstream);
     let body: String = (0..1_000_000)
@@ -178,7 +178,7 @@ fn a_large_body_arrives_whole_both_ways() {
 }
 
 #[test]
-fn a_client_that_does_not_read_holds_the_upstream_back() {
+fn stalled_client_applies_backpressure_to_upstream() {
     let blocked = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&blocked);
     let upstream = Upstream::raw(move |mut wire| {
@@ -188,7 +188,7 @@ fn a_client_that_does_not_read_holds_the_upstream_back() {
             .unwrap();
         wire.send("HTTP/1.1 200 OK\r\n\r\n");
         let block = vec![b'x'; 1 << 20];
-        // No kernel buffers as much.
+        // This is more than any kernel buffers.
         for _ in 0..256 {
             if let Err(error) = wire.write(&block) {
                 let full = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
@@ -200,14 +200,12 @@ fn a_client_that_does_not_read_holds_the_upstream_back() {
     let rig = Rig::single(&upstream);
     let mut client = rig.client();
     client.send(&get("a.test", "/"));
-    until("the upstream is held back", || {
-        blocked.load(Ordering::SeqCst)
-    });
+    until("the upstream is blocked", || blocked.load(Ordering::SeqCst));
     assert!(client.head().is_some());
 }
 
 #[test]
-fn a_get_may_have_a_body_and_keeps_its_framing() {
+fn get_with_body_keeps_its_framing() {
     let upstream = Upstream::answering(|request| Some(ok(request.text())));
     let rig = Rig::single(&upstream);
     let head = "GET / HTTP/1.1\r\nHost: a.test\r\n";
@@ -224,7 +222,7 @@ fn a_get_may_have_a_body_and_keeps_its_framing() {
 }
 
 #[test]
-fn head_and_statuses_without_a_body_stay_without() {
+fn head_and_bodiless_statuses_have_no_body() {
     let upstream = Upstream::answering(|request| {
         let status = request.first().split(['/', ' ']).nth(2).unwrap();
         let length = if status == "204" {
@@ -251,7 +249,7 @@ fn head_and_statuses_without_a_body_stay_without() {
 }
 
 #[test]
-fn an_own_answer_to_head_has_no_body() {
+fn generated_response_to_head_has_no_body() {
     let rig = Rig::single(&Upstream::text("one"));
     let mut client = rig.client();
     for _ in 0..2 {
@@ -261,7 +259,7 @@ fn an_own_answer_to_head_has_no_body() {
 }
 
 #[test]
-fn trailers_come_through_both_ways() {
+fn trailers_pass_in_both_directions() {
     let upstream = Upstream::answering(|request| {
         assert_eq!(request.trailers, "x-sum: 1\n");
         Some(
@@ -281,7 +279,7 @@ fn trailers_come_through_both_ways() {
 }
 
 #[test]
-fn an_upstream_decides_about_an_expectation() {
+fn upstream_decides_on_expect_continue() {
     let upstream = Upstream::raw(|mut wire| {
         while let Some(head) = wire.head() {
             let head = head.to_ascii_lowercase();
@@ -311,7 +309,7 @@ fn an_upstream_decides_about_an_expectation() {
 }
 
 #[test]
-fn an_upstream_that_ignores_an_expectation_gets_the_body() {
+fn body_is_sent_when_upstream_ignores_expect() {
     let upstream = Upstream::answering(|request| Some(ok(request.text())));
     let rig = Rig::single(&upstream);
     let mut client = rig.client();
@@ -324,7 +322,7 @@ fn an_upstream_that_ignores_an_expectation_gets_the_body() {
 }
 
 #[test]
-fn a_response_that_breaks_off_is_not_taken_for_whole() {
+fn truncated_response_is_not_reported_as_complete() {
     let upstream = Upstream::raw(|mut wire| {
         wire.request();
         wire.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\none\r\n");
@@ -338,7 +336,7 @@ fn a_response_that_breaks_off_is_not_taken_for_whole() {
 }
 
 #[test]
-fn an_answer_to_a_body_that_nobody_reads_still_arrives() {
+fn early_response_is_delivered_while_body_is_discarded() {
     let rig = Rig::single(&Upstream::text("one"));
     let mut client = rig.client();
     client.send("POST / HTTP/1.1\r\nHost: b.test\r\nContent-Length: 100000000\r\n\r\n");
@@ -357,7 +355,7 @@ fn an_answer_to_a_body_that_nobody_reads_still_arrives() {
 }
 
 #[test]
-fn a_client_that_leaves_ends_its_request_upstream() {
+fn client_disconnect_cancels_upstream_request() {
     let (left, leaves) = mpsc::channel();
     let upstream = Upstream::raw(move |mut wire| {
         wire.request();
@@ -374,7 +372,7 @@ fn a_client_that_leaves_ends_its_request_upstream() {
 }
 
 #[test]
-fn a_connection_that_ends_with_its_response_is_announced() {
+fn final_response_announces_connection_close() {
     let upstream = Upstream::raw(|mut wire| {
         wire.head();
         wire.send("HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n");

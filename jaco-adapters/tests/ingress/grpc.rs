@@ -1,4 +1,4 @@
-//! HTTP/2 to upstreams: gRPC with streams both ways, and who is asked for it.
+//! Tests of HTTP/2 to upstreams: bidirectional gRPC streams and protocol detection.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -21,12 +21,14 @@ use tonic::{Code, Status, Streaming};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use super::support::{Authority, Body, Http2Upstream, Rig, Upstream, nowhere, ok, route, speak};
+use super::support::{
+    Authority, Body, Http2Upstream, Rig, Upstream, closed_address, ok, route, speak,
+};
 
 type Words = Pin<Box<dyn Stream<Item = Result<String, Status>> + Send>>;
 type Sender = SendRequest<tonic::body::Body>;
 
-/// Upstreams behind `a.test` within TLS.
+/// Creates a rig with `upstreams` behind `a.test` over TLS.
 fn rig(authority: &Authority, upstreams: &[SocketAddr]) -> Rig {
     let rig = Rig::with_limits(IngressLimits::default());
     let mut route = route("", false, upstreams);
@@ -37,12 +39,12 @@ fn rig(authority: &Authority, upstreams: &[SocketAddr]) -> Rig {
     rig
 }
 
-/// Repeats each word as soon as it comes, or fails at one that says so. To gRPC a single request
-/// or response is a stream of one.
+/// Echoes each word immediately, and fails on the word `fail`. In gRPC, a unary request or response
+/// is a stream of one message.
 async fn echo(request: Request<Incoming>) -> Response<tonic::body::Body> {
     let repeat = service_fn(|request: tonic::Request<Streaming<String>>| async move {
         let repeated = request.into_inner().map(|word| match word?.as_str() {
-            "fail" => Err(Status::data_loss("as asked")),
+            "fail" => Err(Status::data_loss("as requested")),
             word => Ok(format!("{word}!")),
         });
         Ok::<_, Status>(tonic::Response::new(Box::pin(repeated) as Words))
@@ -51,7 +53,7 @@ async fn echo(request: Request<Incoming>) -> Response<tonic::body::Body> {
     grpc.streaming(repeat, request).await
 }
 
-/// Calls `Echo` with words that are still to come.
+/// Calls `Echo` with a stream of words.
 async fn call(
     sender: &Sender,
     words: impl Stream<Item = String> + Send + 'static,
@@ -76,7 +78,7 @@ fn words(list: &[&str]) -> impl Stream<Item = String> + Send + 'static {
 }
 
 #[test]
-fn calls_pass_with_one_message_or_many_on_either_side() {
+fn unary_and_streaming_calls_are_proxied() {
     let authority = Authority::new();
     let upstream = Http2Upstream::answering(100, echo);
     let rig = rig(&authority, &[upstream.address]);
@@ -91,7 +93,7 @@ fn calls_pass_with_one_message_or_many_on_either_side() {
 }
 
 #[test]
-fn each_message_of_a_conversation_passes_before_the_next_is_sent() {
+fn bidirectional_messages_are_not_buffered() {
     let authority = Authority::new();
     let upstream = Http2Upstream::answering(100, echo);
     let rig = rig(&authority, &[upstream.address]);
@@ -111,7 +113,7 @@ fn each_message_of_a_conversation_passes_before_the_next_is_sent() {
 }
 
 #[test]
-fn the_status_in_the_trailers_arrives() {
+fn grpc_status_trailer_is_forwarded() {
     let authority = Authority::new();
     let upstream = Http2Upstream::answering(100, echo);
     let rig = rig(&authority, &[upstream.address]);
@@ -121,13 +123,13 @@ fn the_status_in_the_trailers_arrives() {
         let status = heard.message().await.unwrap_err();
         assert_eq!(
             (status.code(), status.message()),
-            (Code::DataLoss, "as asked")
+            (Code::DataLoss, "as requested")
         );
     });
 }
 
 #[test]
-fn more_calls_than_an_upstream_takes_on_a_connection_get_another() {
+fn calls_beyond_stream_limit_open_another_connection() {
     const COUNT: usize = 25;
     let authority = Authority::new();
     let upstream = Http2Upstream::answering(10, echo);
@@ -151,9 +153,9 @@ fn more_calls_than_an_upstream_takes_on_a_connection_get_another() {
 }
 
 #[test]
-fn a_caller_is_told_in_his_own_terms_why_there_is_no_answer() {
+fn grpc_client_gets_grpc_status() {
     let authority = Authority::new();
-    let closed = rig(&authority, &[nowhere()]);
+    let closed = rig(&authority, &[closed_address()]);
     let empty = rig(&authority, &[]);
     for rig in [closed, empty] {
         speak(&rig, &authority, |sender: Sender| async move {
@@ -178,7 +180,7 @@ fn a_caller_is_told_in_his_own_terms_why_there_is_no_answer() {
 }
 
 #[test]
-fn a_call_goes_on_with_another_connection_when_the_upstream_closes_one() {
+fn call_uses_new_connection_after_goaway() {
     let authority = Authority::new();
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&calls);
@@ -193,7 +195,7 @@ fn a_call_goes_on_with_another_connection_when_the_upstream_closes_one() {
     assert_eq!(calls.load(Ordering::SeqCst), 5);
 }
 
-/// A server that says farewell after its first call.
+/// Serves one call and then sends GOAWAY.
 fn serve_one_call(stream: &std::net::TcpStream, calls: &Arc<AtomicUsize>) {
     let stream = stream.try_clone().unwrap();
     stream.set_nonblocking(true).unwrap();
@@ -222,7 +224,7 @@ fn serve_one_call(stream: &std::net::TcpStream, calls: &Arc<AtomicUsize>) {
     });
 }
 
-/// Says how it was asked, and gives the body and the trailers back.
+/// Reports how it was called, and echoes the body and the trailers.
 async fn mirror(request: Request<Incoming>) -> Response<Body> {
     let said = |name: &str| request.headers().get(name).cloned();
     let mut response = Response::builder()
@@ -247,7 +249,7 @@ async fn mirror(request: Request<Incoming>) -> Response<Body> {
 }
 
 #[test]
-fn an_upstream_of_http_2_alone_is_found_out_and_told_about_the_visitor() {
+fn h2c_only_upstream_is_detected_and_gets_client_headers() {
     let authority = Authority::new();
     let upstream = Http2Upstream::answering(100, mirror);
     let rig = rig(&authority, &[upstream.address]);
@@ -255,7 +257,7 @@ fn an_upstream_of_http_2_alone_is_found_out_and_told_about_the_visitor() {
         &rig,
         &authority,
         |mut sender: SendRequest<Body>| async move {
-            // Nothing is known of it yet, and no request of gRPC has been made.
+            // The upstream's protocol is still unknown, and no gRPC request has been made.
             let first = Request::get("https://a.test/a?b").body(Full::default().boxed_unsync());
             let first = sender.send_request(first.unwrap()).await.unwrap();
             assert_eq!(first.status(), StatusCode::OK);
@@ -286,7 +288,7 @@ fn an_upstream_of_http_2_alone_is_found_out_and_told_about_the_visitor() {
 }
 
 #[test]
-fn an_upstream_of_http_1_is_asked_for_nothing_else() {
+fn http1_upstream_is_never_probed_for_http2() {
     let authority = Authority::new();
     let upstream = Upstream::answering(|request| Some(ok(request.first())));
     let rig = rig(&authority, &[upstream.address]);
@@ -308,7 +310,7 @@ fn an_upstream_of_http_1_is_asked_for_nothing_else() {
 }
 
 #[test]
-fn a_call_to_an_upstream_of_http_1_asks_it_once_and_then_goes_as_http_1() {
+fn grpc_call_probes_http1_upstream_once_then_falls_back() {
     let authority = Authority::new();
     let upstream = Upstream::answering(|request| {
         Some(match request.first() {

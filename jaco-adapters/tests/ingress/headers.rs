@@ -1,9 +1,9 @@
-//! What an upstream is told, and what stays on one hop.
+//! Tests of the headers that an upstream receives, and of hop-by-hop headers.
 
 use super::support::{Rig, Upstream, get};
 
 #[test]
-fn an_upstream_is_told_about_the_client() {
+fn upstream_gets_forwarded_headers() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     rig.ask(
@@ -25,7 +25,7 @@ fn an_upstream_is_told_about_the_client() {
 }
 
 #[test]
-fn every_request_has_an_id_of_its_own() {
+fn every_request_has_unique_id() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     for _ in 0..20 {
@@ -40,7 +40,7 @@ fn every_request_has_an_id_of_its_own() {
 }
 
 #[test]
-fn headers_of_one_hop_end_here() {
+fn hop_by_hop_headers_are_removed() {
     let upstream = Upstream::answering(|_| {
         Some(
             "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: keep-alive, x-hop\r\n\
@@ -84,7 +84,7 @@ fn headers_of_one_hop_end_here() {
 }
 
 #[test]
-fn regression_heads_of_more_than_a_hundred_fields_pass_both_ways() {
+fn regression_over_a_hundred_headers_pass_both_ways() {
     let fields: String = (0..1_500).map(|n| format!("X-{n}: {n}\r\n")).collect();
     let answer = format!("HTTP/1.1 200 OK\r\n{fields}Content-Length: 0\r\n\r\n");
     let upstream = Upstream::answering(move |_| Some(answer.clone()));
@@ -99,7 +99,7 @@ fn regression_heads_of_more_than_a_hundred_fields_pass_both_ways() {
 }
 
 #[test]
-fn a_date_is_added_when_the_upstream_has_none() {
+fn date_header_is_added_when_missing() {
     let dated = Upstream::answering(|_| {
         Some("HTTP/1.1 200 OK\r\nDate: then\r\nContent-Length: 0\r\n\r\n".to_owned())
     });
@@ -112,7 +112,7 @@ fn a_date_is_added_when_the_upstream_has_none() {
 }
 
 #[test]
-fn repeated_headers_and_reasons_come_through() {
+fn repeated_headers_and_reason_phrase_are_preserved() {
     let upstream = Upstream::answering(|_| {
         Some(
             "HTTP/1.1 299 Very Well\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n\
@@ -127,7 +127,7 @@ fn repeated_headers_and_reasons_come_through() {
 }
 
 #[test]
-fn what_strangers_say_of_themselves_does_not_pass() {
+fn untrusted_forwarding_headers_are_removed() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     rig.ask(
@@ -152,7 +152,7 @@ fn what_strangers_say_of_themselves_does_not_pass() {
 }
 
 #[test]
-fn spaces_before_the_colons_of_a_response_are_removed() {
+fn spaces_before_response_header_colons_are_removed() {
     let answer = "HTTP/1.1 200 OK\r\nX-Old : 1\r\nContent-Length : 3\r\n\r\none";
     let upstream = Upstream::answering(|_| Some(answer.to_owned()));
     let response = Rig::single(&upstream).get("/");

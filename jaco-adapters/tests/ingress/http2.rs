@@ -1,4 +1,4 @@
-//! HTTP/2 to visitors, HTTP/1.1 to upstreams.
+//! Tests of HTTP/2 from clients to HTTP/1.1 upstreams.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, mpsc};
@@ -17,7 +17,7 @@ use super::support::{
     Authority, Body, DEADLINE, Rig, Upstream, large, ok, secure, speak, speak_with_window,
 };
 
-/// One upstream behind `a.test` within TLS.
+/// Creates a rig with one upstream behind `a.test` over TLS.
 fn rig(authority: &Authority, upstream: &Upstream, limits: IngressLimits) -> Rig {
     let rig = Rig::with_limits(limits);
     rig.add("a.test", secure(upstream));
@@ -49,7 +49,7 @@ async fn text(response: Response<Incoming>) -> String {
 }
 
 #[test]
-fn a_request_is_told_to_the_upstream_as_http_1() {
+fn http2_request_is_forwarded_as_http1() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream, IngressLimits::default());
@@ -77,7 +77,7 @@ fn a_request_is_told_to_the_upstream_as_http_1() {
 }
 
 #[test]
-fn regression_more_than_a_hundred_fields_pass_both_ways_over_http_2() {
+fn regression_over_a_hundred_headers_pass_over_http2() {
     let authority = Authority::new();
     let fields: String = (0..200).map(|n| format!("X-{n}: {n}\r\n")).collect();
     let answer = format!("HTTP/1.1 200 OK\r\n{fields}Content-Length: 0\r\n\r\n");
@@ -97,7 +97,7 @@ fn regression_more_than_a_hundred_fields_pass_both_ways_over_http_2() {
 }
 
 #[test]
-fn a_body_of_unknown_length_and_its_trailers_arrive() {
+fn body_of_unknown_length_and_trailers_arrive() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream, IngressLimits::default());
@@ -124,7 +124,7 @@ fn a_body_of_unknown_length_and_its_trailers_arrive() {
 }
 
 #[test]
-fn the_upstreams_trailers_arrive() {
+fn upstream_trailers_reach_client() {
     let authority = Authority::new();
     let upstream = Upstream::answering(|_| {
         let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: x-sum\r\n\r\n";
@@ -142,7 +142,7 @@ fn the_upstreams_trailers_arrive() {
 }
 
 #[test]
-fn events_arrive_as_they_are_sent() {
+fn server_sent_events_are_not_buffered() {
     let authority = Authority::new();
     let (step, steps) = mpsc::channel::<()>();
     let steps = Mutex::new(steps);
@@ -170,10 +170,10 @@ fn events_arrive_as_they_are_sent() {
 }
 
 #[test]
-fn requests_of_one_connection_run_beside_each_other() {
+fn http2_requests_run_concurrently() {
     const COUNT: usize = 20;
     let authority = Authority::new();
-    // Nobody is answered before all have asked.
+    // The upstream responds only after all requests have arrived.
     let all = Arc::new(std::sync::Barrier::new(COUNT));
     let upstream = Upstream::answering(move |request| {
         all.wait();
@@ -209,7 +209,7 @@ fn large_bodies_pass_both_ways() {
 }
 
 #[test]
-fn what_cannot_be_forwarded_is_answered_here() {
+fn unforwardable_requests_get_local_error() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream, IngressLimits::default());
@@ -225,7 +225,7 @@ fn what_cannot_be_forwarded_is_answered_here() {
 }
 
 #[test]
-fn a_connection_without_requests_is_closed() {
+fn idle_http2_connection_is_closed() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let limits = IngressLimits {
@@ -242,10 +242,10 @@ fn a_connection_without_requests_is_closed() {
     });
 }
 
-/// How long a client may take nothing in these tests.
+/// Stall timeout for clients in these tests.
 const SHORT: Duration = Duration::from_millis(500);
 
-fn impatient() -> IngressLimits {
+fn short_limits() -> IngressLimits {
     IngressLimits {
         idle: SHORT,
         ..IngressLimits::default()
@@ -253,16 +253,16 @@ fn impatient() -> IngressLimits {
 }
 
 #[test]
-fn a_stream_whose_client_takes_nothing_is_reset_and_the_others_go_on() {
+fn stalled_http2_stream_is_reset_alone() {
     let authority = Authority::new();
     let upstream = Upstream::answering(|_| Some(ok(&"x".repeat(16 << 20))));
-    let rig = rig(&authority, &upstream, impatient());
+    let rig = rig(&authority, &upstream, short_limits());
     speak(&rig, &authority, |mut sender| async move {
         let stuck = sender
             .send_request(request("GET", "/", empty()))
             .await
             .unwrap();
-        // Meanwhile the connection is in use, and answers pings.
+        // Keep using the connection, so that it answers pings.
         for _ in 0..8 {
             tokio::time::sleep(SHORT / 2).await;
             let other = sender
@@ -274,13 +274,13 @@ fn a_stream_whose_client_takes_nothing_is_reset_and_the_others_go_on() {
         }
         assert!(
             stuck.into_body().collect().await.is_err(),
-            "it was not reset"
+            "the stream was not reset"
         );
     });
 }
 
 #[test]
-fn a_stream_whose_upstream_pauses_goes_on() {
+fn stream_survives_upstream_pause() {
     let authority = Authority::new();
     let upstream = Upstream::raw(|mut wire| {
         wire.request();
@@ -288,7 +288,7 @@ fn a_stream_whose_upstream_pauses_goes_on() {
         std::thread::sleep(4 * SHORT);
         wire.send("b");
     });
-    let rig = rig(&authority, &upstream, impatient());
+    let rig = rig(&authority, &upstream, short_limits());
     speak(&rig, &authority, |mut sender| async move {
         let response = sender
             .send_request(request("GET", "/", empty()))
@@ -299,11 +299,11 @@ fn a_stream_whose_upstream_pauses_goes_on() {
 }
 
 #[test]
-fn a_slow_stream_that_takes_something_goes_on() {
+fn slowly_read_stream_is_not_reset() {
     let authority = Authority::new();
     let upstream = Upstream::answering(|_| Some(ok(&"x".repeat(1 << 20))));
-    let rig = rig(&authority, &upstream, impatient());
-    // Room for one frame of the protocol at a time.
+    let rig = rig(&authority, &upstream, short_limits());
+    // Allow one HTTP/2 frame at a time.
     let window = 16 * 1024;
     speak_with_window(&rig, &authority, window, |mut sender| async move {
         let response = sender

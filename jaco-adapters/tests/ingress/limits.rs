@@ -1,4 +1,4 @@
-//! Clients and upstreams that are too slow or too large.
+//! Tests of the size limits and timeouts for clients and upstreams.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,8 @@ use super::support::{DEADLINE, Rig, Upstream, get, post, route};
 const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(3600);
 
-/// Nothing is limited but what a test sets.
-fn patient() -> IngressLimits {
+/// Returns limits that never apply, so that each test can set only its own.
+fn no_limits() -> IngressLimits {
     IngressLimits {
         header_read: LONG,
         idle: LONG,
@@ -32,7 +32,7 @@ fn at_least(limit: Duration, start: Instant) {
 }
 
 #[test]
-fn a_head_that_is_too_large_is_refused() {
+fn oversized_head_is_rejected() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     let request = |size| {
@@ -47,10 +47,10 @@ fn a_head_that_is_too_large_is_refused() {
 }
 
 #[test]
-fn a_head_that_does_not_end_is_closed() {
+fn incomplete_head_times_out() {
     let limits = IngressLimits {
         header_read: SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::text("one");
     let rig = rig(limits, &upstream);
@@ -64,10 +64,10 @@ fn a_head_that_does_not_end_is_closed() {
 }
 
 #[test]
-fn a_connection_without_a_request_is_closed() {
+fn idle_connection_is_closed() {
     let limits = IngressLimits {
         idle: SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::text("one");
     let rig = rig(limits, &upstream);
@@ -85,10 +85,10 @@ fn a_connection_without_a_request_is_closed() {
 }
 
 #[test]
-fn a_client_that_stops_in_its_body_is_closed() {
+fn stalled_request_body_times_out() {
     let limits = IngressLimits {
         idle: SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::text("one");
     let rig = rig(limits, &upstream);
@@ -99,10 +99,10 @@ fn a_client_that_stops_in_its_body_is_closed() {
 }
 
 #[test]
-fn a_response_may_pause_for_longer_than_a_client_may_idle() {
+fn response_may_pause_longer_than_idle_timeout() {
     let limits = IngressLimits {
         idle: SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::raw(|mut wire| {
         wire.request();
@@ -115,10 +115,10 @@ fn a_response_may_pause_for_longer_than_a_client_may_idle() {
 }
 
 #[test]
-fn an_upstream_that_does_not_answer_is_a_gateway_timeout() {
+fn unresponsive_upstream_is_504() {
     let limits = IngressLimits {
         response_header: SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::raw(|mut wire| {
         wire.request();
@@ -135,10 +135,10 @@ fn an_upstream_that_does_not_answer_is_a_gateway_timeout() {
 }
 
 #[test]
-fn an_upstream_s_time_runs_from_the_end_of_the_request() {
+fn response_timeout_starts_at_end_of_request() {
     let limits = IngressLimits {
         response_header: SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::answering(|_| Some(super::support::ok("late")));
     let rig = rig(limits, &upstream);
@@ -146,7 +146,10 @@ fn an_upstream_s_time_runs_from_the_end_of_the_request() {
     client.send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 6\r\n\r\n");
     for byte in ["a", "b", "c", "d", "e", "f"] {
         client.stream().set_read_timeout(Some(SHORT / 3)).unwrap();
-        assert!(client.stream().peek(&mut [0]).is_err(), "answered early");
+        assert!(
+            client.stream().peek(&mut [0]).is_err(),
+            "the response came too early"
+        );
         client.send(byte);
     }
     client.stream().set_read_timeout(Some(DEADLINE)).unwrap();
@@ -154,10 +157,10 @@ fn an_upstream_s_time_runs_from_the_end_of_the_request() {
 }
 
 #[test]
-fn a_route_can_set_the_time_until_its_response_begins() {
+fn route_overrides_response_timeout() {
     let limits = IngressLimits {
         response_header: 2 * SHORT,
-        ..patient()
+        ..no_limits()
     };
     let upstream = Upstream::raw(|mut wire| {
         while wire.request().is_some() {
@@ -179,7 +182,7 @@ fn a_route_can_set_the_time_until_its_response_begins() {
 }
 
 #[test]
-fn response_body_is_cut_off_only_when_idle() {
+fn response_body_times_out_only_when_idle() {
     let tcp_idle = Duration::from_secs(1);
     let upstream = Upstream::raw(move |mut wire| {
         wire.request();
@@ -188,13 +191,13 @@ fn response_body_is_cut_off_only_when_idle() {
             std::thread::sleep(tcp_idle / 20);
             wire.send("x");
         }
-        // Closing the connection would end the response too.
+        // Keep the connection open, since closing it would also end the response.
         std::thread::sleep(LONG);
     });
     let rig = rig(
         IngressLimits {
             tcp_idle,
-            ..patient()
+            ..no_limits()
         },
         &upstream,
     );

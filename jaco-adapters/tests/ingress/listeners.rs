@@ -1,4 +1,4 @@
-//! When the ingress listens, and what happens to connections when it stops.
+//! Tests of when the ingress listens, and what happens to connections when it stops.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
@@ -16,24 +16,26 @@ fn listens(address: SocketAddr) -> bool {
 }
 
 #[test]
-fn http_is_listened_for_while_a_domain_is_routed() {
+fn http_listener_is_open_while_domain_is_routed() {
     let upstream = Upstream::text("one");
     let rig = Rig::new();
     assert_eq!(rig.ingress.http_address(), None);
     for _ in 0..3 {
         rig.route("a.test", "", &[&upstream]);
-        // The one before may take a moment to be gone.
-        until("it listens", || rig.ingress.http_address().is_some());
+        // The previous listener may still be closing.
+        until("the listener is open", || {
+            rig.ingress.http_address().is_some()
+        });
         let address = rig.ingress.http_address().unwrap();
         assert_eq!(rig.get("/").text(), "one");
         rig.change(|table| table.domains.clear());
         assert_eq!(rig.ingress.http_address(), None);
-        until("nobody listens", || !listens(address));
+        until("the listener is closed", || !listens(address));
     }
 }
 
 #[test]
-fn visitors_come_over_ipv4_and_ipv6() {
+fn clients_connect_over_ipv4_and_ipv6() {
     let upstream = Upstream::text("one");
     let port = free_port();
     let rig = Rig::on(
@@ -63,14 +65,14 @@ fn visitors_come_over_ipv4_and_ipv6() {
 }
 
 #[test]
-fn every_worker_serves_the_same_address() {
+fn all_workers_serve_same_address() {
     let upstream = Upstream::text("one");
     let rig = Rig::on((Ipv4Addr::LOCALHOST, 0).into(), 4, IngressLimits::default());
     rig.route("a.test", "", &[&upstream]);
     for _ in 0..40 {
         assert_eq!(rig.get("/").text(), "one");
     }
-    // Each worker has a pool of its own.
+    // Each worker has its own pool.
     assert!(
         (2..=4).contains(&upstream.connections()),
         "{}",
@@ -79,7 +81,7 @@ fn every_worker_serves_the_same_address() {
 }
 
 #[test]
-fn an_address_that_is_taken_is_reported_and_tried_again() {
+fn address_in_use_is_reported_and_retried() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = taken.local_addr().unwrap();
     let rig = Rig::on(address, 2, IngressLimits::default());
@@ -91,14 +93,14 @@ fn an_address_that_is_taken_is_reported_and_tried_again() {
     assert_eq!(failed[0].0, address.to_string());
     assert!(failed[0].1.contains("in use"), "{failed:?}");
     drop(taken);
-    until("the address is listened on", || {
+    until("the listener is open", || {
         rig.ingress.failed_listeners().is_empty()
     });
     assert_eq!(rig.get("/").text(), "one");
 }
 
 #[test]
-fn when_it_is_full_the_longest_idle_visitor_makes_room() {
+fn full_ingress_closes_longest_idle_client() {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let rig = Rig::start(IngressSettings {
         workers: 1,
@@ -118,17 +120,17 @@ fn when_it_is_full_the_longest_idle_visitor_makes_room() {
     });
     rig.change(|table| drop(table.ports.insert(tcp(published), port(&[repeats.address]))));
     let connect = || Wire::connect((Ipv4Addr::LOCALHOST, published).into());
-    let (mut visitor, mut caller) = (rig.client(), connect());
+    let (mut client, mut caller) = (rig.client(), connect());
     let mut silent = Vec::new();
     for number in 0..100 {
-        // Both kinds count, and whoever says something stays.
+        // Both kinds of connection count toward the limit, and active ones are kept.
         silent.push(if number % 2 == 0 {
             rig.client()
         } else {
             connect()
         });
-        visitor.send(&get("a.test", "/"));
-        assert_eq!(visitor.response().text(), "one");
+        client.send(&get("a.test", "/"));
+        assert_eq!(client.response().text(), "one");
         caller.send("x\n");
         assert_eq!(caller.line().unwrap(), "x");
     }
@@ -138,7 +140,7 @@ fn when_it_is_full_the_longest_idle_visitor_makes_room() {
 }
 
 #[test]
-fn two_ingresses_do_not_share_an_address_unnoticed() {
+fn second_ingress_cannot_share_address() {
     let upstream = Upstream::text("one");
     let first = Rig::single(&upstream);
     let address = first.ingress.http_address().unwrap();
@@ -148,7 +150,7 @@ fn two_ingresses_do_not_share_an_address_unnoticed() {
 }
 
 #[test]
-fn a_request_goes_on_when_its_route_and_its_listener_are_gone() {
+fn request_survives_removal_of_route_and_listener() {
     let (step, steps) = mpsc::channel::<()>();
     let steps = Mutex::new(steps);
     let upstream = Upstream::answering(move |_| {
@@ -159,9 +161,11 @@ fn a_request_goes_on_when_its_route_and_its_listener_are_gone() {
     let address = rig.ingress.http_address().unwrap();
     let mut client = rig.client();
     client.send(&get("a.test", "/"));
-    until("the upstream has it", || upstream.requests().len() == 1);
+    until("the upstream has received the request", || {
+        upstream.requests().len() == 1
+    });
     rig.change(|table| table.domains.clear());
-    until("nobody listens", || !listens(address));
+    until("the listener is closed", || !listens(address));
     step.send(()).unwrap();
     assert_eq!(client.response().text(), "late");
     client.send(&get("a.test", "/"));
@@ -169,7 +173,7 @@ fn a_request_goes_on_when_its_route_and_its_listener_are_gone() {
 }
 
 #[test]
-fn no_change_of_the_table_drops_a_connection() {
+fn table_changes_drop_no_connections() {
     let (one, two) = (Upstream::text("one"), Upstream::text("two"));
     let rig = Rig::single(&one);
     let published = free_port();
@@ -194,7 +198,7 @@ fn no_change_of_the_table_drops_a_connection() {
 }
 
 #[test]
-fn dropping_the_ingress_frees_its_addresses() {
+fn dropping_ingress_frees_its_addresses() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     let address = rig.ingress.http_address().unwrap();
@@ -207,7 +211,7 @@ fn dropping_the_ingress_frees_its_addresses() {
 }
 
 #[test]
-fn an_address_that_is_wanted_again_at_once_is_no_failure() {
+fn immediately_reopened_address_is_not_a_failure() {
     let upstream = Upstream::text("one");
     let published = free_port();
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, published));
@@ -225,7 +229,7 @@ fn an_address_that_is_wanted_again_at_once_is_no_failure() {
 }
 
 #[test]
-fn ports_beyond_the_open_file_limit_stay_closed() {
+fn ports_beyond_open_file_limit_stay_closed() {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let room = ConnectionLimits {
         visitors: 4,

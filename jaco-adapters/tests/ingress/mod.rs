@@ -1,4 +1,4 @@
-//! The ingress on real sockets: what a client and an upstream see of it.
+//! Tests of the ingress on real sockets, as seen by clients and upstreams.
 
 mod churn;
 mod contract;
@@ -9,7 +9,7 @@ mod headers;
 mod http2;
 mod limits;
 mod listeners;
-mod preamble;
+mod proxy_protocol;
 mod queries;
 mod retries;
 mod routing;

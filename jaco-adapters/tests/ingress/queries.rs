@@ -1,4 +1,4 @@
-//! Queries with characters that a URL should have encoded.
+//! Tests of query strings with characters that should have been percent-encoded.
 
 use super::support::{Rig, Upstream, get, ok, post};
 
@@ -15,7 +15,7 @@ fn repeating() -> (Upstream, Rig) {
 }
 
 #[test]
-fn quotes_and_brackets_are_passed_on_encoded() {
+fn quotes_and_angle_brackets_are_encoded() {
     let (_upstream, rig) = repeating();
     let mut client = rig.client();
     let body = "GET /?\"<> HTTP/1.1\r\n\r\n";
@@ -27,7 +27,7 @@ fn quotes_and_brackets_are_passed_on_encoded() {
 }
 
 #[test]
-fn a_query_is_encoded_however_it_is_cut() {
+fn query_encoding_is_independent_of_read_boundaries() {
     let (_upstream, rig) = repeating();
     let mut client = rig.client();
     let request = get("a.test", PATH);
@@ -41,7 +41,7 @@ fn a_query_is_encoded_however_it_is_cut() {
 }
 
 #[test]
-fn a_query_may_grow_beyond_the_buffer() {
+fn encoded_query_may_exceed_read_buffer() {
     let (_upstream, rig) = repeating();
     let quotes = "\"".repeat(15_000);
     let mut client = rig.client();

@@ -1,4 +1,4 @@
-//! Which replica is asked, and when another one is asked instead.
+//! Tests of replica selection and retries.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,14 +6,16 @@ use std::time::{Duration, Instant};
 
 use jaco_adapters::ingress::IngressLimits;
 
-use super::support::{DEADLINE, Rig, Upstream, addresses, get, nowhere, ok, post, route, until};
+use super::support::{
+    DEADLINE, Rig, Upstream, addresses, closed_address, get, ok, post, route, until,
+};
 
-/// Reads a request and closes without an answer.
+/// Creates an upstream that reads a request and closes without responding.
 fn silent() -> Upstream {
     Upstream::answering(|_| None)
 }
 
-/// Answers once on each connection and closes it when the next request has come.
+/// Creates an upstream that responds once per connection and closes it on the next request.
 fn forgetful() -> Upstream {
     Upstream::raw(|mut wire| {
         if let Some(request) = wire.request() {
@@ -24,10 +26,13 @@ fn forgetful() -> Upstream {
 }
 
 #[test]
-fn a_replica_that_cannot_be_reached_is_passed_over() {
+fn unreachable_replica_is_skipped() {
     let upstream = Upstream::text("one");
     let rig = Rig::new();
-    rig.add("a.test", route("", false, &[nowhere(), upstream.address]));
+    rig.add(
+        "a.test",
+        route("", false, &[closed_address(), upstream.address]),
+    );
     for _ in 0..20 {
         assert_eq!(rig.get("/").text(), "one");
         assert_eq!(rig.ask(&post("nothing was sent")).text(), "one");
@@ -35,16 +40,16 @@ fn a_replica_that_cannot_be_reached_is_passed_over() {
 }
 
 #[test]
-fn a_replica_that_could_not_be_reached_is_left_out_for_a_while() {
+fn unreachable_replica_is_temporarily_ejected() {
     let limits = IngressLimits {
         ejection: Duration::from_millis(500),
         ..IngressLimits::default()
     };
     let rig = Rig::with_limits(limits);
     let other = Upstream::text("other");
-    let gone = nowhere();
+    let gone = closed_address();
     rig.add("a.test", route("", false, &[gone, other.address]));
-    // Enough for one of them to have drawn the absent replica first.
+    // Send enough requests that one of them picks the unreachable replica first.
     for _ in 0..40 {
         assert_eq!(rig.get("/").text(), "other");
     }
@@ -53,12 +58,12 @@ fn a_replica_that_could_not_be_reached_is_left_out_for_a_while() {
     until("the replica is tried again", || {
         rig.get("/").text() == "back"
     });
-    // Some of the 40 requests may have taken long.
+    // Use a low bound, since the 40 requests may have used up part of the ejection time.
     assert!(start.elapsed() > Duration::from_millis(50));
 }
 
 #[test]
-fn a_lost_request_is_repeated_when_that_does_no_harm() {
+fn lost_request_is_retried_only_if_idempotent() {
     for (method, repeated) in [
         ("GET", true),
         ("DELETE", true),
@@ -80,7 +85,7 @@ fn a_lost_request_is_repeated_when_that_does_no_harm() {
 }
 
 #[test]
-fn a_request_goes_to_three_replicas_at_most() {
+fn request_tries_at_most_three_replicas() {
     let upstreams: Vec<_> = (0..5).map(|_| silent()).collect();
     let rig = Rig::new();
     let all: Vec<_> = upstreams.iter().collect();
@@ -94,7 +99,7 @@ fn a_request_goes_to_three_replicas_at_most() {
 }
 
 #[test]
-fn a_body_that_was_begun_is_not_sent_twice() {
+fn partially_sent_body_is_not_retried() {
     let upstreams = [silent(), silent()];
     let rig = Rig::new();
     rig.route("a.test", "", &[&upstreams[0], &upstreams[1]]);
@@ -105,8 +110,8 @@ fn a_body_that_was_begun_is_not_sent_twice() {
 }
 
 #[test]
-fn a_pooled_connection_that_was_closed_is_replaced_by_a_fresh_one() {
-    // One closes while its connection waits, the other when it has the next request.
+fn closed_pooled_connection_is_replaced() {
+    // One upstream closes its idle connection, and the other closes on the next request.
     let closing = Upstream::raw(|mut wire| {
         if let Some(request) = wire.request() {
             wire.send(&ok(request.first()));
@@ -122,7 +127,7 @@ fn a_pooled_connection_that_was_closed_is_replaced_by_a_fresh_one() {
 }
 
 #[test]
-fn a_post_is_not_lost_to_a_connection_that_was_closed_while_it_waited() {
+fn post_survives_stale_pooled_connection() {
     let ended = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&ended);
     let upstream = Upstream::raw(move |mut wire| {
@@ -142,7 +147,7 @@ fn a_post_is_not_lost_to_a_connection_that_was_closed_while_it_waited() {
 }
 
 #[test]
-fn requests_spread_over_the_replicas_by_their_load() {
+fn requests_are_balanced_by_load() {
     let (free, waiting) = (
         std::sync::mpsc::channel::<()>(),
         Arc::new(AtomicUsize::new(0)),
@@ -176,7 +181,7 @@ fn requests_spread_over_the_replicas_by_their_load() {
 }
 
 #[test]
-fn an_upstream_that_changes_the_protocol_unasked_is_a_bad_gateway() {
+fn unrequested_protocol_switch_is_502() {
     let upstream = Upstream::answering(|_| {
         Some("HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n".into())
     });
@@ -184,7 +189,7 @@ fn an_upstream_that_changes_the_protocol_unasked_is_a_bad_gateway() {
 }
 
 #[test]
-fn nonsense_from_an_upstream_is_a_bad_gateway() {
+fn malformed_upstream_response_is_502() {
     for nonsense in [
         "nonsense\r\n\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab",

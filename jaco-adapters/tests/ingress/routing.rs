@@ -1,9 +1,9 @@
-//! Which route a request takes, and what is answered when there is none.
+//! Tests of route selection, and of the responses when no route matches.
 
-use super::support::{Rig, Upstream, get, nowhere, route};
+use super::support::{Rig, Upstream, closed_address, get, route};
 
 #[test]
-fn the_host_chooses_the_service() {
+fn host_selects_service() {
     let (one, two) = (Upstream::text("one"), Upstream::text("two"));
     let rig = Rig::new();
     rig.route("one.test", "", &[&one]);
@@ -20,7 +20,7 @@ fn the_host_chooses_the_service() {
 }
 
 #[test]
-fn the_longest_path_on_a_segment_boundary_wins() {
+fn longest_path_on_segment_boundary_wins() {
     let (all, api, v2) = (
         Upstream::text("all"),
         Upstream::text("api"),
@@ -45,7 +45,7 @@ fn the_longest_path_on_a_segment_boundary_wins() {
 }
 
 #[test]
-fn a_stripped_prefix_leaves_the_rest_byte_for_byte() {
+fn stripping_prefix_preserves_rest_of_target() {
     let upstream = Upstream::answering(|request| {
         let target = request.first().split(' ').nth(1).unwrap();
         Some(super::support::ok(target))
@@ -66,7 +66,7 @@ fn a_stripped_prefix_leaves_the_rest_byte_for_byte() {
 }
 
 #[test]
-fn an_absolute_target_names_the_host() {
+fn absolute_target_overrides_host_header() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     assert_eq!(
@@ -80,7 +80,7 @@ fn an_absolute_target_names_the_host() {
 }
 
 #[test]
-fn an_unknown_host_or_path_is_not_found() {
+fn unknown_host_or_path_is_404() {
     let upstream = Upstream::text("one");
     let rig = Rig::new();
     rig.route("a.test", "/only", &[&upstream]);
@@ -104,10 +104,10 @@ fn an_unknown_host_or_path_is_not_found() {
 }
 
 #[test]
-fn a_service_without_a_healthy_replica_is_a_bad_gateway() {
+fn service_without_healthy_replica_is_502() {
     let rig = Rig::new();
     rig.add("none.test", route("", false, &[]));
-    rig.add("gone.test", route("", false, &[nowhere()]));
+    rig.add("gone.test", route("", false, &[closed_address()]));
     for (host, text) in [
         ("none.test", "the service has no healthy replica\n"),
         ("gone.test", "no replica of the service could be reached\n"),
@@ -121,7 +121,7 @@ fn a_service_without_a_healthy_replica_is_a_bad_gateway() {
 }
 
 #[test]
-fn a_request_must_name_one_host() {
+fn request_must_have_one_valid_host() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     for headers in [
@@ -145,7 +145,7 @@ fn a_request_must_name_one_host() {
 }
 
 #[test]
-fn no_tunnel_is_opened_for_connect() {
+fn connect_is_rejected() {
     let upstream = Upstream::text("one");
     let rig = Rig::single(&upstream);
     let answer = rig.ask("CONNECT a.test:80 HTTP/1.1\r\nHost: a.test\r\n\r\n");
@@ -154,7 +154,7 @@ fn no_tunnel_is_opened_for_connect() {
 }
 
 #[test]
-fn a_new_table_counts_from_the_next_request_of_an_open_connection() {
+fn new_table_applies_to_next_request_on_open_connection() {
     let (one, two) = (Upstream::text("one"), Upstream::text("two"));
     let rig = Rig::single(&one);
     let mut client = rig.client();

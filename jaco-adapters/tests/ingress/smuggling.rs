@@ -1,4 +1,4 @@
-//! Requests that two servers could read differently, and bytes that are no requests at all.
+//! Tests of requests that two servers could parse differently, and of invalid input.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -8,8 +8,8 @@ use proptest::test_runner::{Config, TestRunner};
 
 use super::support::{Rig, Upstream, get, ok};
 
-/// Headers after a good request line and host, and a body that would be a second request to
-/// whoever read the length the other way.
+/// Ambiguous headers to follow a valid request line and host. Each has a body that a server reading
+/// the length differently would treat as a second request.
 const AMBIGUOUS: [&str; 22] = [
     "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     "Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n",
@@ -36,7 +36,7 @@ const AMBIGUOUS: [&str; 22] = [
 ];
 
 #[test]
-fn ambiguous_lengths_are_refused_and_the_connection_closed() {
+fn ambiguous_lengths_are_rejected_and_connection_closed() {
     let upstream = Upstream::text("smuggled");
     let rig = Rig::single(&upstream);
     for headers in AMBIGUOUS {
@@ -51,7 +51,7 @@ fn ambiguous_lengths_are_refused_and_the_connection_closed() {
 }
 
 #[test]
-fn an_ambiguous_request_is_refused_however_it_is_cut() {
+fn ambiguous_request_is_rejected_at_any_read_boundary() {
     let upstream = Upstream::answering(|request| Some(ok(request.first())));
     let rig = Rig::single(&upstream);
     let request = format!("POST / HTTP/1.1\r\nHost: a.test\r\n{}", AMBIGUOUS[0]);
@@ -67,7 +67,7 @@ fn an_ambiguous_request_is_refused_however_it_is_cut() {
 }
 
 #[test]
-fn requests_before_an_ambiguous_one_are_answered() {
+fn requests_before_ambiguous_one_are_served() {
     let upstream = Upstream::answering(|request| Some(ok(request.first())));
     let rig = Rig::single(&upstream);
     let mut client = rig.client();
@@ -84,7 +84,7 @@ fn requests_before_an_ambiguous_one_are_answered() {
 }
 
 #[test]
-fn a_coding_is_not_for_http_1_0() {
+fn transfer_encoding_is_rejected_for_http_1_0() {
     let upstream = Upstream::text("smuggled");
     let rig = Rig::single(&upstream);
     let request = "POST / HTTP/1.0\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
@@ -92,7 +92,7 @@ fn a_coding_is_not_for_http_1_0() {
 }
 
 #[test]
-fn bad_chunks_end_the_connection() {
+fn invalid_chunks_close_connection() {
     for chunks in [
         "x\r\n",
         "\r\n",
@@ -123,7 +123,7 @@ fn bad_chunks_end_the_connection() {
 }
 
 #[test]
-fn bad_request_lines_are_refused() {
+fn invalid_request_lines_are_rejected() {
     let upstream = Upstream::text("smuggled");
     let rig = Rig::single(&upstream);
     for line in [
@@ -148,7 +148,7 @@ fn bad_request_lines_are_refused() {
 }
 
 #[test]
-fn a_coding_of_a_response_wins_over_its_length() {
+fn response_transfer_encoding_overrides_length() {
     let upstream = Upstream::answering(|_| {
         Some(
             "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n\
@@ -162,12 +162,12 @@ fn a_coding_of_a_response_wins_over_its_length() {
 }
 
 #[test]
-fn no_bytes_bring_the_ingress_down() {
+fn ingress_survives_arbitrary_bytes() {
     let upstream = Upstream::text("one");
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let rig = Rig::on(http, 2, IngressLimits::default());
     rig.route("a.test", "", &[&upstream]);
-    let piece = prop_oneof![
+    let chunk = prop_oneof![
         proptest::collection::vec(any::<u8>(), 0..200),
         Just(get("a.test", "/").into_bytes()),
         Just(b"POST / HTTP/1.1\r\nHost: a.test\r\n".to_vec()),
@@ -182,12 +182,12 @@ fn no_bytes_bring_the_ingress_down() {
         failure_persistence: None,
         ..Config::default()
     };
-    let strategy = proptest::collection::vec(piece, 0..6);
-    let outcome = TestRunner::new(config).run(&strategy, |pieces| {
+    let strategy = proptest::collection::vec(chunk, 0..6);
+    let outcome = TestRunner::new(config).run(&strategy, |chunks| {
         let mut client = rig.client();
-        for piece in pieces {
-            // The ingress may have closed already; that is an answer too.
-            let _ = client.write(&piece);
+        for chunk in chunks {
+            // The ingress may already have closed the connection, which is acceptable.
+            let _ = client.write(&chunk);
         }
         client.finish();
         client.rest();

@@ -1,4 +1,4 @@
-//! Published TCP ports.
+//! Tests of published TCP ports.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use jaco_adapters::ingress::IngressLimits;
 
-use super::support::{Rig, Upstream, Wire, addresses, free_port, nowhere, port, tcp, until};
+use super::support::{Rig, Upstream, Wire, addresses, closed_address, free_port, port, tcp, until};
 
-/// Says its name, and repeats lines until the client has ended; then it says goodbye.
+/// Creates an upstream that sends its name, echoes lines until the client closes its side, and then
+/// sends a final line.
 fn echo(name: &'static str) -> Upstream {
     Upstream::raw(move |mut wire| {
         wire.send(&format!("{name}\n"));
@@ -50,7 +51,7 @@ impl Published {
 }
 
 #[test]
-fn a_published_port_leads_to_a_replica() {
+fn published_port_forwards_to_replica() {
     let published = Published::new(&[echo("one").address]);
     let mut client = published.client();
     assert_eq!(client.line().unwrap(), "one");
@@ -59,20 +60,22 @@ fn a_published_port_leads_to_a_replica() {
 }
 
 #[test]
-fn a_local_port_is_open_on_the_loopback_only() {
+fn local_port_listens_only_on_loopback() {
     let (published, upstream) = (Published::new(&[]), echo("one"));
     let is_open = |host: [u8; 4]| {
         let address = SocketAddr::from((host, published.port));
         std::net::TcpStream::connect(address).is_ok()
     };
-    // The kernel takes all of 127.0.0.0/8 for this host.
-    until("it is open everywhere", || is_open([127, 0, 0, 2]));
+    // The kernel treats all of 127.0.0.0/8 as local.
+    until("the port is open on all addresses", || {
+        is_open([127, 0, 0, 2])
+    });
     published.rig.change(|table| {
         let mut local = port(&[upstream.address]);
         local.is_local = true;
         table.ports.insert(tcp(published.port), local);
     });
-    // Between the two listeners, another program may take the port for a moment.
+    // Another program may briefly take the port between the two listeners.
     let answers = || -> std::io::Result<bool> {
         let mut greeting = [0; 4];
         let mut stream = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, published.port))?;
@@ -80,11 +83,11 @@ fn a_local_port_is_open_on_the_loopback_only() {
         Ok(greeting == *b"one\n")
     };
     let is_local = || !is_open([127, 0, 0, 2]) && answers().unwrap_or(false);
-    until("it is open on the loopback only", is_local);
+    until("the port is open only on loopback", is_local);
 }
 
 #[test]
-fn one_side_may_end_while_the_other_goes_on() {
+fn half_close_keeps_other_direction_open() {
     let published = Published::new(&[echo("one").address]);
     let mut client = published.client();
     client.send("last\n");
@@ -93,7 +96,7 @@ fn one_side_may_end_while_the_other_goes_on() {
 }
 
 #[test]
-fn large_transfers_arrive_whole() {
+fn large_transfers_arrive_intact() {
     let upstream = Upstream::raw(|mut wire| {
         let bytes = wire.rest();
         wire.write(&bytes).unwrap();
@@ -107,12 +110,12 @@ fn large_transfers_arrive_whole() {
 }
 
 #[test]
-fn a_connection_without_a_byte_either_way_ends() {
+fn idle_tcp_connection_is_closed() {
     let limits = IngressLimits {
         tcp_idle: Duration::from_millis(500),
         ..IngressLimits::default()
     };
-    // It says a line from time to time, or nothing at all.
+    // One upstream sends a line periodically, and the other sends nothing.
     let talks = Upstream::raw(|mut wire| {
         while wire.write(b"still here\n").is_ok() {
             std::thread::sleep(Duration::from_millis(50));
@@ -131,7 +134,7 @@ fn a_connection_without_a_byte_either_way_ends() {
 }
 
 #[test]
-fn the_least_busy_replica_is_taken() {
+fn least_busy_replica_is_chosen() {
     let replicas = [echo("one"), echo("two"), echo("three")];
     let published = Published::new(&addresses(&[&replicas[0], &replicas[1], &replicas[2]]));
     let mut clients: Vec<_> = (0..9).map(|_| published.client()).collect();
@@ -149,7 +152,7 @@ fn the_least_busy_replica_is_taken() {
 }
 
 #[test]
-fn a_local_replica_is_preferred() {
+fn local_replica_is_preferred() {
     let (far, near) = (echo("far"), echo("near"));
     let published = Published::new(&[far.address, near.address]);
     published.rig.change(|table| {
@@ -163,24 +166,24 @@ fn a_local_replica_is_preferred() {
 }
 
 #[test]
-fn the_next_replica_is_tried_when_one_cannot_be_reached() {
+fn next_replica_is_tried_when_one_is_unreachable() {
     let upstream = echo("one");
-    let published = Published::new(&[nowhere(), nowhere(), upstream.address]);
+    let published = Published::new(&[closed_address(), closed_address(), upstream.address]);
     for _ in 0..5 {
         assert_eq!(published.client().line().unwrap(), "one");
     }
 }
 
 #[test]
-fn a_connection_that_no_replica_takes_is_closed() {
-    for addresses in [vec![], vec![nowhere()]] {
+fn connection_is_closed_when_no_replica_accepts() {
+    for addresses in [vec![], vec![closed_address()]] {
         let published = Published::new(&addresses);
         assert!(published.client().ended());
     }
 }
 
 #[test]
-fn a_connection_outlives_its_port() {
+fn connection_outlives_its_port() {
     let (one, two) = (echo("one"), echo("two"));
     let published = Published::new(&[one.address]);
     let mut client = published.client();
@@ -191,7 +194,7 @@ fn a_connection_outlives_its_port() {
     assert_eq!(client.line().unwrap(), "still here");
     published.rig.change(|table| table.ports.clear());
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, published.port));
-    until("nobody listens", || {
+    until("the listener is closed", || {
         std::net::TcpStream::connect(address).is_err()
     });
     client.send("and here\n");

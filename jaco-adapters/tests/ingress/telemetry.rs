@@ -1,4 +1,4 @@
-//! What the ingress tells of its requests: the access log, and numbers for Prometheus.
+//! Tests of the access log and the Prometheus metrics of the ingress.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,11 +12,11 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::support::{Rig, Upstream, get, nowhere, ok, route, sealer, until};
+use super::support::{Rig, Upstream, closed_address, get, ok, route, sealer, until};
 
 type Line = BTreeMap<String, String>;
 
-/// Keeps what is logged at info, for all tests of the process.
+/// Collects the info-level log events of all tests in the process.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<Line>>>);
 
@@ -31,7 +31,7 @@ impl Log {
         LOG.get_or_init(start).clone()
     }
 
-    /// The first line about a host, which comes a little later than the answer.
+    /// Waits for the first log line about `host`, which is written shortly after the response.
     fn of(&self, host: &str) -> Line {
         let mut found = None;
         until("the line is written", || {
@@ -82,7 +82,7 @@ impl Visit for Fields {
 }
 
 #[test]
-fn every_request_is_one_line_of_the_access_log() {
+fn access_log_has_one_line_per_request() {
     let log = Log::start();
     let upstream = Upstream::answering(|_| {
         Some("HTTP/1.1 201 Created\r\nContent-Length: 5\r\n\r\nhello".to_owned())
@@ -96,7 +96,7 @@ fn every_request_is_one_line_of_the_access_log() {
         ("message", "request"),
         ("subsystem", "ingress"),
         ("method", "DELETE"),
-        // Not the query, which may hold what nobody should keep.
+        // The query is omitted, because it may contain secrets.
         ("path", "/api/x"),
         ("status", "201"),
         ("bytes", "5"),
@@ -115,10 +115,10 @@ fn every_request_is_one_line_of_the_access_log() {
 }
 
 #[test]
-fn a_request_that_nobody_answers_is_told_without_an_upstream() {
+fn unserved_request_is_logged_without_upstream() {
     let log = Log::start();
     let rig = Rig::new();
-    rig.add("refused.test", route("", false, &[nowhere()]));
+    rig.add("refused.test", route("", false, &[closed_address()]));
     rig.ask(&get("refused.test", "/x"));
     rig.ask(&get("unknown.test", "/y"));
     let line = log.of("refused.test");
@@ -134,10 +134,10 @@ fn a_request_that_nobody_answers_is_told_without_an_upstream() {
 }
 
 #[test]
-fn access_log_names_the_cause_of_a_502() {
+fn access_log_includes_cause_of_502() {
     let log = Log::start();
     let rig = Rig::new();
-    let (closed, closing) = (nowhere(), Upstream::answering(|_| None));
+    let (closed, closing) = (closed_address(), Upstream::answering(|_| None));
     rig.add("closed.cause.test", route("", false, &[closed]));
     rig.route("closing.cause.test", "", &[&closing]);
     rig.add("empty.cause.test", route("", false, &[]));
@@ -175,7 +175,7 @@ fn retry_on_another_replica_is_counted() {
 }
 
 #[test]
-fn answers_are_counted_by_route_and_status_over_changes_of_the_table() {
+fn response_counts_survive_table_changes() {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let rig = Rig::start(IngressSettings {
         workers: 2,
@@ -208,8 +208,8 @@ fn answers_are_counted_by_route_and_status_over_changes_of_the_table() {
         "jaco_ingress_duration_seconds_count{route=\"c.test\"} 0",
         "jaco_ingress_wrong_proxy_headers_total 0",
     ];
-    // An answer is counted when its end has been sent, which its client may see before.
-    until("all are counted", || {
+    // A response is counted after it has been sent, so the client may see it first.
+    until("all responses are counted", || {
         let page = metrics.page();
         expected
             .iter()
@@ -217,8 +217,8 @@ fn answers_are_counted_by_route_and_status_over_changes_of_the_table() {
     });
     let served = &rig.ingress.responses()["a.test/api"];
     assert_eq!((served.count(), served.errors), (3, 0));
-    // What is routed no more is told no more.
+    // The metrics of a removed route disappear.
     rig.ingress.publish(Arc::default());
     let gone = || !metrics.page().contains("a.test");
-    until("the workers have let go of the old table", gone);
+    until("the workers have released the old table", gone);
 }

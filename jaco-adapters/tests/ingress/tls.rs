@@ -1,4 +1,4 @@
-//! TLS: the certificate by name, its exchange, and what plain HTTP does meanwhile (spec 08).
+//! Tests of TLS: certificate selection, certificate replacement and redirects from plain HTTP.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -11,7 +11,7 @@ use jaco_core::id::Domain;
 use rustls::version::{TLS12, TLS13};
 
 use super::support::{
-    Authority, DEADLINE, Message, Rig, Upstream, Visitor, Wire, free_port, get, large, sealer,
+    Authority, DEADLINE, Message, Rig, TlsClient, Upstream, Wire, free_port, get, large, sealer,
     secure, until,
 };
 
@@ -23,7 +23,7 @@ fn show(rig: &Rig, domain: &str, served: Issued) {
     });
 }
 
-/// One upstream behind `a.test`, with a certificate of serial 1.
+/// Creates a rig with one upstream behind `a.test` and a certificate with serial 1.
 fn rig(authority: &Authority, upstream: &Upstream) -> Rig {
     let rig = Rig::new();
     rig.add("a.test", secure(upstream));
@@ -31,28 +31,28 @@ fn rig(authority: &Authority, upstream: &Upstream) -> Rig {
     rig
 }
 
-fn visit(rig: &Rig, authority: &Authority) -> Visitor {
+fn connect_tls(rig: &Rig, authority: &Authority) -> TlsClient {
     let address = rig.ingress.https_address().unwrap();
-    Visitor::connect(address, "a.test", authority.client(&["http/1.1"])).unwrap()
+    TlsClient::connect(address, "a.test", authority.client(&["http/1.1"])).unwrap()
 }
 
 fn ask(rig: &Rig, authority: &Authority, request: &str) -> Message {
-    let mut wire = visit(rig, authority).wire();
+    let mut wire = connect_tls(rig, authority).wire();
     wire.send(request);
     wire.response()
 }
 
 #[test]
-fn both_versions_are_spoken_and_the_upstream_learns_of_it() {
+fn tls_1_2_and_1_3_work_and_set_forwarded_proto() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream);
     for version in [&TLS12, &TLS13] {
         let config = authority.client_of(&[version], &[]);
         let address = rig.ingress.https_address().unwrap();
-        let visitor = Visitor::connect(address, "a.test", config).unwrap();
-        assert_eq!(visitor.serial(), "01");
-        let mut wire = visitor.wire();
+        let client = TlsClient::connect(address, "a.test", config).unwrap();
+        assert_eq!(client.serial(), "01");
+        let mut wire = client.wire();
         wire.send(&get("a.test", "/"));
         assert_eq!(wire.response().text(), "one");
     }
@@ -62,7 +62,7 @@ fn both_versions_are_spoken_and_the_upstream_learns_of_it() {
 }
 
 #[test]
-fn each_name_has_its_certificate_and_an_unknown_one_has_none() {
+fn certificate_is_selected_by_server_name() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream);
@@ -70,40 +70,43 @@ fn each_name_has_its_certificate_and_an_unknown_one_has_none() {
     show(&rig, "b.test", authority.issue("b.test", 2));
     let address = rig.ingress.https_address().unwrap();
     for (host, serial) in [("a.test", "01"), ("b.test", "02"), ("B.test", "02")] {
-        let visitor = Visitor::connect(address, host, authority.client(&[])).unwrap();
-        assert_eq!(visitor.serial(), serial);
+        let client = TlsClient::connect(address, host, authority.client(&[])).unwrap();
+        assert_eq!(client.serial(), serial);
     }
     for host in ["c.test", "127.0.0.1"] {
         assert!(
-            Visitor::connect(address, host, authority.client(&[])).is_err(),
+            TlsClient::connect(address, host, authority.client(&[])).is_err(),
             "{host}"
         );
     }
 }
 
 #[test]
-fn regression_the_next_handshake_shows_the_new_certificate_without_a_restart() {
+fn regression_new_certificate_is_served_without_restart() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream);
-    let mut open = visit(&rig, &authority).wire();
+    let mut open = connect_tls(&rig, &authority).wire();
     for serial in 2..5 {
         show(&rig, "a.test", authority.issue("a.test", serial));
-        assert_eq!(visit(&rig, &authority).serial(), format!("{serial:02}"));
-        // Who is connected stays so.
+        assert_eq!(
+            connect_tls(&rig, &authority).serial(),
+            format!("{serial:02}")
+        );
+        // Existing connections stay open.
         open.send(&get("a.test", "/"));
         assert_eq!(open.response().text(), "one");
     }
 }
 
 #[test]
-fn tls_is_served_from_the_first_certificate_to_the_last() {
+fn tls_is_served_only_while_certificate_exists() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = Rig::new();
     rig.add("a.test", secure(&upstream));
     assert_eq!(rig.ingress.https_address(), None);
-    // Until there is one, and when it cannot be used, plain HTTP is served.
+    // Plain HTTP is served while there is no usable certificate.
     assert_eq!(rig.get("/").text(), "one");
     let mut broken = authority.issue("a.test", 1);
     broken.key_sealed = authority.issue("b.test", 1).key_sealed;
@@ -115,14 +118,14 @@ fn tls_is_served_from_the_first_certificate_to_the_last() {
     assert_eq!(rig.get("/").status(), 308);
     let address = rig.ingress.https_address().unwrap();
     rig.change(|table| table.certificates.clear());
-    until("TLS is not served any more", || {
+    until("TLS is no longer served", || {
         TcpStream::connect(address).is_err()
     });
     assert_eq!(rig.get("/").text(), "one");
 }
 
 #[test]
-fn plain_http_is_sent_to_the_same_address_within_tls() {
+fn plain_http_is_redirected_to_https() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let port = free_port();
@@ -147,13 +150,13 @@ fn plain_http_is_sent_to_the_same_address_within_tls() {
     assert_eq!(to(&get("a.test:8080", "/")), format!("{at}/"));
     let post = "POST /f HTTP/1.1\r\nHost: a.test\r\nContent-Length: 2\r\n\r\nhi";
     assert_eq!(to(post), format!("{at}/f"));
-    // Each way has its domains.
+    // A domain without TLS is served only over plain HTTP.
     assert_eq!(rig.ask(&get("plain.test", "/")).text(), "one");
     assert_eq!(ask(&rig, &authority, &get("plain.test", "/")).status(), 404);
 }
 
 #[test]
-fn regression_a_challenge_is_answered_at_any_host_before_routes_and_redirects() {
+fn regression_challenge_precedes_routes_and_redirects() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = rig(&authority, &upstream);
@@ -168,14 +171,14 @@ fn regression_a_challenge_is_answered_at_any_host_before_routes_and_redirects() 
         assert_eq!((response.status(), response.text()), (200, "tok-1.print"));
     }
     assert_eq!(upstream.requests().len(), 0);
-    // What is not ours may be the service's own.
+    // An unknown challenge may belong to the service itself, so it is forwarded.
     let other = "/.well-known/acme-challenge/tok-2";
     assert_eq!(ask(&rig, &authority, &get("a.test", other)).text(), "one");
     assert_eq!(rig.ask(&get("nobody.test", other)).status(), 404);
 }
 
 #[test]
-fn a_handshake_that_does_not_end_is_closed() {
+fn incomplete_handshake_times_out() {
     let authority = Authority::new();
     let upstream = Upstream::text("one");
     let rig = Rig::with_limits(IngressLimits {
@@ -189,7 +192,7 @@ fn a_handshake_that_does_not_end_is_closed() {
 }
 
 #[test]
-fn a_visitor_that_says_goodbye_ends_its_request_upstream() {
+fn close_notify_cancels_upstream_request() {
     let authority = Authority::new();
     let (left, leaves) = mpsc::channel();
     let upstream = Upstream::raw(move |mut wire| {
@@ -199,7 +202,7 @@ fn a_visitor_that_says_goodbye_ends_its_request_upstream() {
         left.send(()).unwrap();
     });
     let rig = rig(&authority, &upstream);
-    let mut stream = visit(&rig, &authority).stream;
+    let mut stream = connect_tls(&rig, &authority).stream;
     stream.write_all(get("a.test", "/").as_bytes()).unwrap();
     leaves.recv_timeout(DEADLINE).unwrap();
     stream.conn.send_close_notify();
@@ -208,7 +211,7 @@ fn a_visitor_that_says_goodbye_ends_its_request_upstream() {
 }
 
 #[test]
-fn a_websocket_passes_through_tls() {
+fn websocket_passes_through_tls() {
     let authority = Authority::new();
     let upstream = Upstream::raw(|mut wire| {
         if wire.head().is_some() {
@@ -219,7 +222,7 @@ fn a_websocket_passes_through_tls() {
         }
     });
     let rig = rig(&authority, &upstream);
-    let mut wire = visit(&rig, &authority).wire();
+    let mut wire = connect_tls(&rig, &authority).wire();
     wire.send("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: upgrade\r\n");
     wire.send("Upgrade: websocket\r\n\r\n");
     let head = wire.head().unwrap();

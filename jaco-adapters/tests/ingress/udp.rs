@@ -1,4 +1,4 @@
-//! Published UDP ports.
+//! Tests of published UDP ports.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -11,7 +11,7 @@ use jaco_core::manifest::spec::Protocol;
 
 use super::support::{DEADLINE, Rig, Upstream, Wire, free_port, port, tcp, until};
 
-/// A replica that repeats each datagram behind its name and the address that it came from.
+/// Starts a replica that echoes each datagram, prefixed with its name and the sender's address.
 fn echo(name: &'static str) -> SocketAddr {
     echo_at((Ipv4Addr::LOCALHOST, 0).into(), name)
 }
@@ -59,7 +59,7 @@ impl Published {
         self.client_of(Ipv4Addr::LOCALHOST.into())
     }
 
-    /// A client that hears this address of the host only.
+    /// Returns a client that accepts datagrams only from the local address `here`.
     fn client_of(&self, here: IpAddr) -> Client {
         let own = match here {
             IpAddr::V4(_) => IpAddr::from(Ipv4Addr::LOCALHOST),
@@ -76,17 +76,17 @@ impl Published {
 struct Client(UdpSocket);
 
 impl Client {
-    /// Says something until it is answered: the name, the flow and the text.
+    /// Sends `text` until it gets a reply. Returns the replica's name, the flow and the text.
     fn ask(&self, text: &str) -> (String, String, String) {
         let start = Instant::now();
         loop {
-            assert!(start.elapsed() < DEADLINE, "{text:?} is not answered");
+            assert!(start.elapsed() < DEADLINE, "no reply to {text:?}");
             if let Some(answer) = self.try_ask(text.as_bytes()) {
                 let answer = String::from_utf8(answer).unwrap();
                 let mut words = answer.splitn(3, ' ').map(str::to_owned);
                 let mut word = || words.next().unwrap();
                 let answer = (word(), word(), word());
-                // A late answer to an earlier attempt says something else.
+                // Skip late replies to earlier attempts.
                 if answer.2 == text {
                     return answer;
                 }
@@ -118,7 +118,7 @@ fn free_udp_port() -> u16 {
 }
 
 #[test]
-fn datagrams_pass_both_ways_and_a_flow_keeps_its_replica() {
+fn datagrams_pass_both_ways_and_flow_keeps_replica() {
     let published = Published::new(&[echo("one"), echo("two")], IngressLimits::default());
     let clients: Vec<_> = (0..6).map(|_| published.client()).collect();
     let mut names = BTreeSet::new();
@@ -134,12 +134,12 @@ fn datagrams_pass_both_ways_and_a_flow_keeps_its_replica() {
         names.insert(name);
         flows.insert(flow);
     }
-    assert_eq!(names.len(), 2, "the least busy replica is taken");
+    assert_eq!(names.len(), 2, "the least busy replica is chosen");
     assert_eq!(flows.len(), clients.len(), "each client has a flow");
 }
 
 #[test]
-fn a_local_replica_is_preferred_for_a_flow() {
+fn local_replica_is_preferred_for_flow() {
     let (far, near) = (echo("far"), echo("near"));
     let published = Published::new(&[far, near], IngressLimits::default());
     published.rig.change(|table| {
@@ -155,7 +155,7 @@ fn a_local_replica_is_preferred_for_a_flow() {
 }
 
 #[test]
-fn a_large_datagram_arrives_whole() {
+fn large_datagram_arrives_intact() {
     let published = Published::new(&[echo("one")], IngressLimits::default());
     let client = published.client();
     let large = "x".repeat(60_000);
@@ -163,7 +163,7 @@ fn a_large_datagram_arrives_whole() {
 }
 
 #[test]
-fn an_answer_comes_from_the_address_that_was_asked() {
+fn reply_comes_from_address_that_client_used() {
     let published = Published::new(&[echo("one")], IngressLimits::default());
     let v4 = [1, 2, 3].map(|last| IpAddr::from([127, 0, 0, last]));
     for here in v4.into_iter().chain([Ipv6Addr::LOCALHOST.into()]) {
@@ -172,7 +172,7 @@ fn an_answer_comes_from_the_address_that_was_asked() {
 }
 
 #[test]
-fn a_flow_moves_when_its_replica_leaves_the_table() {
+fn flow_moves_when_replica_is_removed() {
     let (one, two) = (echo("one"), echo("two"));
     let published = Published::new(&[one], IngressLimits::default());
     let client = published.client();
@@ -182,7 +182,7 @@ fn a_flow_moves_when_its_replica_leaves_the_table() {
 }
 
 #[test]
-fn a_flow_moves_when_its_replica_does_not_listen_any_more() {
+fn flow_moves_when_replica_stops_listening() {
     let (one, two) = (echo("one"), echo("two"));
     let published = Published::new(&[one], IngressLimits::default());
     let client = published.client();
@@ -194,7 +194,7 @@ fn a_flow_moves_when_its_replica_does_not_listen_any_more() {
 }
 
 #[test]
-fn an_idle_flow_is_forgotten_and_no_more_begin_than_there_is_room_for() {
+fn idle_flows_expire_and_flow_count_is_limited() {
     let limits = IngressLimits {
         idle: Duration::from_millis(300),
         flows: 2,
@@ -203,14 +203,14 @@ fn an_idle_flow_is_forgotten_and_no_more_begin_than_there_is_room_for() {
     let published = Published::new(&[echo("one")], limits);
     let [first, second, third] = [(); 3].map(|()| published.client());
     let flow = first.ask("a").1;
-    // The others get an answer as soon as there is room, because somebody was idle.
+    // The other clients get replies once an idle flow has freed a slot.
     second.ask("b");
     third.ask("c");
-    until("the flow is another", || first.ask("a").1 != flow);
+    until("the client has a new flow", || first.ask("a").1 != flow);
 }
 
 #[test]
-fn tcp_and_udp_of_one_number_are_two_ports() {
+fn tcp_and_udp_ports_with_same_number_are_independent() {
     let number = free_port();
     let rig = Rig::new();
     let stream = Upstream::raw(|mut wire| wire.send("tcp\n"));
@@ -229,7 +229,7 @@ fn tcp_and_udp_of_one_number_are_two_ports() {
         .change(|table| drop(table.ports.insert(tcp(number), tcp_route)));
     assert_eq!(Wire::connect(address).line().unwrap(), "tcp");
     assert_eq!(published.client().ask("x").0, "udp");
-    // Closed, it can be had by anybody.
+    // Once the port is closed, another socket can bind it.
     published.rig.change(|table| table.ports.clear());
     until("the port is free", || {
         UdpSocket::bind((Ipv4Addr::UNSPECIFIED, number)).is_ok()
@@ -237,7 +237,7 @@ fn tcp_and_udp_of_one_number_are_two_ports() {
 }
 
 #[test]
-fn a_udp_port_that_is_taken_is_reported() {
+fn udp_port_in_use_is_reported() {
     let taken = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
     let number = taken.local_addr().unwrap().port();
     let rig = Rig::new();
@@ -254,12 +254,12 @@ fn a_udp_port_that_is_taken_is_reported() {
 }
 
 #[test]
-fn sources_that_nobody_answers_keep_out_nobody() {
+fn unanswered_udp_flows_are_evicted_first() {
     let limits = IngressLimits {
         flows: 16,
         ..IngressLimits::default()
     };
-    // It repeats what one says who has something to say.
+    // This replica echoes only some datagrams and ignores the others.
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = socket.local_addr().unwrap();
     let (heard, hears) = std::sync::mpsc::channel();
@@ -287,5 +287,5 @@ fn sources_that_nobody_answers_keep_out_nobody() {
         hears.recv_timeout(DEADLINE).unwrap();
     }
     assert_eq!(published.client().ask("b").0, "one");
-    assert_eq!(friend.ask("c").1, flow, "an answered flow stays");
+    assert_eq!(friend.ask("c").1, flow, "an answered flow is kept");
 }

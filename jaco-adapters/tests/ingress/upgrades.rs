@@ -1,4 +1,4 @@
-//! Connections that change their protocol.
+//! Tests of connections that switch protocols.
 
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
@@ -12,14 +12,15 @@ const ASK: &str = "GET /chat HTTP/1.1\r\nHost: a.test\r\nConnection: keep-alive,
 const SWITCH: &str = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\
      Upgrade: websocket\r\nSec-WebSocket-Accept: a\r\n\r\n";
 
-/// Switches and repeats what it reads until the client has ended; then it says goodbye.
+/// Creates an upstream that switches protocols, echoes lines until the client closes its side, and
+/// then sends a final line.
 fn echo() -> Upstream {
     Upstream::raw(|mut wire| {
         let head = wire.head().unwrap().to_ascii_lowercase();
         assert!(head.contains("connection: upgrade"), "{head}");
         assert!(head.contains("upgrade: websocket"), "{head}");
         assert!(head.contains("sec-websocket-key: k"), "{head}");
-        // What comes with the answer must not be lost.
+        // Data sent together with the 101 response must not be lost.
         wire.send(&format!("{SWITCH}hello\n"));
         while let Some(line) = wire.line() {
             wire.send(&format!("{line}\n"));
@@ -41,7 +42,7 @@ fn switched(rig: &Rig) -> Wire {
 }
 
 #[test]
-fn an_upgraded_connection_carries_bytes_both_ways() {
+fn upgraded_connection_carries_bytes_both_ways() {
     let rig = Rig::single(&echo());
     let mut client = switched(&rig);
     for text in ["one", "GET / HTTP/1.1", "Content-Length: 1", ""] {
@@ -51,7 +52,7 @@ fn an_upgraded_connection_carries_bytes_both_ways() {
 }
 
 #[test]
-fn what_the_client_says_before_the_answer_is_carried_on() {
+fn early_client_data_is_forwarded_after_upgrade() {
     let (asked, asks) = mpsc::channel();
     let (step, steps) = mpsc::channel::<()>();
     let steps = Mutex::new(steps);
@@ -77,7 +78,7 @@ fn what_the_client_says_before_the_answer_is_carried_on() {
 }
 
 #[test]
-fn either_side_of_a_tunnel_may_end_first() {
+fn either_side_of_tunnel_may_close_first() {
     let rig = Rig::single(&echo());
     let mut client = switched(&rig);
     client.send("last\n");
@@ -88,7 +89,7 @@ fn either_side_of_a_tunnel_may_end_first() {
 }
 
 #[test]
-fn a_tunnel_outlives_its_route() {
+fn tunnel_outlives_its_route() {
     let rig = Rig::single(&echo());
     let mut client = switched(&rig);
     rig.change(|table| table.domains.clear());
@@ -97,7 +98,7 @@ fn a_tunnel_outlives_its_route() {
 }
 
 #[test]
-fn an_upstream_may_decline_to_upgrade() {
+fn upstream_may_decline_upgrade() {
     let upstream = Upstream::text("no");
     let rig = Rig::single(&upstream);
     let mut client = rig.client();
@@ -108,7 +109,7 @@ fn an_upstream_may_decline_to_upgrade() {
 }
 
 #[test]
-fn no_tunnel_is_opened_for_http_2_in_clear_text() {
+fn h2c_upgrade_is_not_tunnelled() {
     let upstream = Upstream::answering(|request| {
         assert!(request.header("upgrade").is_empty(), "{request:?}");
         assert!(request.header("http2-settings").is_empty(), "{request:?}");

@@ -1,4 +1,4 @@
-//! A daemon for the role matrix: its cluster is a value, and it does nothing beside.
+//! A fake daemon for the role matrix, which holds only an in-memory cluster state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -20,9 +20,9 @@ use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{
-    Admission, AdmissionRequest, BackupOptions, ClusterCalls, DeployOptions, DeploymentCalls,
-    Formed, IssuedJoinToken, JoinRequest, JoinTokenRequest, NotifyCalls, Parts, StateCalls,
-    VolumeCalls,
+    Admission, AdmissionRequest, BackupOptions, ClusterCalls, CreatedCluster, DeployOptions,
+    DeploymentCalls, IssuedJoinToken, JoinRequest, JoinTokenRequest, NotifyCalls, Parts,
+    StateCalls, VolumeCalls,
 };
 use jaco_core::secret::Secret;
 use jaco_core::view::changes::AppliedRevision;
@@ -32,12 +32,12 @@ use jaco_core::view::receiver::ReceiverTests;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::Wanted;
 
-/// A daemon whose cluster is a value; what is written is applied at once.
+/// A daemon with an in-memory cluster state, to which writes are applied immediately.
 pub struct Daemon {
     pub state: Mutex<Arc<ClusterState>>,
 }
 
-fn not_here<T>() -> Result<T, Error> {
+fn unimplemented_call<T>() -> Result<T, Error> {
     Err(Error::new(ErrorCode::ValidationFailed, "let through"))
 }
 
@@ -79,20 +79,20 @@ impl StateCalls for Daemon {
 
 #[async_trait]
 impl ClusterCalls for Daemon {
-    async fn form(&self, _: String) -> Result<Formed, Error> {
-        not_here()
+    async fn form(&self, _: String) -> Result<CreatedCluster, Error> {
+        unimplemented_call()
     }
 
     async fn join(&self, _: JoinRequest) -> Result<(), Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn admit(&self, _: AdmissionRequest) -> Result<Admission, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn invite(&self, _: &Caller, _: JoinTokenRequest) -> Result<IssuedJoinToken, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn images(&self, _: bool) -> Result<ImageList, Error> {
@@ -110,7 +110,7 @@ impl ClusterCalls for Daemon {
     }
 
     async fn back_up(&self, _: &Caller) -> Result<Box<dyn Archive>, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn schedule_backups(&self, _: &Caller, _: BackupPlan, _: Secret) -> Result<(), Error> {
@@ -163,7 +163,7 @@ impl DeploymentCalls for Daemon {
         _: &ExecRequest,
         _: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn missing(
@@ -176,7 +176,7 @@ impl DeploymentCalls for Daemon {
     }
 
     async fn send(&self, _: &Caller, _: Vec<u8>) -> Result<(), Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn deploy(
@@ -187,11 +187,11 @@ impl DeploymentCalls for Daemon {
     ) -> Result<AppliedRevision, Error> {
         let state = self.state(false).await?;
         caller.require(&state, Role::Deploy, Some(&DeploymentName::new("other")))?;
-        not_here()
+        unimplemented_call()
     }
 
     async fn set_file(&self, _: &Caller, _: FileKind, _: String, _: Vec<u8>) -> Result<(), Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {
@@ -199,7 +199,7 @@ impl DeploymentCalls for Daemon {
     }
 
     async fn push_image(&self, _: PushedImage, _: Box<dyn Parts>) -> Result<ImagePush, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn pin_images(
@@ -225,7 +225,7 @@ impl VolumeCalls for Daemon {
         _: &Wanted,
         _: BackupOptions,
     ) -> Result<Box<dyn Archive>, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn fill_volume(
@@ -234,10 +234,10 @@ impl VolumeCalls for Daemon {
         _: &Wanted,
         _: Box<dyn Archive>,
     ) -> Result<VolumeRow, Error> {
-        not_here()
+        unimplemented_call()
     }
 
     async fn remove_volume(&self, _: &Caller, _: &Wanted) -> Result<VolumeRow, Error> {
-        not_here()
+        unimplemented_call()
     }
 }

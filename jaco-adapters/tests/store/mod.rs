@@ -1,4 +1,4 @@
-//! An S3-compatible store that checks signatures, for tests of those who write there.
+//! An S3-compatible store that verifies signatures, for tests of backup clients.
 
 use std::fs;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use s3s::{S3Request, S3Result, s3_error};
 use s3s_fs::FileSystem;
 use tokio::runtime::Runtime;
 
-/// The access key and the secret key of its only user.
+/// The access key and the secret key of the store's only user.
 pub const USER: (&str, &str) = ("backup-user", "correct-horse");
 
 /// Rejects uploads without a checksum, as a bucket with Object Lock does.
@@ -28,7 +28,7 @@ impl S3Access for ObjectLock {
     }
 }
 
-/// Serves a new bucket `kept`, whose objects are files below that name in `root`.
+/// Serves a new bucket `kept`, whose objects are files under `root/kept`.
 pub fn serve(listener: TcpListener, root: &Path) {
     fs::create_dir(root.join("kept")).unwrap();
     let mut service = S3ServiceBuilder::new(FileSystem::new(root).unwrap());

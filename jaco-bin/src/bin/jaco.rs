@@ -1,4 +1,4 @@
-//! `jaco`, the command line.
+//! The `jaco` command-line client.
 
 use std::process::ExitCode;
 

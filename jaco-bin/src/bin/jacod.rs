@@ -1,4 +1,4 @@
-//! `jacod`, the daemon on every host.
+//! The `jacod` daemon, which runs on every host.
 
 use std::process::ExitCode;
 
@@ -6,7 +6,7 @@ use clap::Parser;
 use jaco_bin::daemon::lifecycle::{Args, DaemonError, run};
 use jaco_core::error::ErrorCode;
 
-/// ADR 0013.
+/// ADR 0013 explains the choice of allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

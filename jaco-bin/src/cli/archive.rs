@@ -1,4 +1,4 @@
-//! Tar archives on this machine: read from a file or made of a directory, and written to a file.
+//! Local tar archives: reads them from files, builds them from directories and saves them.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -15,10 +15,10 @@ use tokio::sync::mpsc;
 use super::exit::{self, Failure};
 use crate::platform;
 
-/// Tar archives consist of blocks of so many bytes.
+/// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
 
-/// What a thread reads or makes.
+/// An archive that a background thread reads or builds.
 struct ThreadArchive(mpsc::Receiver<Result<Vec<u8>, String>>);
 
 #[async_trait]
@@ -28,7 +28,7 @@ impl Archive for ThreadArchive {
     }
 }
 
-/// An archive in a file, or on standard input for `-`.
+/// Opens the archive at `path`, or standard input if `path` is `-`.
 pub(super) fn read(path: &Path) -> Result<Box<dyn Archive>, Failure> {
     let mut file: Box<dyn Read + Send> = match path.to_str() {
         Some("-") => Box::new(io::stdin()),
@@ -37,21 +37,21 @@ pub(super) fn read(path: &Path) -> Result<Box<dyn Archive>, Failure> {
     Ok(produce(move |output| io::copy(&mut file, output).map(drop)))
 }
 
-/// A directory with everything in it but sockets.
-pub(super) fn of_directory(path: &Path) -> Result<Box<dyn Archive>, Failure> {
+/// Archives a directory recursively, skipping sockets.
+pub(super) fn from_directory(path: &Path) -> Result<Box<dyn Archive>, Failure> {
     fs::read_dir(path).map_err(|error| exit::file("read", path, &error))?;
     let root = path.to_owned();
     Ok(produce(move |output| {
         let mut archive = Builder::new(output);
         archive.follow_symlinks(false);
-        // The engine does not know that format.
+        // Docker does not support sparse entries.
         archive.sparse(false);
         pack(&mut archive, &root, Path::new(""))?;
         archive.finish()
     }))
 }
 
-/// Adds a file or directory of `root` as one of the archive's directory `volume`.
+/// Adds the file or directory `root/below` to the archive as `volume/below`.
 fn pack(archive: &mut Builder<impl Write>, root: &Path, below: &Path) -> io::Result<()> {
     let path = root.join(below);
     let name = &Path::new("volume").join(below);
@@ -74,17 +74,17 @@ fn pack(archive: &mut Builder<impl Write>, root: &Path, below: &Path) -> io::Res
     Ok(())
 }
 
-/// Copies an archive so that each of its larger files begins a message. Files that two archives
-/// have in common, such as the layers of images, then give the same messages.
-pub(super) fn by_file(archive: &mut dyn Read, output: &mut dyn Write) -> io::Result<()> {
+/// Copies an archive, starting a new message at each large file. Files that two archives share,
+/// such as image layers, then produce identical messages.
+pub(super) fn split_by_file(archive: &mut dyn Read, output: &mut dyn Write) -> io::Result<()> {
     let mut block = [0; BLOCK];
-    // What the archive says of the next file because its header has no room for it.
+    // Size of the next file, from a PAX extension, if it is too large for the tar header.
     let mut large_size = None;
     loop {
         archive.read_exact(&mut block)?;
         output.write_all(&block)?;
         if block == [0; BLOCK] {
-            // The end. Whoever writes the archive wants to be read to the last byte.
+            // End of the archive. Drain the input so that its writer can finish.
             return io::copy(archive, output).map(drop);
         }
         let header = Header::from_byte_slice(&block);
@@ -115,13 +115,13 @@ pub(super) fn by_file(archive: &mut dyn Read, output: &mut dyn Write) -> io::Res
     }
 }
 
-/// Runs what writes an archive on a thread of its own.
+/// Runs `write` on a new thread and returns its output as an archive.
 pub(super) fn produce(
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> Box<dyn Archive> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
-        let mut output = io::BufWriter::with_capacity(PART_BYTES, Sent(sender.clone()));
+        let mut output = io::BufWriter::with_capacity(PART_BYTES, ChannelWriter(sender.clone()));
         let written = write(&mut output).and_then(|()| output.flush());
         if let Err(error) = written {
             let _ = sender.blocking_send(Err(error.to_string()));
@@ -130,10 +130,10 @@ pub(super) fn produce(
     Box::new(ThreadArchive(receiver))
 }
 
-/// Gives each write to the archive's reader.
-struct Sent(mpsc::Sender<Result<Vec<u8>, String>>);
+/// A writer that sends each write to the archive's reader as one message.
+struct ChannelWriter(mpsc::Sender<Result<Vec<u8>, String>>);
 
-impl Write for Sent {
+impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Ok(bytes.to_vec()));
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
@@ -145,20 +145,20 @@ impl Write for Sent {
     }
 }
 
-/// A compressed archive that is being written. The file has its name only once it is whole.
-pub(super) struct Saved {
+/// A compressed archive that is being saved. The file gets its final name once it is complete.
+pub(super) struct ArchiveWriter {
     path: Option<PathBuf>,
     output: ArchiveOutput,
 }
 
 enum ArchiveOutput {
     Compressing(GzEncoder<Box<dyn Write>>),
-    /// What arrives is compressed already.
+    /// The input is already compressed.
     Plain(Box<dyn Write>),
 }
 
-impl Saved {
-    /// To a file, or to standard output for `-`.
+impl ArchiveWriter {
+    /// Starts writing to `path`, or to standard output if `path` is `-`.
     pub(super) fn new(path: &Path, is_compressed: bool) -> Result<Self, Failure> {
         let (path, output): (_, Box<dyn Write>) = match path.to_str() {
             Some("-") => (None, Box::new(io::stdout())),
@@ -183,7 +183,7 @@ impl Saved {
         added.map_err(|error| self.failed(&error))
     }
 
-    /// Writes the end, without which nobody can read it, and gives the file its name.
+    /// Writes the compression trailer, syncs the file and renames it to its final name.
     pub(super) fn finish(mut self) -> Result<(), Failure> {
         let ended = match &mut self.output {
             ArchiveOutput::Compressing(output) => {
@@ -211,7 +211,7 @@ impl Saved {
     }
 }
 
-impl Drop for Saved {
+impl Drop for ArchiveWriter {
     fn drop(&mut self) {
         if let Some(path) = &self.path {
             let _ = fs::remove_file(partial(path));
@@ -219,7 +219,7 @@ impl Drop for Saved {
     }
 }
 
-/// A number of bytes for people.
+/// Formats a byte count in kB or MB.
 pub(super) fn size(bytes: usize) -> String {
     match bytes {
         1_000_000.. => format!("{:.1} MB", bytes as f64 / 1e6),
@@ -227,7 +227,7 @@ pub(super) fn size(bytes: usize) -> String {
     }
 }
 
-/// Creates the file that will take this name. Nobody else can read it.
+/// Creates the temporary file for `path`, readable only by its owner.
 fn create(path: &Path) -> io::Result<File> {
     if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file()) {
         let error = "it exists and is not a regular file; use - for standard output";
@@ -238,7 +238,8 @@ fn create(path: &Path) -> io::Result<File> {
         .open(partial(path))
 }
 
-/// Two may write to the same name: the last one that is whole has it.
+/// Returns the temporary path for `path`. It includes the process ID, so concurrent writers do not
+/// collide and the last one to finish wins.
 fn partial(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{}.partial", std::process::id()));
@@ -251,7 +252,7 @@ mod tests {
 
     use super::*;
 
-    /// The messages that an archive of these files gives.
+    /// Returns an archive of `files` and the messages that it is split into.
     fn messages(files: &[(&str, &[u8])]) -> (Vec<u8>, Vec<Vec<u8>>) {
         let mut archive = Builder::new(Vec::new());
         for (name, bytes) in files {
@@ -260,27 +261,27 @@ mod tests {
             header.set_cksum();
             archive
                 .append_data(&mut header, name, *bytes)
-                .expect("in memory");
+                .expect("writing to memory succeeds");
         }
-        let whole = archive.into_inner().expect("in memory");
+        let whole = archive.into_inner().expect("writing to memory succeeds");
         let mut read = io::Cursor::new(whole.clone());
-        let mut pieces = produce(move |output| by_file(&mut read, output));
+        let mut chunks = produce(move |output| split_by_file(&mut read, output));
         let mut messages = Vec::new();
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         let runtime = runtime.expect("a runtime");
-        while let Some(piece) = runtime.block_on(pieces.next()) {
-            messages.push(piece.expect("it is whole"));
+        while let Some(chunk) = runtime.block_on(chunks.next()) {
+            messages.push(chunk.expect("the archive is complete"));
         }
         (whole, messages)
     }
 
     #[test]
-    fn layers_that_images_share_give_the_same_messages() {
+    fn shared_layers_produce_identical_messages() {
         let layer: Vec<u8> = (0..PART_BYTES + 70_001)
             .map(|byte| (byte % 251) as u8)
             .collect();
         let (whole, first) = messages(&[("a.json", b"{}"), ("base/layer.tar", &layer)]);
-        assert_eq!(first.concat(), whole, "nothing is lost");
+        assert_eq!(first.concat(), whole, "the messages add up to the archive");
         let padded = |messages: &[Vec<u8>]| messages.iter().filter(|it| is_kept(it)).count();
         assert_eq!(padded(&first), 2);
         let top = vec![7; MIN_KEPT_BYTES];
@@ -296,22 +297,22 @@ mod tests {
         }
     }
     #[test]
-    fn a_size_that_the_header_has_no_room_for_is_taken_from_before_it() {
+    fn large_file_size_is_read_from_pax_extension() {
         let mut archive = Builder::new(Vec::new());
         archive
             .append_pax_extensions([("size", &b"700"[..])])
-            .expect("in memory");
+            .expect("writing to memory succeeds");
         let mut header = Header::new_ustar();
         header.set_size(0);
-        let mut whole = archive.into_inner().expect("in memory");
+        let mut whole = archive.into_inner().expect("writing to memory succeeds");
         whole.truncate(2 * BLOCK);
         whole.extend(header.as_bytes());
-        // Its content looks like the end of the archive.
+        // The file's content looks like the end-of-archive marker.
         whole.extend([0; 2 * BLOCK]);
         whole.extend(header.as_bytes());
         whole.extend([0; 3 * BLOCK]);
         let mut copy = Vec::new();
-        by_file(&mut &*whole, &mut copy).expect("it is whole");
+        split_by_file(&mut &*whole, &mut copy).expect("the archive is complete");
         assert_eq!(copy, whole);
     }
 }

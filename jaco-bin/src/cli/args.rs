@@ -1,4 +1,4 @@
-//! What the command line accepts (spec 09).
+//! Command-line arguments. See `docs/reference/cli/index.md`.
 
 mod backup;
 mod cluster;
@@ -38,9 +38,9 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CliCommand {
-    /// Make a cluster of hosts that SSH reaches, or add them to one
+    /// Create a cluster from hosts reachable over SSH, or add hosts to it
     Up(Up),
-    /// Take hosts out of their cluster, and remove JACO from them
+    /// Remove hosts from their cluster and uninstall JACO from them
     Down(Down),
     /// Create, inspect and recover the cluster
     #[command(subcommand)]
@@ -51,43 +51,42 @@ pub(super) enum CliCommand {
     /// Manage the key that encrypts the cluster state
     #[command(subcommand)]
     State(StateCommand),
-    /// Deploy a folder: write its jaco.yaml if there is none, build, apply, and show the URLs
+    /// Deploy a directory: create jaco.yaml if it is missing, build, apply and print the URLs
     Deploy(DeployArgs),
-    /// Write a jaco.yaml for a compose file
+    /// Create a jaco.yaml for a compose file
     Init(Init),
     /// Create or update a deployment from its files
     Apply(Apply),
-    /// Check files without a cluster
+    /// Validate deployment files without contacting a cluster
     Validate(Validate),
     /// Show deployments, replicas and routes
     Status(StatusArgs),
     /// Show deployments, replicas, routes or networks in detail
     #[command(subcommand)]
     Get(GetCommand),
-    /// Show which nodes and replicas use the most CPU and memory, how routes serve their visitors,
-    /// and what is changing
+    /// Show CPU and memory usage of nodes and replicas, route traffic and changes in progress
     Top,
-    /// Show the cluster in a browser on this machine, with your own rights
+    /// Open a web console on this machine, using your own rights
     Console {
-        /// Port to serve the page on (default: any free one)
+        /// Port to serve the console on (default: any free port)
         #[arg(long)]
         port: Option<u16>,
     },
-    /// Show what is wrong or soon will be, and what to do
+    /// Diagnose current and upcoming problems and suggest fixes
     Doctor,
-    /// Choose who is notified of problems, in a chat, by mail or webhook
+    /// Manage problem notifications by chat, email or webhook
     #[command(subcommand)]
     Notify(NotifyCommand),
     /// Test the network between nodes
     #[command(subcommand)]
     Net(NetCommand),
-    /// Create, list and remove networks that deployments share
+    /// Create, list and remove networks shared between deployments
     #[command(subcommand)]
     Network(NetworkCommand),
     /// List, push and remove images on the nodes
     #[command(subcommand)]
     Image(ImageCommand),
-    /// Manage the logins that nodes pull private images with
+    /// Manage registry logins for pulling private images
     #[command(subcommand)]
     Registry(RegistryCommand),
     /// Set, list and remove secrets that compose files use as `external: true`
@@ -99,34 +98,34 @@ pub(super) enum CliCommand {
     /// List, back up, restore and remove the volumes of deployments
     #[command(subcommand)]
     Volume(VolumeCommand),
-    /// Save the state of the cluster: deployments, secrets, certificates and tokens, no volumes
+    /// Back up the cluster state: deployments, secrets, certificates and tokens, but not volumes
     Backup(BackupArgs),
-    /// Make this host the first member of a cluster that is restored from a backup
+    /// Restore a cluster from a backup, with this host as its first member
     Restore(RestoreArgs),
     /// Show the logs of a service
     Logs(Logs),
     /// Run a command in a container
     Exec(Exec),
-    /// Run a command in a new container of a service, and remove it afterwards
+    /// Run a command in a temporary container of a service
     Run(RunArgs),
-    /// Reach a port of a service from this machine, for as long as the command runs
+    /// Forward a local port to a service until interrupted
     Forward(Forward),
     /// Stop and delete a deployment
     Delete {
-        /// Deployment
+        /// Deployment name
         deployment: String,
     },
     /// Roll back to an earlier revision
     Rollback {
-        /// Deployment
+        /// Deployment name
         deployment: String,
-        /// Revision to restore (default: the previous one that worked)
+        /// Revision to restore (default: the previous healthy revision)
         #[arg(long)]
         to: Option<u64>,
     },
     /// List the revisions of a deployment
     History {
-        /// Deployment
+        /// Deployment name
         deployment: String,
     },
     /// Set the number of replicas of a service
@@ -135,9 +134,9 @@ pub(super) enum CliCommand {
         #[arg(value_parser = scaling)]
         target: Scaling,
     },
-    /// Show what an apply, or the loss of a node, would do
+    /// Preview the effect of an apply or of losing a node
     Plan(PlanArgs),
-    /// Explain why a replica runs where it does, or why it does not run
+    /// Explain a replica's placement, or why it is not running
     Why {
         /// Replica ID, such as shop-web-1
         replica: String,
@@ -150,33 +149,33 @@ pub(super) enum CliCommand {
     /// Issue, revoke and list operator tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Reach clusters from other machines, such as a laptop or a CI runner
+    /// Manage access to clusters from other machines, such as a laptop or a CI runner
     #[command(subcommand)]
     Context(ContextCommand),
     /// List certificates, or renew one now
     #[command(subcommand)]
     Cert(CertCommand),
-    /// Show who changed what
+    /// Show the audit log
     Audit(Audit),
-    /// Upgrade this host to a signed release, and restart its daemon
+    /// Upgrade this host to a signed release and restart its daemon
     SelfUpgrade(SelfUpgrade),
-    /// Move over from the Go version of JACO
+    /// Migrate from the Go version of JACO
     #[command(subcommand)]
     Migrate(MigrateCommand),
     /// Explain an error code
     Explain {
-        /// Code, as in `Error: <code>: …`
+        /// Error code, as in `Error: <code>: …`
         code: String,
     },
     /// Print a shell completion script
     Completion {
-        /// Shell
+        /// Shell to generate the script for
         shell: Shell,
     },
-    /// Write the manual pages of jaco and jacod into a directory
+    /// Write the manual pages of jaco and jacod to a directory
     #[command(hide = true)]
     ManPages {
-        /// Directory
+        /// Output directory
         directory: PathBuf,
     },
     /// Print the version
@@ -192,30 +191,30 @@ pub(super) enum CertCommand {
     List,
     /// Request a certificate now instead of at the next scheduled attempt
     Renew {
-        /// Domain
+        /// Domain of the certificate
         domain: String,
     },
 }
 
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum ImageCommand {
-    /// Send an image from this machine's Docker to the nodes that lack it
+    /// Push an image from the local Docker to the nodes that do not have it
     Push {
-        /// Image, such as web:1.2
+        /// Image name, such as web:1.2
         image: String,
-        /// Send it to these nodes only, comma-separated (default: all)
+        /// Push only to these nodes, comma-separated (default: all)
         #[arg(long, value_delimiter = ',')]
         to: Vec<String>,
     },
     /// List the images on every node
     List,
-    /// Remove unused images now (only those that JACO put there)
+    /// Remove unused images now (only images that JACO pulled or pushed)
     Prune,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NetCommand {
-    /// Test connections, DNS and firewall on every node; exits with 1 if a test fails
+    /// Test connectivity, DNS and the firewall on every node; exit with 1 if a test fails
     Check,
 }
 
@@ -223,22 +222,22 @@ pub(super) enum NetCommand {
 pub(super) enum NetworkCommand {
     /// Create a network that compose files join with `external: true`
     Create {
-        /// Name
+        /// Network name
         name: String,
     },
-    /// List the shared networks and the deployments on them
+    /// List shared networks and the deployments that use them
     List,
-    /// Remove a shared network that no deployment uses
+    /// Remove an unused shared network
     Remove {
-        /// Name
+        /// Network name
         name: String,
     },
 }
 
 #[derive(Debug, Default, Args)]
 pub(super) struct ComposeFiles {
-    /// Compose file, or - for standard input (default: the one next to jaco.yaml, with its override
-    /// file); repeat it to merge later files over earlier ones
+    /// Compose file, or - for standard input (default: the compose file next to jaco.yaml, plus its
+    /// override file); repeat to merge later files over earlier ones
     #[arg(long)]
     pub(super) compose: Vec<PathBuf>,
     /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
@@ -250,17 +249,17 @@ pub(super) struct ComposeFiles {
 pub(super) struct Init {
     #[command(flatten)]
     pub(super) files: ComposeFiles,
-    /// Domain for services that publish port 80 or 443 (default: ask on a terminal)
+    /// Domain for services that publish port 80 or 443 (default: prompt on a terminal)
     #[arg(long, value_parser = domain)]
     pub(super) domain: Option<String>,
-    /// Use a domain that leads to a node without any DNS record, over plain HTTP
+    /// Use a temporary domain that resolves to a node without DNS setup, over plain HTTP
     #[arg(long = "try", conflicts_with = "domain")]
     pub(super) is_trial: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct DeployArgs {
-    /// Folder with the compose file
+    /// Directory that contains the compose file
     #[arg(default_value = ".")]
     pub(super) directory: PathBuf,
     /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
@@ -273,17 +272,17 @@ pub(super) struct DeployArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct Apply {
-    /// The deployment's jaco.yaml
+    /// Path to the deployment's jaco.yaml
     pub(super) jaco: PathBuf,
     #[command(flatten)]
     pub(super) files: ComposeFiles,
-    /// Refuse files from outside the project and variables from your environment
+    /// Reject files outside the project and variables from your environment
     #[arg(long)]
     pub(super) strict: bool,
-    /// Build the images of services with `build:` first, with this machine's Docker
+    /// Build the images of services with `build:` first, using the local Docker
     #[arg(long, conflicts_with = "dry_run")]
     pub(super) build: bool,
-    /// Look up image tags again and update to the images they now point to
+    /// Resolve image tags again and update to the images that they now point to
     #[arg(long)]
     pub(super) pull: bool,
     /// Show what would change without applying it
@@ -302,26 +301,26 @@ pub(super) struct Apply {
 
 #[derive(Debug, Args)]
 pub(super) struct PlanArgs {
-    /// The deployment's jaco.yaml (default: ./jaco.yaml, or none with --lose)
+    /// Path to the deployment's jaco.yaml (default: ./jaco.yaml, or none with --lose)
     pub(super) jaco: Option<PathBuf>,
     #[command(flatten)]
     pub(super) files: ComposeFiles,
-    /// Simulate the loss of this node, after the apply if jaco.yaml is given
+    /// Simulate the loss of this node, after applying jaco.yaml if you specify one
     #[arg(long, value_name = "NODE")]
     pub(super) lose: Option<String>,
-    /// Look up image tags again, as `apply --pull` does
+    /// Resolve image tags again, as `apply --pull` does
     #[arg(long)]
     pub(super) pull: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Validate {
-    /// The deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
+    /// Path to the deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
     #[arg(long)]
     pub(super) jaco: Option<PathBuf>,
     #[command(flatten)]
     pub(super) files: ComposeFiles,
-    /// Refuse files from outside the project and variables from your environment
+    /// Reject files outside the project and variables from your environment
     #[arg(long)]
     pub(super) strict: bool,
     /// Print the resolved compose document
@@ -344,7 +343,7 @@ pub(super) enum GetCommand {
     Deployments,
     /// Show a deployment and its manifests
     Deployment {
-        /// Deployment
+        /// Deployment name
         name: String,
         /// Show values instead of redacting them
         #[arg(long)]
@@ -352,10 +351,10 @@ pub(super) enum GetCommand {
     },
     /// List replicas
     Replicas {
-        /// Only those of this deployment
+        /// Show only replicas of this deployment
         #[arg(long)]
         deployment: Option<String>,
-        /// Only those of this service
+        /// Show only replicas of this service
         #[arg(long)]
         service: Option<String>,
     },
@@ -366,30 +365,30 @@ pub(super) enum GetCommand {
     },
     /// List routes
     Routes {
-        /// Only those of this domain
+        /// Show only routes of this domain
         #[arg(long)]
         domain: Option<String>,
     },
-    /// Show the routes of a domain in the order they match
+    /// Show the routes of a domain in matching order
     Route {
         /// Domain or published port
         domain: String,
     },
     /// Show the nodes of a network and the address of each replica
     Network {
-        /// <deployment>/<network>, or @<network> for a shared one
+        /// <deployment>/<network>, or @<network> for a shared network
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Logs {
-    /// <deployment>, <deployment>/<service> or a replica
+    /// <deployment>, <deployment>/<service> or a replica ID
     pub(super) target: String,
     /// Keep printing new lines
     #[arg(short, long)]
     pub(super) follow: bool,
-    /// Only lines newer than this time (RFC 3339), date or age (such as 10m)
+    /// Show only lines newer than this time (RFC 3339), date or age (such as 10m)
     #[arg(long)]
     pub(super) since: Option<String>,
     /// Number of lines to show from the end of each replica's log
@@ -402,10 +401,10 @@ pub(super) struct Logs {
 
 #[derive(Debug, Args)]
 pub(super) struct Audit {
-    /// Only events newer than this time (RFC 3339), date or age (such as 10m)
+    /// Show only events newer than this time (RFC 3339), date or age (such as 10m)
     #[arg(long)]
     pub(super) since: Option<String>,
-    /// Only these event types, comma-separated
+    /// Show only these event types, comma-separated
     #[arg(long = "type", value_delimiter = ',')]
     pub(super) types: Vec<String>,
     /// Keep printing new events
@@ -415,62 +414,63 @@ pub(super) struct Audit {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ContextCommand {
-    /// Create a token and print the line that `context add` or $JACO_CONTEXT_LINE takes elsewhere
+    /// Create a token and print a line for `context add` or $JACO_CONTEXT_LINE on another machine
     Export(IssueToken),
-    /// Save a cluster on this machine
+    /// Save a cluster's connection details on this machine
     Add {
-        /// Line from `jaco context export`, or ssh://[user@]host[:port] to go through a node's
-        /// SSH server (default: ask for it, or read standard input)
+        /// Line from `jaco context export`, or ssh://[user@]host[:port] to connect through a node's
+        /// SSH server (default: prompt, or read standard input)
         line: Option<String>,
-        /// Name of the context (default: that of the cluster)
+        /// Context name (default: the cluster's name)
         #[arg(long)]
         name: Option<String>,
     },
-    /// Use a context for all commands that name no other
+    /// Set the default context
     Use {
-        /// Context
+        /// Context name
         name: String,
     },
     /// List the contexts
     List,
     /// Remove a context from this machine
     Remove {
-        /// Context
+        /// Context name
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FileCommand {
-    /// Set a value; services that use it are updated one after the other
+    /// Set a value and update the services that use it, one at a time
     Set {
-        /// Name
+        /// Name of the secret or config
         name: String,
-        /// File with the value (default: ask on a terminal, else read standard input)
+        /// File that contains the value (default: prompt on a terminal, otherwise read standard
+        /// input)
         file: Option<PathBuf>,
     },
     /// List names and the deployments that use them
     List,
-    /// Show when a value was changed, and by whom
+    /// Show when a value was changed and who changed it
     History {
-        /// Name
+        /// Name of the secret or config
         name: String,
     },
-    /// Remove a value that no deployment uses
+    /// Remove an unused value
     Remove {
-        /// Name
+        /// Name of the secret or config
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MigrateCommand {
-    /// Show what changes for the settings, deployments and volumes of the Go version of JACO; exits
-    /// with 1 if something has to be done first
+    /// Show how migrating affects the settings, deployments and volumes of the Go version of JACO;
+    /// exit with 1 if you must change something first
     Check {
-        /// The jaco.yaml of each deployment (default: ./jaco.yaml, if it exists)
+        /// Path to each deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
         deployments: Vec<PathBuf>,
-        /// Compose file (default: the one next to each jaco.yaml); can be repeated
+        /// Compose file (default: the compose file next to each jaco.yaml); can be repeated
         #[arg(long)]
         compose: Vec<PathBuf>,
         /// Configuration file of jacod (default: /etc/jaco/jacod.yaml, if it exists)
@@ -481,47 +481,48 @@ pub(super) enum MigrateCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NotifyCommand {
-    /// Send a test message to a webhook or by mail, and notify of problems from then on
+    /// Add a receiver of problem notifications and send it a test message
     ///
-    /// The URL is read from standard input, or asked for on a terminal. For email it names the mail
-    /// server: smtps://user:password@mail.example.com/?from=jaco@example.com&to=ops@example.com
+    /// The receiver's URL is read from standard input, or prompted for on a terminal. For email,
+    /// the URL specifies the mail server:
+    /// smtps://user:password@mail.example.com/?from=jaco@example.com&to=ops@example.com
     Add {
-        /// slack (also for Mattermost and Rocket.Chat), email, or webhook for JSON
+        /// Receiver type: slack (also for Mattermost and Rocket.Chat), email, or webhook for JSON
         #[arg(value_parser = ["webhook", "slack", "email"])]
         kind: String,
-        /// Name for it, such as ops
+        /// Receiver name, such as ops
         name: String,
     },
-    /// List who is notified, without their URLs
+    /// List receivers, without their URLs
     List,
-    /// Stop notifying somebody
+    /// Remove a receiver
     Remove {
-        /// Name
+        /// Receiver name
         name: String,
     },
     /// Send a test message now
     Test {
-        /// Name (default: all)
+        /// Receiver name (default: all)
         name: Option<String>,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RegistryCommand {
-    /// Check a login and give it to all nodes
+    /// Verify a login and distribute it to all nodes
     Login {
         /// Registry, such as registry.example:5000, ghcr.io/team or docker.io
         registry: String,
-        /// Username (default: ask on a terminal)
+        /// Username (default: prompt on a terminal)
         #[arg(short, long)]
         username: Option<String>,
-        /// Read the password from standard input (default: ask on a terminal)
+        /// Read the password from standard input (default: prompt on a terminal)
         #[arg(long)]
         password_stdin: bool,
     },
     /// Remove a login
     Logout {
-        /// Registry
+        /// Registry to log out of
         registry: String,
     },
     /// List logins, without their passwords
@@ -544,13 +545,13 @@ pub(super) enum TokenCommand {
     List,
 }
 
-/// Whose a new token is, and what it allows.
+/// The holder and the rights of a new token.
 #[derive(Debug, Args)]
 pub(super) struct IssueToken {
     /// Name of the user or program, as shown in the audit log
     #[arg(long)]
     pub(super) name: String,
-    /// Role; each one includes the rights of those before it
+    /// Role of the token; each role includes the rights of the roles before it
     #[arg(long, default_value = "deploy", value_parser = ["read", "deploy", "admin"])]
     pub(super) role: String,
     /// Limit the token to these deployments, comma-separated (default: all)
@@ -562,7 +563,7 @@ pub(super) struct IssueToken {
     /// Allow privileged containers
     #[arg(long)]
     pub(super) allow_privileged: bool,
-    /// How long the token is valid, such as 12h or 90d (default: until revoked)
+    /// Lifetime of the token, such as 12h or 90d (default: until revoked)
     #[arg(long, value_parser = seconds)]
     pub(super) ttl: Option<u64>,
 }

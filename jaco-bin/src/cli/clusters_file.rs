@@ -1,4 +1,4 @@
-//! `clusters.yaml`, the contexts of the Go version of JACO. They are used, and never changed.
+//! Read-only support for `clusters.yaml`, where the Go version of JACO stores its contexts.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ struct GoContext {
 }
 
 impl ClustersFile {
-    /// Reads the file; a missing one has no contexts.
+    /// Reads the file. A missing file is treated as empty.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let text = match std::fs::read_to_string(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),

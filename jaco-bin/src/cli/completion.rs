@@ -1,6 +1,6 @@
-//! Completion in a shell: commands and flags, and the names of what the cluster has.
+//! Shell completion of commands, flags and the names of cluster resources.
 //!
-//! The shell runs `jaco` with [`COMPLETION`] set for each press of the key.
+//! On each Tab press, the shell runs `jaco` with [`COMPLETION`] set.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -16,10 +16,10 @@ use super::contexts::Contexts;
 use super::wiring::{COMPLETION, client, messages};
 use super::{Cli, Failure};
 
-/// Nobody waits longer for a name.
+/// Maximum time to wait for the cluster to list names.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What an argument names.
+/// The kind of resource that an argument refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CompletionKind {
     Codes,
@@ -32,21 +32,21 @@ enum CompletionKind {
     Receivers,
     Registries,
     Replicas,
-    /// `<deployment>/<service>`.
+    /// Services in the form `<deployment>/<service>`.
     Services,
     Secrets,
     Tokens,
     Volumes,
 }
 
-/// Answers a shell and ends, if it is one that runs this program.
+/// Prints completions and exits if a shell invoked this program for completion.
 pub fn complete() {
-    CompleteEnv::with_factory(|| completed(Cli::command(), ""))
+    CompleteEnv::with_factory(|| with_completers(Cli::command(), ""))
         .var(COMPLETION)
         .complete();
 }
 
-/// What a shell reads once to be able to ask.
+/// Returns the script that registers completion with `shell`.
 pub(super) fn script(shell: Shell) -> Result<String, Failure> {
     let name = shell.to_string();
     let shells = Shells::builtins();
@@ -59,15 +59,16 @@ pub(super) fn script(shell: Shell) -> Result<String, Failure> {
         .map_err(Error::internal)?;
     let mut script = String::from_utf8_lossy(&script).into_owned();
     if name == "zsh" {
-        // Zsh reads it at the first press of the key, which must be answered too.
+        // Zsh loads the script on the first Tab press, so the script must also complete that press.
         script += "[ \"${funcstack[1]}\" != _jaco ] || _clap_dynamic_completer_jaco \"$@\"\n";
     }
     Ok(script)
 }
 
-/// The command with its arguments completed. `path` are the words that lead to it.
-fn completed(command: clap::Command, path: &str) -> clap::Command {
-    // What follows is the number of replicas.
+/// Adds completers to the arguments of `command` and its subcommands. `path` is the space-separated
+/// subcommand path of `command`.
+fn with_completers(command: clap::Command, path: &str) -> clap::Command {
+    // In `scale`, the target is followed by `=<replicas>`.
     let end = if path == "scale" { "=" } else { "" };
     let complete = |arg: clap::Arg| {
         let value = arg.get_value_names().and_then(|names| names.first());
@@ -80,12 +81,12 @@ fn completed(command: clap::Command, path: &str) -> clap::Command {
     };
     let below = |command: clap::Command| {
         let path = format!("{path} {}", command.get_name());
-        completed(command, path.trim_start())
+        with_completers(command, path.trim_start())
     };
     command.mut_args(complete).mut_subcommands(below)
 }
 
-/// What an argument takes, by its command and by how help shows it.
+/// Returns the kinds of names that an argument accepts, based on its command and value name.
 fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [CompletionKind]> {
     use CompletionKind as N;
     let of_noun = || -> Option<&'static [CompletionKind]> {
@@ -100,7 +101,7 @@ fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [Compl
         }
     };
     match (path, value) {
-        // What they name is new.
+        // These commands create a new name, so there is nothing to complete.
         ("network create" | "notify add", _) => None,
         ("status" | "restart", "TARGET") => Some(&[N::Deployments, N::Services]),
         ("exec" | "forward", "TARGET") => Some(&[N::Services, N::Replicas]),
@@ -120,7 +121,8 @@ fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [Compl
     }
 }
 
-/// Those that begin with what was typed, with `end`; none when nobody knows them in time.
+/// Returns the names that start with `typed`, each followed by `end`. Returns none if the cluster
+/// does not respond in time.
 fn candidates(names: &[CompletionKind], end: &str, typed: &OsStr) -> Vec<CompletionCandidate> {
     let typed = typed.to_string_lossy();
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -143,7 +145,7 @@ fn candidates(names: &[CompletionKind], end: &str, typed: &OsStr) -> Vec<Complet
         .collect()
 }
 
-/// The flags that stand on the unfinished line: they may lead to another cluster.
+/// Parses the global flags of the line being completed, since they may select another cluster.
 fn global() -> Option<Global> {
     let words = std::env::args_os().skip_while(|word| word != "--").skip(1);
     let words: Vec<OsString> = words.collect();

@@ -1,4 +1,4 @@
-//! What every command works with.
+//! State shared by all commands.
 
 use super::args::Global;
 use super::printer::Printer;

@@ -1,5 +1,4 @@
-//! The contexts of this user: a file each, that nobody else may read, and the name of the current
-//! one (spec 09).
+//! The user's contexts: one private file for each, and a file with the name of the current context.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -17,19 +16,19 @@ use super::exit::{self, Failure};
 use crate::{platform, secret_file};
 
 const CURRENT: &str = "current-context";
-const ENDING: &str = ".context";
-/// The contexts of the Go version. A context of ours hides one of the same name there.
+const SUFFIX: &str = ".context";
+/// File with the contexts of the Go version. Our contexts shadow those with the same name.
 const GO_CONTEXTS: &str = "clusters.yaml";
-/// How long a context is used before it is brought up to date.
-const FRESH: Duration = Duration::from_secs(24 * 3600);
+/// Age after which a context is refreshed from its cluster.
+const REFRESH_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// Where they are.
+/// The directory that stores the contexts.
 pub(super) struct Contexts {
     dir: PathBuf,
 }
 
 impl Contexts {
-    /// Those of the user that runs the command.
+    /// Returns the contexts of the current user.
     pub(super) fn of_user() -> Self {
         let named = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
         let config = named.filter(|path| path.is_absolute());
@@ -40,7 +39,7 @@ impl Contexts {
         }
     }
 
-    /// The name of the one that is used when nothing else is named.
+    /// Returns the name of the default context.
     pub(super) fn current(&self) -> Option<String> {
         match fs::read_to_string(self.dir.join(CURRENT)) {
             Ok(name) => Some(name.trim().to_owned()),
@@ -56,7 +55,7 @@ impl Contexts {
         ClustersFile::read(&self.dir.join(GO_CONTEXTS))
     }
 
-    /// All of them, by name.
+    /// Lists all contexts, sorted by name.
     pub(super) fn list(&self) -> Result<ContextList, Failure> {
         let dir = self.dir.join("contexts");
         let entries = match fs::read_dir(&dir) {
@@ -66,7 +65,7 @@ impl Contexts {
         let entries = entries.into_iter().flatten();
         let files = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let mut names: BTreeSet<String> = files
-            .filter_map(|file| file.strip_suffix(ENDING).map(str::to_owned))
+            .filter_map(|file| file.strip_suffix(SUFFIX).map(str::to_owned))
             .collect();
         names.extend(self.go_contexts()?.names().map(str::to_owned));
         let rows = names.into_iter().map(|name| self.row(name));
@@ -75,7 +74,7 @@ impl Contexts {
         })
     }
 
-    /// One of them, as it is shown.
+    /// Returns the list entry for one context.
     pub(super) fn row(&self, name: String) -> Result<ContextRow, Failure> {
         Ok(ContextRow {
             addresses: self.read(&name)?.addresses(),
@@ -92,28 +91,26 @@ impl Contexts {
                 if let Some(remote) = self.go_contexts()?.context(name) {
                     return remote;
                 }
-                let message = format!(
-                    "there is no context \"{name}\"; `jaco context list` shows those that there are"
-                );
+                let message = format!("no context \"{name}\"; run `jaco context list`");
                 Err(refused(message))
             }
             Err(error) => Err(exit::file("read", &path, &error)),
         }
     }
 
-    /// Whether a context was written long ago.
-    pub(super) fn is_old(&self, name: &str) -> bool {
-        let about = self.path(name).ok().and_then(|path| path.metadata().ok());
-        let written = about.and_then(|about| about.modified().ok());
-        written.is_some_and(|at| at.elapsed().is_ok_and(|age| age > FRESH))
+    /// Returns true if the context was last written more than [`REFRESH_AFTER`] ago.
+    pub(super) fn needs_refresh(&self, name: &str) -> bool {
+        let metadata = self.path(name).ok().and_then(|path| path.metadata().ok());
+        let written = metadata.and_then(|metadata| metadata.modified().ok());
+        written.is_some_and(|at| at.elapsed().is_ok_and(|age| age > REFRESH_AFTER))
     }
 
-    /// Adds a context; the first one becomes the current one.
+    /// Adds a context. The first context becomes the current one.
     pub(super) fn add(&self, name: &str, remote: &Remote) -> Result<(), Failure> {
         if self.path(name)?.exists() {
             let message = format!(
-                "there is a context \"{name}\" already: give this one another --name, or \
-                 `jaco context remove {name}` first"
+                "context \"{name}\" already exists: choose another --name, or run `jaco context \
+                 remove {name}` first"
             );
             return Err(refused(message));
         }
@@ -126,24 +123,24 @@ impl Contexts {
         }
     }
 
-    /// Writes a context anew.
+    /// Creates or overwrites a context.
     pub(super) fn write(&self, name: &str, remote: &Remote) -> Result<(), Failure> {
         save(&self.path(name)?, remote.file().as_bytes())
     }
 
-    /// Makes a context the current one.
+    /// Selects the current context.
     pub(super) fn set_current(&self, name: &str) -> Result<(), Failure> {
         self.read(name)?;
         save(&self.dir.join(CURRENT), format!("{name}\n").as_bytes())
     }
 
-    /// Removes a context, which it returns. If it was the current one, none is.
+    /// Removes and returns a context. Removing the current context leaves none selected.
     pub(super) fn remove(&self, name: &str) -> Result<Remote, Failure> {
         let remote = self.read(name)?;
         let mut files = vec![self.path(name)?];
         if !files[0].exists() {
             return Err(refused(format!(
-                "\"{name}\" is in {GO_CONTEXTS}: remove it there"
+                "\"{name}\" is defined in {GO_CONTEXTS}: remove it from that file"
             )));
         }
         if self.current().as_deref() == Some(name) {
@@ -158,12 +155,12 @@ impl Contexts {
     fn path(&self, name: &str) -> Result<PathBuf, Failure> {
         if !is_name(name) {
             let message = format!(
-                "\"{name}\" cannot be the name of a context: use 1 to 63 letters, digits, \".\", \
-                 \"_\" and \"-\""
+                "\"{name}\" is not a valid context name: \
+                 use 1 to 63 letters, digits, \".\", \"_\" and \"-\""
             );
             return Err(refused(message));
         }
-        Ok(self.dir.join("contexts").join(format!("{name}{ENDING}")))
+        Ok(self.dir.join("contexts").join(format!("{name}{SUFFIX}")))
     }
 }
 

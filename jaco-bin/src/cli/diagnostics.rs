@@ -1,4 +1,4 @@
-//! Mistakes in manifests, each with its source line underlined.
+//! Renders manifest errors with annotated source lines.
 
 use std::ops::Range;
 
@@ -9,10 +9,10 @@ use super::context::Context;
 use super::exit::Failure;
 use super::files::Manifests;
 
-/// Longer lines are named by their position only.
+/// Maximum length of a quoted source line, in bytes. For longer lines, only the position is shown.
 const MAX_LINE: usize = 2_000;
 
-/// Every violation, for people.
+/// Renders all violations for display.
 pub(super) fn render(report: &Report, manifests: &Manifests, color: bool) -> String {
     let renderer = if color {
         Renderer::styled()
@@ -21,7 +21,7 @@ pub(super) fn render(report: &Report, manifests: &Manifests, color: bool) -> Str
     };
     let mut text = String::new();
     for violation in &report.violations {
-        text.push_str(&one(violation, manifests, &renderer));
+        text.push_str(&render_violation(violation, manifests, &renderer));
         text.push_str("\n\n");
     }
     let count = report.violations.len();
@@ -30,7 +30,7 @@ pub(super) fn render(report: &Report, manifests: &Manifests, color: bool) -> Str
     text
 }
 
-/// Shows what is wrong with the files.
+/// Prints the violations and returns the matching failure.
 pub(super) fn refused(context: &Context, manifests: &Manifests, report: Report) -> Failure {
     let color = context.printer.color();
     eprintln!("{}", render(&report, manifests, color));
@@ -40,10 +40,10 @@ pub(super) fn refused(context: &Context, manifests: &Manifests, report: Report) 
     }
 }
 
-fn one(violation: &Violation, manifests: &Manifests, renderer: &Renderer) -> String {
+fn render_violation(violation: &Violation, manifests: &Manifests, renderer: &Renderer) -> String {
     let title = format!("{}: {}", violation.code, violation.message);
     let group = Level::ERROR.primary_title(&title);
-    // The hint of that code is to do what the message says.
+    // Omit the hint for `validation_failed`, which only refers back to the message.
     let hint = (violation.code != ErrorCode::ValidationFailed).then(|| violation.code.hint());
     let help = hint.map(|hint| Level::HELP.message(hint));
     let source = manifests.text(&violation.file);

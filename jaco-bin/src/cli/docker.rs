@@ -1,4 +1,4 @@
-//! The operator's own Docker: builds images, and gives them to registries and nodes.
+//! Runs the local `docker` CLI to build images and export them to registries and nodes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,15 +11,15 @@ use jaco_core::ports::container_runtime::Archive;
 
 use super::{Failure, archive};
 
-/// Builds an image and calls it `name`. Docker shows its progress on standard error.
+/// Builds an image and tags it as `name`. Docker prints its progress to standard error.
 pub(super) fn build(build: &Build, name: &str) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
     docker.args(["build", "--tag", name]);
-    // They contain the time of the build, so with the containerd image store the same image would
-    // get another id, and its service a new version, each time.
+    // Attestations contain the build time. With the containerd image store, every build would then
+    // get a new image ID and trigger a rollout.
     docker.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
     for (key, value) in &build.args {
-        // Without a value, the builder takes that of its environment.
+        // Without a value, the builder reads the variable from its environment.
         let argument = if value.is_empty() {
             key.clone()
         } else {
@@ -62,21 +62,21 @@ pub(super) fn build(build: &Build, name: &str) -> Result<(), Failure> {
     run(docker, build.dockerfile_inline.as_deref())
 }
 
-/// Gives an image another name.
+/// Tags `image` as `name`.
 pub(super) fn tag(image: &str, name: &str) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
     docker.args(["tag", image, name]);
     run(docker, None)
 }
 
-/// Sends an image to the registry in its name, with the operator's login.
+/// Pushes an image to its registry, using the local Docker login.
 pub(super) fn publish(name: &str) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
     docker.args(["push", name]);
     run(docker, None)
 }
 
-/// What Docker knows of an image.
+/// Returns the ID and architecture of a local image.
 pub(super) fn inspect(name: &str) -> Result<PushedImage, Failure> {
     let format = "{{.Id}} {{.Architecture}}";
     let mut docker = Command::new("docker");
@@ -99,15 +99,15 @@ pub(super) fn inspect(name: &str) -> Result<PushedImage, Failure> {
     }
 }
 
-/// An image as an archive.
+/// Exports an image as an archive.
 pub(super) fn save(name: &str) -> Result<Box<dyn Archive>, Failure> {
     let mut docker = Command::new("docker");
     let docker = docker.args(["save", name]).stdout(Stdio::piped());
     let mut child = docker.spawn().map_err(|error| missing(&error))?;
-    let mut stdout = child.stdout.take().expect("it is piped");
+    let mut stdout = child.stdout.take().expect("stdout was configured as piped");
     Ok(archive::produce(move |output| {
-        let copied = archive::by_file(&mut stdout, output);
-        // Nobody reads the rest if that failed.
+        let copied = archive::split_by_file(&mut stdout, output);
+        // Close the pipe, so that `docker` exits even if the copy stopped early.
         drop(stdout);
         let status = child.wait()?;
         copied?;
@@ -120,13 +120,13 @@ pub(super) fn save(name: &str) -> Result<Box<dyn Archive>, Failure> {
 }
 
 fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
-    // Standard output is for what this command itself has to say.
+    // Keep standard output free for our own output.
     let mut child = docker
         .stdout(io::stderr())
         .spawn()
         .map_err(|error| missing(&error))?;
     if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {
-        // A builder that reads nothing says itself what it has against it.
+        // Ignore write errors: a builder that stops reading reports its own error.
         let _ = io::Write::write_all(&mut stdin, input.as_bytes());
     }
     let status = child.wait().map_err(|error| missing(&error))?;

@@ -1,33 +1,33 @@
-//! How a command ends other than well.
+//! Command failures and their exit codes.
 
 use std::fmt;
 
 use jaco_core::error::{Error, ErrorCode, Report};
 use serde_json::{Value, json};
 
-/// What to do when no daemon answers.
+/// Hint for when no daemon responds.
 pub(super) const NO_DAEMON: &str = "check that jacod is running: `systemctl status jaco`";
 
-/// The exit code of a shell's command that Ctrl-C ends.
+/// Conventional exit code of a command interrupted by Ctrl-C.
 pub(super) const INTERRUPTED: u8 = 130;
 
-/// Why a command failed, and so its exit code (spec 09).
+/// The reason why a command failed, which determines its exit code.
 #[derive(Debug)]
 pub enum Failure {
-    /// Refused or failed.
+    /// The request was rejected or failed.
     Error(Error),
-    /// The manifests break their schema; already told.
+    /// The manifests are invalid. The violations have already been printed.
     Manifests(Report),
-    /// No daemon answers.
+    /// No daemon could be reached.
     Unreachable(String),
-    /// `--wait` ended without convergence.
+    /// `--wait` ended before the deployment converged.
     NotConverged(String),
-    /// Already told, or nothing more to say.
+    /// An exit code with no further output.
     Silent(u8),
 }
 
 impl Failure {
-    /// The process's exit code.
+    /// Returns the process exit code.
     pub fn exit_code(&self) -> u8 {
         match self {
             Failure::Error(error) => error.code.exit_code(),
@@ -38,8 +38,8 @@ impl Failure {
         }
     }
 
-    /// What `-o json` and the console show of it. Only a cluster gives codes: where none answers,
-    /// there is none.
+    /// Returns the failure as a document for `-o json` and the console. Only the cluster assigns
+    /// error codes, so the document has none if the cluster is unreachable.
     pub(super) fn document(&self) -> Value {
         match self {
             Failure::Error(error) => error.document(),
@@ -49,13 +49,13 @@ impl Failure {
     }
 }
 
-/// One line, for what goes on all the same.
+/// Formats the failure as one line, for errors that do not end the command.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Error(error) => error.fmt(f),
             Failure::Unreachable(reason) | Failure::NotConverged(reason) => f.write_str(reason),
-            Failure::Manifests(_) | Failure::Silent(_) => f.write_str("it failed"),
+            Failure::Manifests(_) | Failure::Silent(_) => f.write_str("command failed"),
         }
     }
 }
@@ -66,14 +66,14 @@ impl From<Error> for Failure {
     }
 }
 
-/// A file that cannot be read or written.
+/// Returns the failure for a file operation. `what` is the verb, such as "read".
 pub(super) fn file(what: &str, path: &std::path::Path, error: &std::io::Error) -> Failure {
     let message = format!("{what} {}: {error}", path.display());
     let error = Error::new(ErrorCode::ValidationFailed, message).with("file", path.display());
     Failure::Error(error)
 }
 
-/// Returns the error of a command that works on the files of a node.
+/// Returns the error for a command that is available only on Linux nodes.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn needs_node() -> Failure {
     let message = "this command works on the files of a Linux host; run it on a node";

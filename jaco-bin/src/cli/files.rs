@@ -1,4 +1,4 @@
-//! The manifests of a project: finding them, and the files beside them.
+//! Finds and reads a project's manifests and the files that they refer to.
 
 use std::io::{ErrorKind, Read};
 use std::path::{MAIN_SEPARATOR, Path, PathBuf};
@@ -14,7 +14,7 @@ use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 use super::exit::{self, Failure};
 use crate::platform;
 
-/// In this order, beside `jaco.yaml` (spec 02).
+/// Compose file names to look for next to `jaco.yaml`, in order of preference.
 const COMPOSE_NAMES: [&str; 4] = [
     "compose.yaml",
     "compose.yml",
@@ -22,7 +22,7 @@ const COMPOSE_NAMES: [&str; 4] = [
     "docker-compose.yml",
 ];
 
-/// Two manifests as they were read.
+/// The source text of a project's `jaco.yaml` and compose files.
 pub(super) struct Manifests {
     jaco: Source,
     compose: Source,
@@ -30,14 +30,14 @@ pub(super) struct Manifests {
     from_stdin: bool,
 }
 
-/// What commands take when they are not told of another.
+/// Default file name of the deployment manifest.
 pub(super) const JACO: &str = "jaco.yaml";
 
-/// Reads `jaco.yaml` and the compose file that belongs to it.
+/// Reads `jaco.yaml` and its compose files.
 pub(super) fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Failure> {
     if !jaco.exists() {
         let message = format!(
-            "there is no {}; `jaco init` writes one for a compose file",
+            "{} does not exist; run `jaco init` to create it from a compose file",
             jaco.display()
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).into());
@@ -45,8 +45,8 @@ pub(super) fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Failur
     with_compose(source(jaco)?, jaco, compose)
 }
 
-/// Like [`read`], but `jaco.yaml` may be missing when nobody named it.
-pub(super) fn read_what_is_there(
+/// Reads the manifests like [`read`], but tolerates a missing `jaco.yaml` if no path is specified.
+pub(super) fn read_or_default(
     jaco: Option<&Path>,
     compose: &[PathBuf],
 ) -> Result<Manifests, Failure> {
@@ -54,17 +54,21 @@ pub(super) fn read_what_is_there(
     if jaco.is_some() || default.exists() {
         return read(jaco.unwrap_or(default), compose);
     }
-    with_compose(smallest_jaco("unnamed"), default, compose)
+    with_compose(minimal_jaco("unnamed"), default, compose)
 }
 
-/// The compose files alone, for a `jaco.yaml` to come. The deployment is named after this folder if
-/// they have no name.
+/// Reads only the compose files, for generating a `jaco.yaml`. If they have no `name`, the
+/// deployment is named after the current directory.
 pub(super) fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Failure> {
-    with_compose(smallest_jaco(&name_of_folder()), Path::new(JACO), compose)
+    with_compose(
+        minimal_jaco(&default_deployment_name()),
+        Path::new(JACO),
+        compose,
+    )
 }
 
-/// Returns the stand-in for a missing `jaco.yaml`.
-fn smallest_jaco(name: &str) -> Source {
+/// Returns a minimal `jaco.yaml` to use in place of a missing one.
+fn minimal_jaco(name: &str) -> Source {
     let has_variables = Path::new(".env").is_file();
     let environment = if has_variables {
         "environment: .env\n"
@@ -77,8 +81,8 @@ fn smallest_jaco(name: &str) -> Source {
     }
 }
 
-/// What a deployment of this folder is called.
-pub(super) fn name_of_folder() -> String {
+/// Returns the default deployment name for the current directory.
+pub(super) fn default_deployment_name() -> String {
     let folder = std::env::current_dir().unwrap_or_default();
     let folder = folder.file_name().unwrap_or_default().to_string_lossy();
     deployment_name(&folder).unwrap_or_else(|| "my-app".to_owned())
@@ -90,16 +94,20 @@ fn with_compose(
     compose: &[PathBuf],
 ) -> Result<Manifests, Failure> {
     let discovered = match compose {
-        [] => match &compose_files(&jaco_source, &LocalFiles::beside(&jaco_source.name))?[..] {
+        [] => match &compose_files(
+            &jaco_source,
+            &LocalFiles::in_directory_of(&jaco_source.name),
+        )?[..]
+        {
             [] => discover(jaco)?,
-            listed => listed.iter().map(|path| located(path)).collect(),
+            listed => listed.iter().map(|path| expand_home(path)).collect(),
         },
         _ => Vec::new(),
     };
     let (first, others) = compose
         .split_first()
         .or(discovered.split_first())
-        .expect("one is there");
+        .expect("discover() returns at least one file");
     let from_stdin = first == Path::new("-");
     let compose = if from_stdin {
         let mut bytes = Vec::new();
@@ -125,7 +133,7 @@ fn with_compose(
 }
 
 impl Manifests {
-    /// Resolves both, reading whatever they point at.
+    /// Resolves the manifests, reading the files that they refer to.
     pub(super) fn resolve(
         &self,
         profiles: &[String],
@@ -135,19 +143,19 @@ impl Manifests {
         let request = self.request(profiles, strict);
         resolve(
             &ResolveRequest { builds, ..request },
-            &LocalFiles::beside(&self.compose.name),
+            &LocalFiles::in_directory_of(&self.compose.name),
         )
     }
 
-    /// The images that services want built.
+    /// Returns the image builds that the services define.
     pub(super) fn builds(&self, profiles: &[String]) -> Result<Vec<Build>, Report> {
         builds(
             &self.request(profiles, false),
-            &LocalFiles::beside(&self.compose.name),
+            &LocalFiles::in_directory_of(&self.compose.name),
         )
     }
 
-    /// A `jaco.yaml` to begin with; see [`starter`].
+    /// Generates an initial `jaco.yaml`. See [`starter`].
     pub(super) fn starter(
         &self,
         profiles: &[String],
@@ -156,7 +164,7 @@ impl Manifests {
         starter(
             &self.request(profiles, false),
             domain,
-            &LocalFiles::beside(&self.compose.name),
+            &LocalFiles::in_directory_of(&self.compose.name),
         )
     }
 
@@ -172,7 +180,7 @@ impl Manifests {
         }
     }
 
-    /// The text of a file that a violation names, for showing the line.
+    /// Returns the text of the file `name`, so that a violation can quote it.
     pub(super) fn text(&self, name: &str) -> Option<String> {
         [&self.jaco, &self.compose]
             .into_iter()
@@ -187,13 +195,13 @@ fn source(path: &Path) -> Result<Source, Failure> {
     let bytes = read_file(path, MAX_MANIFEST).map_err(|error| failed(&error))?;
     let text = decode_text(bytes).map_err(|error| failed(&std::io::Error::other(error)))?;
     Ok(Source {
-        // The core joins paths with slashes, which Windows accepts too.
+        // `jaco_core` joins paths with slashes, which Windows also accepts.
         name: path.display().to_string().replace(MAIN_SEPARATOR, "/"),
         text,
     })
 }
 
-/// The compose file beside `jaco.yaml`, and the override file of the same stem if there is one.
+/// Finds the compose file next to `jaco.yaml`, and its override file if there is one.
 fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Failure> {
     let dir = jaco.parent().unwrap_or(Path::new(""));
     let first = |names: &[String]| {
@@ -207,44 +215,44 @@ fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Failure> {
             dir.display().to_string()
         };
         let names = COMPOSE_NAMES.join(", ");
-        let message = format!("there is no compose file in {place}: looked for {names}");
+        let message = format!("no compose file in {place}: looked for {names}");
         Failure::Error(Error::new(ErrorCode::ValidationFailed, message))
     })?;
     let stem = found.file_stem().unwrap_or_default().to_string_lossy();
-    let over = first(&["yaml", "yml"].map(|ending| format!("{stem}.override.{ending}")));
+    let over = first(&["yaml", "yml"].map(|extension| format!("{stem}.override.{extension}")));
     Ok([found].into_iter().chain(over).collect())
 }
 
-/// The bytes of a regular file that has not more than so many. Looked at once it is open, so that
-/// nothing else is read than was looked at.
-fn read_file(path: &Path, most: usize) -> std::io::Result<Vec<u8>> {
+/// Reads a regular file of at most `max_bytes` bytes. Checks the open descriptor, not the path, to
+/// avoid a race.
+fn read_file(path: &Path, max_bytes: usize) -> std::io::Result<Vec<u8>> {
     let file = platform::open_without_waiting(path)?;
-    let about = file.metadata()?;
-    if !about.is_file() {
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
         return Err(std::io::Error::other("not a regular file"));
     }
-    let most = u64::try_from(most).unwrap_or(u64::MAX);
-    let too_large = || std::io::Error::other(format!("larger than {most} bytes"));
-    if about.len() > most {
+    let max_bytes = u64::try_from(max_bytes).unwrap_or(u64::MAX);
+    let too_large = || std::io::Error::other(format!("larger than {max_bytes} bytes"));
+    if metadata.len() > max_bytes {
         return Err(too_large());
     }
     let mut bytes = Vec::new();
-    // What the kernel makes as it is read has no size before.
-    file.take(most + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > most {
+    // Files in `/proc` report a size of 0, so limit the read too.
+    file.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
         return Err(too_large());
     }
     Ok(bytes)
 }
 
-/// The files of this host.
+/// Project files on the local file system.
 struct LocalFiles {
-    /// Where the compose file is: links lead nowhere else.
+    /// Directory of the compose file. Symlinks must not point outside it.
     project: PathBuf,
 }
 
 impl LocalFiles {
-    fn beside(compose: &str) -> Self {
+    fn in_directory_of(compose: &str) -> Self {
         let folder = Path::new(compose).parent().unwrap_or(Path::new(""));
         let folder = Path::new(".").join(folder);
         let project = folder.canonicalize().unwrap_or(folder);
@@ -254,11 +262,11 @@ impl LocalFiles {
 
 impl ProjectFiles for LocalFiles {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        read_file(&located(path), MAX_CONTENTS).map_err(|error| reason(&error))
+        read_file(&expand_home(path), MAX_CONTENTS).map_err(|error| reason(&error))
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
-        let top = &located(path);
+        let top = &expand_home(path);
         let mut inside = vec![self.project.clone()];
         if top.is_absolute() || !top.is_symlink() {
             inside.extend(top.canonicalize());
@@ -277,50 +285,51 @@ impl ProjectFiles for LocalFiles {
     }
 
     fn real_path(&self, path: &str) -> Option<String> {
-        let real = located(path).canonicalize().ok()?;
+        let real = expand_home(path).canonicalize().ok()?;
         Some(real.display().to_string().replace(MAIN_SEPARATOR, "/"))
     }
 }
 
-/// Expands a leading `~`.
-fn located(path: &str) -> PathBuf {
+/// Expands a leading `~` to the home directory.
+fn expand_home(path: &str) -> PathBuf {
     match (Path::new(path).strip_prefix("~"), std::env::home_dir()) {
         (Ok(rest), Some(home)) => home.join(rest),
         _ => PathBuf::from(path),
     }
 }
 
-/// Directories nest no deeper than this; a deeper tree is a loop of links.
+/// Maximum directory depth. A deeper tree is assumed to be a symlink loop.
 const MAX_DEPTH: usize = 64;
-/// A tree larger than this cannot travel, so that its end is not looked for.
+/// Maximum number of entries in a tree. Larger trees cannot be sent, so the walk stops there.
 const MAX_FILES: usize = 10_000;
 const MAX_TREE_BYTES: u64 = 1 << 30;
 
-/// What a walk of a tree has found so far.
+/// The state of a directory walk.
 #[derive(Default)]
 struct Walk {
-    /// The directories that a link may lead into.
+    /// Directories that symlinks may point into.
     inside: Vec<PathBuf>,
     files: Vec<ListedFile>,
     bytes: u64,
-    /// Files and directories: links may make a few empty directories endlessly many.
+    /// Number of files and directories visited. Directories count too, because symlinks can
+    /// multiply a few empty ones without limit.
     seen: usize,
 }
 
 impl Walk {
     fn visit(&mut self, path: &Path, relative: String) -> Result<(), FileError> {
         if path.is_symlink() {
-            let lost = |why| FileError::Other(format!("{} is a link {why}", path.display()));
+            let lost = |why| FileError::Other(format!("{} is {why}", path.display()));
             let real = path.canonicalize();
-            let real = real.map_err(|_| lost("that leads nowhere"))?;
+            let real = real.map_err(|_| lost("a dangling symlink"))?;
             if !self.inside.iter().any(|folder| real.starts_with(folder)) {
-                return Err(lost("that leads out of the project"));
+                return Err(lost("a symlink that points outside the project"));
             }
         }
-        let about = std::fs::metadata(path).map_err(|error| reason(&error))?;
+        let metadata = std::fs::metadata(path).map_err(|error| reason(&error))?;
         self.seen += 1;
-        if about.is_file() {
-            self.bytes = self.bytes.saturating_add(about.len());
+        if metadata.is_file() {
+            self.bytes = self.bytes.saturating_add(metadata.len());
         }
         if self.seen > MAX_FILES || self.bytes > MAX_TREE_BYTES {
             let message = format!(
@@ -329,21 +338,23 @@ impl Walk {
             );
             return Err(FileError::Other(message));
         }
-        if about.is_file() {
+        if metadata.is_file() {
             self.files.push(ListedFile {
                 path: relative,
-                mode: platform::mode(&about),
-                size: about.len(),
+                mode: platform::mode(&metadata),
+                size: metadata.len(),
             });
             return Ok(());
         }
-        if !about.is_dir() {
+        if !metadata.is_dir() {
             return Err(FileError::Other(
-                "neither a file nor a directory".to_owned(),
+                "not a regular file or directory".to_owned(),
             ));
         }
         if relative.matches('/').count() > MAX_DEPTH {
-            return Err(FileError::Other("directories nest too deeply".to_owned()));
+            return Err(FileError::Other(
+                "directories are nested too deeply".to_owned(),
+            ));
         }
         for entry in std::fs::read_dir(path).map_err(|error| reason(&error))? {
             let entry = entry.map_err(|error| reason(&error))?;
@@ -368,7 +379,7 @@ fn reason(error: &std::io::Error) -> FileError {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // a test that fails says where
+#[allow(clippy::unwrap_used)] // a panic is an adequate test failure
 mod tests {
     use std::os::unix::fs::symlink;
 
@@ -382,24 +393,24 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_of_links_without_files_ends() {
+    fn directory_walk_is_bounded_for_symlink_trees() {
         let dir = scratch("links");
         symlink(".", dir.join("a")).unwrap();
         symlink(".", dir.join("b")).unwrap();
-        let listed = LocalFiles::beside("").list(dir.to_str().unwrap());
+        let listed = LocalFiles::in_directory_of("").list(dir.to_str().unwrap());
         std::fs::remove_dir_all(&dir).unwrap();
         assert!(matches!(listed, Err(FileError::Other(_))));
     }
 
     #[test]
-    fn links_lead_into_the_project_only() {
+    fn symlinks_must_stay_inside_project() {
         let dir = scratch("project");
         for folder in ["conf", "shared"] {
             std::fs::create_dir(dir.join(folder)).unwrap();
         }
         std::fs::write(dir.join("shared/a"), "a").unwrap();
         symlink("../shared/a", dir.join("conf/a")).unwrap();
-        let disk = LocalFiles::beside(dir.join("compose.yaml").to_str().unwrap());
+        let disk = LocalFiles::in_directory_of(dir.join("compose.yaml").to_str().unwrap());
         let list = || disk.list(dir.join("conf").to_str().unwrap());
         let inside = list().map(|files| files.len());
         symlink("/etc/hostname", dir.join("conf/b")).unwrap();
@@ -409,23 +420,23 @@ mod tests {
         let lost = list().unwrap_err().to_string();
         std::fs::remove_dir_all(&dir).unwrap();
         assert_eq!(inside, Ok(1));
-        assert!(outside.ends_with("leads out of the project"), "{outside}");
-        assert!(lost.ends_with("leads nowhere"), "{lost}");
+        assert!(outside.ends_with("points outside the project"), "{outside}");
+        assert!(lost.ends_with("a dangling symlink"), "{lost}");
     }
 
     #[test]
-    fn one_directory_of_many_files_is_refused() {
+    fn directory_with_too_many_files_is_rejected() {
         let dir = scratch("flat");
         for number in 0..=MAX_FILES {
             std::fs::File::create(dir.join(number.to_string())).unwrap();
         }
-        let listed = LocalFiles::beside("").list(dir.to_str().unwrap());
+        let listed = LocalFiles::in_directory_of("").list(dir.to_str().unwrap());
         std::fs::remove_dir_all(&dir).unwrap();
         assert!(matches!(listed, Err(FileError::Other(_))));
     }
 
     #[test]
-    fn only_regular_files_of_a_bounded_size_are_read() {
+    fn read_file_rejects_special_and_oversized_files() {
         let dir = scratch("read");
         let file = dir.join("file");
         std::fs::write(&file, "abc").unwrap();

@@ -1,23 +1,24 @@
-//! `JACO_COMPAT=go`: the output of the Go version, where scripts cannot have both its and ours.
+//! `JACO_COMPAT=go`: selects the Go version's output wherever one format cannot serve scripts
+//! written for both versions.
 
 use serde_json::Value;
 
-/// The default of `logs --since`.
+/// The Go version's default for `logs --since`.
 pub(super) const LOGS_SINCE: &str = "5m";
 
-/// Keys in audit events of certificates, and their names in the Go version.
+/// Keys of certificate audit events, paired with their names in the Go version.
 const AUDIT_KEYS: [(&str, &str); 2] = [("env", "acme_environment"), ("stage", "stage_failed_at")];
 
 pub(super) fn is_enabled() -> bool {
     std::env::var_os("JACO_COMPAT").is_some_and(|value| value == "go")
 }
 
-/// Returns the text that the user has asked for.
+/// Returns `go` in compatibility mode and `ours` otherwise.
 pub(super) fn either<T>(ours: T, go: T) -> T {
     if is_enabled() { go } else { ours }
 }
 
-/// Gives a document the Go version's fields and values.
+/// Rewrites a document to use the Go version's fields and values.
 pub(super) fn adapt(document: &mut Value) {
     for route in rows(document, "routes") {
         if let Some(tls) = route["tls"].as_bool() {
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_get_the_fields_of_the_go_version() {
+    fn adapt_adds_go_version_fields() {
         for (mut document, pointer, expected) in [
             (json!({"routes": [{"tls": true}]}), "/routes/0/tls", "auto"),
             (

@@ -1,4 +1,5 @@
-//! The command line: arguments in, one call or a few, data on standard output (spec 09).
+//! The `jaco` CLI: parses arguments, calls the API and prints the result. See
+//! `docs/reference/cli/index.md`.
 
 mod archive;
 mod args;
@@ -12,9 +13,9 @@ mod docker;
 mod exit;
 mod files;
 mod go_output;
-mod printer;
 #[cfg(target_os = "linux")]
-mod programs;
+mod installation;
+mod printer;
 mod releases;
 mod spellings;
 mod ssh;
@@ -153,11 +154,11 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::SelfUpgrade(args) => commands::self_upgrade::run(context, &args).await,
         #[cfg(target_os = "linux")]
         CliCommand::Migrate(command) => commands::migrate::run(context, command),
-        CliCommand::Explain { code } => commands::about::explain(context, &code),
+        CliCommand::Explain { code } => commands::explain::explain(context, &code),
         #[cfg(target_os = "linux")]
-        CliCommand::ManPages { directory } => commands::about::man_pages(&directory),
-        CliCommand::Completion { shell } => commands::about::completion(context, shell),
-        CliCommand::Version => commands::about::version(context),
+        CliCommand::ManPages { directory } => commands::explain::man_pages(&directory),
+        CliCommand::Completion { shell } => commands::explain::completion(context, shell),
+        CliCommand::Version => commands::explain::version(context),
         #[cfg(target_os = "linux")]
         CliCommand::DialStdio => commands::dial_stdio::run(context),
         #[cfg(not(target_os = "linux"))]

@@ -1,4 +1,4 @@
-//! Printing: data on standard output, everything else on standard error.
+//! Command output. Data goes to standard output and everything else to standard error.
 
 use std::io::{IsTerminal, Write};
 
@@ -10,16 +10,16 @@ use super::args::{Format, Global};
 use super::exit::{Failure, NO_DAEMON};
 use super::go_output;
 
-/// What happens after somebody has stopped waiting.
-const GOES_ON: &str = "the cluster keeps trying, or returns to the version before; `jaco status \
-                       --watch` shows what it does";
+/// Hint for when a command stops waiting for a rollout.
+const STILL_CONVERGING_HINT: &str =
+    "JACO keeps retrying or rolls back; follow the progress with `jaco status --watch`";
 
-/// Converts an answer to JSON with the keys of all objects in alphabetical order.
+/// Converts a response to JSON, with the keys of all objects in alphabetical order.
 pub(super) fn sorted(answer: &impl Serialize) -> Result<serde_json::Value, Failure> {
     Ok(serde_json::to_value(answer).map_err(Error::internal)?)
 }
 
-/// Prints in the format that was asked for.
+/// Prints output in the requested format.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Printer {
     format: Format,
@@ -46,7 +46,7 @@ impl Printer {
         self.color
     }
 
-    /// One document: JSON or YAML of the value, or its table.
+    /// Prints a value as JSON, YAML or a table.
     pub(super) fn document<T: Serialize>(
         self,
         value: &T,
@@ -63,7 +63,7 @@ impl Printer {
         }
     }
 
-    /// One of a stream of documents: a line of JSON, a YAML document, or a line of text.
+    /// Prints one item of a stream as a line of JSON, a YAML document or a line of text.
     pub(super) fn item<T: Serialize>(
         self,
         value: &T,
@@ -82,21 +82,22 @@ impl Printer {
         }
     }
 
-    /// Whether somebody may be watching, to whom progress can be shown in place.
+    /// Returns true if progress can be redrawn in place: stderr is a terminal and `--quiet` is not
+    /// set.
     pub(super) fn is_live(self) -> bool {
         !self.quiet && std::io::stderr().is_terminal()
     }
 
-    /// Something for people, not data.
+    /// Prints a message to standard error, unless `--quiet` is set.
     pub(super) fn note(self, text: &str) {
         if !self.quiet {
             eprintln!("{}", plain(text));
         }
     }
 
-    /// Tells why a command failed.
+    /// Prints the reason why a command failed.
     pub(super) fn failure(self, failure: &Failure) {
-        // The others come after a document.
+        // For other failures, the command has already printed a document.
         let has_document = matches!(failure, Failure::Error(_) | Failure::Unreachable(_));
         if has_document && !self.is_table() {
             let _ = self.document(&failure.document(), |_| String::new());
@@ -109,14 +110,14 @@ impl Printer {
             }
             Failure::NotConverged(reason) => {
                 eprintln!("Error: not converged: {}", plain(reason));
-                eprintln!("hint: {GOES_ON}");
+                eprintln!("hint: {STILL_CONVERGING_HINT}");
             }
             Failure::Manifests(_) | Failure::Silent(_) => {}
         }
     }
 }
 
-/// A document as it is printed.
+/// A document that is adapted for `JACO_COMPAT` when it is serialized.
 struct PrintedDocument<'a, T>(&'a T);
 
 impl<T: Serialize> Serialize for PrintedDocument<'_, T> {
@@ -138,7 +139,7 @@ fn explain(error: &Error) {
     eprintln!("hint: {}", error.code.hint());
 }
 
-/// Writes data. A reader that went away ends the command quietly.
+/// Writes to standard output. A broken pipe ends the command without an error.
 pub(super) fn out(text: &str) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     let written = stdout
@@ -150,7 +151,7 @@ pub(super) fn out(text: &str) -> Result<(), Failure> {
     })
 }
 
-/// A row of a table, of cells that can be displayed.
+/// Builds a table row from values that implement `Display`.
 macro_rules! row {
     ($($cell:expr),+ $(,)?) => {
         vec![$($cell.to_string()),+]
@@ -158,22 +159,23 @@ macro_rules! row {
 }
 pub(super) use row;
 
-/// A table without lines that fits the terminal. Empty cells show as a dash.
+/// Formats a borderless table that fits the terminal. Empty cells are shown as a dash.
 pub(super) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    arranged(Table::new(), header, rows)
+    layout(Table::new(), header, rows)
 }
 
-/// Columns that the last one must leave at least.
+/// Minimum width of the last column, in characters, before the other columns wrap too.
 const MIN_COLUMN_WIDTH: usize = 20;
 
-/// The last column gives way first: names, states and addresses are for copying.
-fn arranged(
+/// Lays out a table. The last column wraps first, so that names, states and addresses can be copied
+/// intact.
+fn layout(
     mut table: Table,
     header: &[&str],
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> String {
     table.load_preset(presets::NOTHING);
-    // A serial console does not know its width.
+    // A serial console reports a width of 0.
     if table.width() != Some(0) {
         table.set_content_arrangement(ContentArrangement::Dynamic);
     }
@@ -208,14 +210,14 @@ fn arranged(
     lines.join("\n") + "\n"
 }
 
-/// Text without what moves a terminal's cursor or changes its state: it may have come from a
-/// container, an image or a registry.
+/// Removes control characters other than newline and tab. Text from a container, an image or a
+/// registry could otherwise manipulate the terminal.
 pub(super) fn plain(text: &str) -> String {
     let harmless = |c: &char| !c.is_control() || matches!(c, '\n' | '\t');
     text.chars().filter(harmless).collect()
 }
 
-/// A state in upper case, as tables show it.
+/// Formats a state in upper case for a table.
 pub(super) fn upper<T: Serialize>(state: &T) -> String {
     let value = serde_json::to_value(state).unwrap_or_default();
     value.as_str().unwrap_or_default().to_uppercase()
@@ -226,17 +228,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_that_does_not_know_its_width_gets_whole_lines() {
+    fn table_does_not_wrap_when_width_is_unknown() {
         let mut table = Table::new();
         table.set_width(0);
-        let text = arranged(table, &["NODE", "STATUS"], [row!["node-1", "READY"]]);
+        let text = layout(table, &["NODE", "STATUS"], [row!["node-1", "READY"]]);
         assert_eq!(text, "NODE    STATUS\nnode-1  READY\n");
     }
 
     #[test]
-    fn regression_tables_keep_to_the_width_and_names_whole() {
+    fn regression_table_fits_width_without_wrapping_names() {
         let header = ["REPLICA", "STATE", "NODE", "ADDRESS", "UP", "WHY"];
-        let why = "docker_error: given up after 3 restarts: \"/nope\" is not in the image ";
+        let why = "docker_error: gave up after 3 restarts: \"/nope\" is not in the image ";
         let row = |why: String| {
             let row = [
                 "shop-web-12",
@@ -251,7 +253,7 @@ mod tests {
         for width in 30..200 {
             let mut table = Table::new();
             table.set_width(width);
-            let text = arranged(table, &header, [row(why.repeat(3)), row(String::new())]);
+            let text = layout(table, &header, [row(why.repeat(3)), row(String::new())]);
             let widest = text.lines().map(|line| line.chars().count()).max();
             assert!(widest <= Some(usize::from(width)), "{width}:\n{text}");
             let is_whole = text.contains("shop-web-12") && text.contains("10.244.3.17");

@@ -1,4 +1,4 @@
-//! Verified downloads from a release: a directory on a web server with signed checksums.
+//! Verified downloads from a release, which is a directory on a web server with signed checksums.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,12 +10,13 @@ use jaco_core::release::{self, SIGNATURE, SUMS};
 use super::printer::Printer;
 use super::wiring::{fetch, verify};
 
-/// Replaces every other key. Its directory is root's, unlike that of the daemon's settings.
+/// Public key that overrides all others. Its directory belongs to root, unlike the daemon's
+/// configuration directory.
 const KEY_FILE: &str = "/etc/jaco-release.pub";
 const BUILT_IN_KEY: Option<&str> = option_env!("JACO_RELEASE_KEY");
 const BUILT_IN_URL: Option<&str> = option_env!("JACO_RELEASE_URL");
 
-/// Several times the size of a real release.
+/// Size limit for a package, several times the actual size.
 const MAX_PACKAGE_BYTES: usize = 256 << 20;
 const MAX_SUMS_BYTES: usize = 64 << 10;
 
@@ -39,7 +40,7 @@ impl SignedRelease {
         })
     }
 
-    /// Fetches one of its files, and verifies the checksum.
+    /// Downloads a file of the release and verifies its checksum.
     pub(super) async fn download(&self, printer: Printer, file: &str) -> Result<Vec<u8>, Error> {
         release::checksum(&self.sums, file)?;
         printer.note(&format!("downloading {file}"));
@@ -55,12 +56,12 @@ pub(super) fn own_url() -> Result<Option<String>, Error> {
 }
 
 fn public_key() -> Result<String, Error> {
-    // On Windows, every user may create that path.
+    // On Windows, any user could create that path.
     let of_host = cfg!(unix).then(|| KEY_FILE.into());
     let files = of_host.into_iter().chain(installer_file("release.pub"));
     first_setting(files, BUILT_IN_KEY)?.ok_or_else(|| {
         unverified(format!(
-            "no key to verify releases with: put one into {KEY_FILE}"
+            "no public key to verify releases: put one in {KEY_FILE}"
         ))
     })
 }
@@ -74,7 +75,8 @@ fn installer_file(name: &str) -> Option<PathBuf> {
     Some(bin.and_then(Path::parent)?.join("share/jaco").join(name))
 }
 
-/// Returns the last line of the first file that exists; a key file begins with a comment.
+/// Returns the last line of the first file that exists, or else `built_in`. The first line of a key
+/// file is a comment.
 fn first_setting(
     files: impl IntoIterator<Item = PathBuf>,
     built_in: Option<&str>,

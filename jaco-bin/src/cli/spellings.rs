@@ -1,4 +1,4 @@
-//! Other spellings of flags, which scripts for earlier programs of this name use.
+//! Alternative flag spellings, for scripts written for earlier versions of `jaco`.
 
 use std::ffi::OsString;
 
@@ -6,8 +6,8 @@ use clap::ValueEnum;
 
 use super::args::Format;
 
-/// `--output json` means `--format json`. Elsewhere `--output` is a file, so only the name of a
-/// format counts, and only in front of `--`.
+/// Rewrites `--output json` to `--format json`. Some commands use `--output` for a file, so the
+/// flag is rewritten only if its value is a format name and it appears before `--`.
 pub(super) fn translated(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let own = arguments.iter().position(|it| it == "--");
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_output_is_a_format_only_where_it_names_one() {
+    fn output_flag_is_rewritten_only_for_format_names() {
         for (line, expected) in [
             ("jaco status --output json", "jaco status --format json"),
             ("jaco --output=yaml status", "jaco --format=yaml status"),

@@ -1,9 +1,9 @@
-//! Hosts that the system's `ssh` logs in to, with its configuration, agent and jump hosts.
+//! Runs commands on hosts through the system's `ssh`, with its configuration, agent and jump hosts.
 
 use std::process::{Output, Stdio};
 
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::provision::{Facts, HostInspection, Visit};
+use jaco_core::provision::{Facts, HostInspection, InspectedHost};
 use jaco_core::view::doctor::Finding;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
@@ -11,46 +11,46 @@ use tokio::process::Command;
 
 use super::wiring::now;
 
-/// What runs there.
+/// The script that runs on the remote host.
 const SCRIPT: &str = include_str!("host.sh");
-/// Runs what follows as root.
+/// Shell snippet that runs its arguments as root.
 const AS_ROOT: &str = "[ \"$(id -u)\" = 0 ] && exec \"$@\"; \
                        sudo -n true 2>/dev/null || exit 77; exec sudo -n \"$@\"";
-/// Reads the script from standard input, and leaves the rest to it. As an argument, `sudo` would
-/// log all of it each time.
+/// Shell snippet that reads the script from standard input and leaves the remaining input for it.
+/// Passing the script as an argument would make `sudo` log all of it on every call.
 const READ: &str = "length=$1; shift; \
                     eval \"$(dd bs=1 count=\"$length\" 2>/dev/null)\"";
-/// Its exit code if that is not possible.
+/// Exit code of [`AS_ROOT`] when it cannot become root.
 const NOT_ROOT: i32 = 77;
-/// How `ssh` says that it did not get there.
+/// Exit code of `ssh` when the connection fails.
 const NO_CONNECTION: i32 = 255;
 
-/// One host.
+/// A host that is reached over SSH.
 #[derive(Clone, Debug)]
 pub(super) struct Host {
     url: String,
 }
 
 impl Host {
-    /// Takes a URL as a context has it.
+    /// Creates a host from an `ssh://` URL.
     pub(super) fn new(url: &str) -> Self {
         Self {
             url: url.to_owned(),
         }
     }
 
-    /// As the operator calls it.
+    /// Returns the host's URL without the scheme, for display.
     pub(super) fn name(&self) -> &str {
         self.url.trim_start_matches("ssh://")
     }
 
-    /// As a context has it.
+    /// Returns the `ssh://` URL, as stored in a context.
     pub(super) fn url(&self) -> &str {
         &self.url
     }
 
-    /// Looks at the host, and changes nothing.
-    pub(super) async fn visit(&self) -> Visit {
+    /// Collects facts about the host without changing it.
+    pub(super) async fn visit(&self) -> InspectedHost {
         let begin = now();
         let answer = match self.call(&["facts"], &[]).await {
             Err(error) => HostInspection::Unreachable(format!("cannot run `ssh`: {error}")),
@@ -59,9 +59,9 @@ impl Host {
                 let text = String::from_utf8_lossy(&output.stdout);
                 HostInspection::Host(Box::new(Facts::parse(&text)))
             }
-            Ok(output) => HostInspection::Unreachable(self.complaint(&output)),
+            Ok(output) => HostInspection::Unreachable(self.last_error_line(&output)),
         };
-        Visit {
+        InspectedHost {
             target: self.name().to_owned(),
             begin,
             end: now(),
@@ -69,11 +69,12 @@ impl Host {
         }
     }
 
-    /// Runs a function of the script with what it reads. A failure is told as what is wrong there.
-    pub(super) async fn run(&self, words: &[&str], input: &[u8]) -> Result<Vec<u8>, Finding> {
-        let output = self.call(words, input).await;
+    /// Runs a function of the script with `input` on standard input. Returns its output, or a
+    /// finding that describes the failure.
+    pub(super) async fn run(&self, arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, Finding> {
+        let output = self.call(arguments, input).await;
         let failed = |problem: String| {
-            let again = "correct that, then run the same command again";
+            let again = "fix the cause, then run the same command again";
             Finding::on(self.name(), problem, again)
         };
         let output = output.map_err(|error| failed(format!("cannot run `ssh`: {error}")))?;
@@ -81,49 +82,58 @@ impl Host {
             return Ok(output.stdout);
         }
         if output.status.code() == Some(NO_CONNECTION) {
-            let problem = format!("the connection was lost: {}", self.complaint(&output));
+            let problem = format!("the connection was lost: {}", self.last_error_line(&output));
             return Err(Finding::on(
                 self.name(),
                 problem,
                 "run the same command again",
             ));
         }
-        let step = match words[0] {
-            "engine" => "Docker Engine cannot be installed",
-            "install" => "JACO cannot be installed",
-            "purge" => "JACO cannot be removed",
+        let step = match arguments[0] {
+            "engine" => "cannot install Docker Engine",
+            "install" => "cannot install JACO",
+            "purge" => "cannot remove JACO",
             _ => "a command failed",
         };
         Err(match serde_json::from_slice::<Error>(&output.stdout) {
-            // Its hint is about manifests.
+            // The hint for this code refers to manifests, which does not apply here.
             Ok(error) if error.code == ErrorCode::ValidationFailed => failed(error.message),
             Ok(error) => Finding::on(self.name(), error.to_string(), error.code.hint()),
-            Err(_) => failed(format!("{step}: {}", self.complaint(&output))),
+            Err(_) => failed(format!("{step}: {}", self.last_error_line(&output))),
         })
     }
 
-    /// Runs `jaco` there, for its document.
-    pub(super) async fn jaco<T: DeserializeOwned>(&self, words: &[&str]) -> Result<T, Finding> {
-        self.read(&[&["jaco_json"], words].concat()).await
+    /// Runs `jaco` on the host and parses its JSON output.
+    pub(super) async fn jaco<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, Finding> {
+        self.read(&[&["jaco_json"], arguments].concat()).await
     }
 
-    /// Runs a function of the script, for the document that it gives.
-    pub(super) async fn read<T: DeserializeOwned>(&self, words: &[&str]) -> Result<T, Finding> {
-        let told = self.run(words, &[]).await?;
-        serde_json::from_slice(&told).map_err(|error| {
-            let problem = format!("`{}` gave no document: {error}", words.join(" "));
-            Finding::on(self.name(), problem, "install the same version everywhere")
+    /// Runs a function of the script and parses its JSON output.
+    pub(super) async fn read<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, Finding> {
+        let output = self.run(arguments, &[]).await?;
+        serde_json::from_slice(&output).map_err(|error| {
+            let problem = format!("`{}` printed invalid JSON: {error}", arguments.join(" "));
+            Finding::on(
+                self.name(),
+                problem,
+                "install the same version on all machines",
+            )
         })
     }
 
-    async fn call(&self, words: &[&str], input: &[u8]) -> std::io::Result<Output> {
+    async fn call(&self, arguments: &[&str], input: &[u8]) -> std::io::Result<Output> {
         let length = SCRIPT.len().to_string();
         let program = ["sh", "-c", AS_ROOT, "sh", "sh", "-c", READ, "jaco", &length];
-        let line: Vec<String> = program.iter().chain(words).map(|it| quoted(it)).collect();
+        let line: Vec<String> = program
+            .iter()
+            .chain(arguments)
+            .map(|it| quoted(it))
+            .collect();
         let mut child = Command::new("ssh")
-            // With several at once, nobody would know who asks.
+            // Disable prompts: with concurrent connections, the user could not tell which host is
+            // prompting.
             .args(["-o", "BatchMode=yes", "-o", "ConnectTimeout=15"])
-            // A host that goes silent later is given up after a minute.
+            // Time out after a minute if the host stops responding.
             .args([
                 "-o",
                 "ServerAliveInterval=15",
@@ -140,7 +150,7 @@ impl Host {
         let stdin = child.stdin.take();
         let write = async {
             if let Some(mut stdin) = stdin {
-                // Who does not read it says why.
+                // Ignore write errors: a command that stops reading reports its own error.
                 let _ = stdin.write_all(SCRIPT.as_bytes()).await;
                 let _ = stdin.write_all(input).await;
             }
@@ -149,8 +159,8 @@ impl Host {
         output
     }
 
-    /// The last that a command said of its failure, without who says it of whom.
-    fn complaint(&self, output: &Output) -> String {
+    /// Returns the last line of standard error, without the `ssh:` and host prefixes.
+    fn last_error_line(&self, output: &Output) -> String {
         let text = String::from_utf8_lossy(&output.stderr);
         let last = text.lines().rev().find(|line| !line.trim().is_empty());
         let Some(last) = last.map(str::trim) else {
@@ -164,7 +174,7 @@ impl Host {
     }
 }
 
-/// A word of a shell's line.
+/// Quotes a word for a POSIX shell.
 fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }

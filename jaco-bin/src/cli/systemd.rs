@@ -1,12 +1,12 @@
-//! The daemon as a unit of systemd: it starts with the host once it is a member (spec 04, Init),
-//! and anew after an upgrade.
+//! Controls the daemon's systemd unit: enables it when the host becomes a member, and restarts it
+//! after an upgrade.
 
 use std::path::Path;
 use std::process::Command;
 
 use super::Context;
 
-/// There only where systemd is the init system.
+/// A directory that exists only if systemd is the init system.
 const RUNNING: &str = "/run/systemd/system";
 const UNIT: &str = "jaco.service";
 const UNIT_DIRS: [&str; 3] = [
@@ -15,13 +15,13 @@ const UNIT_DIRS: [&str; 3] = [
     "/usr/lib/systemd/system",
 ];
 
-/// Whether systemd keeps the daemon running; it may be between two starts.
+/// Returns true if the unit is active, including while it is being restarted.
 pub(super) fn is_started() -> bool {
     let state = Path::new(RUNNING).exists().then(|| show("ActiveState"));
     state.is_some_and(|state| !matches!(state.as_str(), "" | "inactive" | "failed"))
 }
 
-/// The daemon's process ID; 0 between two starts.
+/// Returns the daemon's process ID, which is 0 during a restart.
 pub(super) fn daemon() -> String {
     show("MainPID")
 }
@@ -35,22 +35,23 @@ fn show(property: &str) -> String {
         .to_owned()
 }
 
-/// Has the daemon restarted. The start may go on for long: it ends when containers are isolated.
+/// Requests a restart without waiting for it. Startup can be slow, because the unit is ready only
+/// once containers are isolated.
 pub(super) fn restart() -> bool {
-    ask(&["restart", "--no-block", UNIT])
+    systemctl(&["restart", "--no-block", UNIT])
 }
 
-/// Ends a daemon that may not listen to reason.
+/// Kills the daemon with SIGKILL.
 pub(super) fn kill() {
-    ask(&["kill", "--signal=KILL", UNIT]);
+    systemctl(&["kill", "--signal=KILL", UNIT]);
 }
 
-fn ask(words: &[&str]) -> bool {
-    let asked = Command::new("systemctl").args(words).output();
+fn systemctl(arguments: &[&str]) -> bool {
+    let asked = Command::new("systemctl").args(arguments).output();
     asked.is_ok_and(|output| output.status.success())
 }
 
-/// Enables the unit where there is one. A failure is told and harms nothing else.
+/// Enables the unit if it is installed. A failure only prints a warning.
 pub(super) fn enable(context: &Context, skip: bool) {
     let installed = || {
         UNIT_DIRS

@@ -1,4 +1,4 @@
-//! The only module of the command line that names adapters: how a daemon is reached.
+//! Connects the CLI to a daemon. This is the only CLI module that refers to adapters.
 
 pub(super) mod ca_file;
 
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jaco_adapters::api::client::{CallError, Trust};
-use jaco_adapters::seal::archive::Damage;
+use jaco_adapters::seal::archive::DecryptionStatus;
 use jaco_adapters::seal::{self, AesSealer};
 use jaco_adapters::system;
 use jaco_adapters::transport::otlp::{Collector, ExporterError};
@@ -38,27 +38,28 @@ pub(super) use jaco_adapters::seal::archive::is_sealed;
 pub(super) use jaco_adapters::transport::otlp::Spans;
 pub(super) use jaco_adapters::transport::spans::SPANS;
 
-/// Set while a shell completes what somebody is typing. Nothing may be asked then.
+/// Environment variable that is set during shell completion, when prompts are not allowed.
 pub(super) const COMPLETION: &str = "JACO_COMPLETE";
 
-/// How long a call waits for a leader.
+/// Maximum time that a call waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// An election takes about a second, so a longer delay would only add to it.
+/// Back-off between retries. An election takes about a second, so longer delays would only add
+/// latency.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(200));
-/// How long a call may take that is repeated soon.
+/// Timeout of a call made with [`poll`].
 const POLL_TIMEOUT: Duration = Duration::from_secs(8);
-/// How soon such a call goes to another node.
-const OTHER_NODE_AFTER: Duration = Duration::from_millis(50);
-/// How long a command that is done may take to refresh its context.
+/// Delay before [`poll`] tries another node.
+const FAILOVER_DELAY: Duration = Duration::from_millis(50);
+/// Maximum time spent refreshing the context after a command has finished.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where the daemon of this host listens, unless the operator says otherwise.
+/// Default path of the local daemon's socket.
 const DEFAULT_SOCKET: &str = "/var/run/jaco/jaco.sock";
 
-/// The default of `--ca-cert`.
+/// Default value of `--ca-cert`.
 const DEFAULT_CA: &str = "/var/lib/jaco/node/ca.crt";
 
-/// Begins to send spans, if `JACO_OTLP_ENDPOINT` names a collector.
+/// Starts exporting spans if `JACO_OTLP_ENDPOINT` is set.
 pub(super) fn spans() -> Result<Option<Spans>, ExporterError> {
     let url = std::env::var("JACO_OTLP_ENDPOINT").unwrap_or_default();
     let collector = || Collector::new(&url, "jaco", &system::hostname());
@@ -66,7 +67,7 @@ pub(super) fn spans() -> Result<Option<Spans>, ExporterError> {
     is_named.then(|| collector().spans()).transpose()
 }
 
-/// What this command does, as a part of what started it.
+/// Creates the command's root span, continuing the trace in `TRACEPARENT` if it is set.
 pub(super) fn span_of_command(name: &str) -> tracing::Span {
     let span = tracing::info_span!(target: SPANS, "jaco");
     let variable = std::env::var(TRACEPARENT.to_uppercase());
@@ -76,7 +77,8 @@ pub(super) fn span_of_command(name: &str) -> tracing::Span {
     with_alias(&span, &format!("cli.{name}"))
 }
 
-/// The daemon that flags, variables, this host and the contexts lead to.
+/// Creates a client for the daemon selected by flags, environment variables, the local socket or
+/// the current context.
 pub(super) fn client(global: &Global) -> Result<Client, Failure> {
     let contexts = Contexts::of_user();
     match target(global, contexts.current()) {
@@ -94,13 +96,13 @@ pub(super) fn client(global: &Global) -> Result<Client, Failure> {
             Ok(Client::local(socket.into()))
         }
         None => Err(Failure::Unreachable(format!(
-            "no local daemon at {DEFAULT_SOCKET} and no context: {ELSEWHERE}"
+            "no local daemon at {DEFAULT_SOCKET} and no context: {REMOTE_HINT}"
         ))),
     }
 }
 
-/// Whether commands have a daemon to talk to.
-pub(super) fn leads_somewhere(global: &Global) -> bool {
+/// Returns true if a daemon or a context is available to connect to.
+pub(super) fn has_target(global: &Global) -> bool {
     target(global, Contexts::of_user().current()).is_some()
 }
 
@@ -118,25 +120,25 @@ fn target(global: &Global, current: Option<String>) -> Option<Target> {
         context: variable("JACO_CONTEXT"),
         socket: variable("JACO_SOCKET"),
     };
-    // What may not be looked at is there.
+    // A permission error means that the socket exists.
     let has_daemon = Path::new(DEFAULT_SOCKET).try_exists().unwrap_or(true);
     let local = has_daemon.then(|| DEFAULT_SOCKET.to_owned());
     context::target(flags, variables, local, current)
 }
 
-/// Brings the context that a command has used up to date, if it was not for long: nodes come and
-/// go. A failure changes nothing.
+/// Refreshes the context that the command used if it is stale, since nodes join and leave. Failures
+/// are ignored.
 pub(super) async fn refresh_context(global: &Global) {
     let contexts = Contexts::of_user();
     let used = global.used_context.get();
-    let Some(name) = used.filter(|name| contexts.is_old(name)) else {
+    let Some(name) = used.filter(|name| contexts.needs_refresh(name)) else {
         return;
     };
     let refresh = async {
         let remote = contexts.read(name)?;
         let read = messages::ReadRequest { consistent: false };
         let status: ClusterStatus = connect(&remote)?.cluster_status(read).await?;
-        // Meanwhile some members still show a certificate of the CA before.
+        // During a rotation, some members still present certificates from the previous CA.
         if status.rotations.is_empty() {
             contexts.write(name, &renewed(remote, &status)?)?;
         }
@@ -146,17 +148,17 @@ pub(super) async fn refresh_context(global: &Global) {
         tokio::time::timeout(REFRESH_TIMEOUT, refresh).await,
         Ok(Ok(()))
     ) {
-        tracing::debug!(name, "the context was not brought up to date");
+        tracing::debug!(name, "failed to refresh context");
     }
 }
 
-/// What to do on a machine that is no node.
-const ELSEWHERE: &str = "use --server with --token, a context (jaco context add), or run this on \
+/// Hint for machines that are not nodes.
+const REMOTE_HINT: &str = "use --server with --token, a context (jaco context add), or run this on \
                          a node";
 
 fn server_client(global: &Global, addresses: &str) -> Result<Client, Failure> {
     let token = global.token.as_ref().ok_or_else(|| {
-        let message = "--server needs --token, except on a node of that cluster";
+        let message = "--server requires --token, except on a node of that cluster";
         Error::new(ErrorCode::ValidationFailed, message).with("field", "--token")
     })?;
     let ca = match &global.ca_cert {
@@ -200,7 +202,7 @@ pub(super) async fn complete_server_flags(global: &mut Global) {
     }
 }
 
-/// A cluster as a context describes it.
+/// Creates a client for the cluster that a context describes.
 pub(super) fn connect(remote: &Remote) -> Result<Client, Failure> {
     match remote {
         Remote::Api(access) => {
@@ -213,7 +215,7 @@ pub(super) fn connect(remote: &Remote) -> Result<Client, Failure> {
     }
 }
 
-/// How a cluster is reached with a token.
+/// Builds a context that reaches the cluster with `token`.
 pub(super) fn exported(status: &ClusterStatus, token: String) -> Result<Remote, Failure> {
     let ca = status.ca_cert.as_deref().unwrap_or_default();
     let (ca_hash, ca_cert) = pki::authority(ca).map_err(Error::internal)?;
@@ -225,7 +227,7 @@ pub(super) fn exported(status: &ClusterStatus, token: String) -> Result<Remote, 
     }))
 }
 
-/// The same with the members and the CA that the cluster has now.
+/// Updates a context with the cluster's current members and CA.
 pub(super) fn renewed(remote: Remote, status: &ClusterStatus) -> Result<Remote, Failure> {
     match remote {
         Remote::Api(access) => exported(status, access.token.to_string()),
@@ -233,12 +235,12 @@ pub(super) fn renewed(remote: Remote, status: &ClusterStatus) -> Result<Remote, 
     }
 }
 
-/// A connection to the daemon of this host, whatever contexts there are.
+/// Connects to the local daemon, ignoring contexts.
 pub(super) fn local_daemon(global: &Global) -> Result<LocalSocket, Failure> {
     open_socket(&local_socket(global))
 }
 
-/// The daemon of this host, whether it runs or not.
+/// Creates a client for the local daemon without checking that it is running.
 pub(super) fn local_client(global: &Global) -> Client {
     Client::local(local_socket(global))
 }
@@ -249,7 +251,8 @@ fn local_socket(global: &Global) -> PathBuf {
     named.map_or_else(|| DEFAULT_SOCKET.into(), PathBuf::from)
 }
 
-/// Says what to do when there is no daemon on this machine, or none for this user.
+/// Connects to a socket. The error explains what to do if there is no daemon or the user lacks
+/// permission.
 fn open_socket(socket: &Path) -> Result<LocalSocket, Failure> {
     let at = socket.display();
     platform::connect(socket).map_err(|error| {
@@ -257,7 +260,7 @@ fn open_socket(socket: &Path) -> Result<LocalSocket, Failure> {
             ErrorKind::PermissionDenied => format!(
                 "no permission to open {at}: run this as root or as a member of the group \"jaco\""
             ),
-            _ => format!("no local daemon at {at}: {ELSEWHERE}"),
+            _ => format!("no local daemon at {at}: {REMOTE_HINT}"),
         })
     })
 }
@@ -266,97 +269,98 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Refused(error) => Failure::Error(error),
-            CallError::Elsewhere(error) => (*error).into(),
+            CallError::RetryOnOtherNode(error) => (*error).into(),
             unreachable => Failure::Unreachable(unreachable.to_string()),
         }
     }
 }
 
-/// Repeats a call while there is no leader, or with another node when one goes away, for
-/// [`LEADER_TIMEOUT`]. Other errors are final. If the outcome of a write is unknown and its
-/// repetition is refused, the outcome stays unknown.
+/// Retries a call for up to [`LEADER_TIMEOUT`] while there is no leader, and fails over when a node
+/// becomes unreachable. Other errors are not retried. If a write had an unknown outcome and no
+/// retry gets a definite result, the outcome is reported as unknown.
 pub(super) async fn with_retries<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, CallError>>,
 {
     let begin = Instant::now();
     let mut failures = 0;
-    let mut has_told = false;
+    let mut has_warned = false;
     let mut unknown = None;
     loop {
         let error = match call().await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let (error, is_elsewhere) = match error {
-            CallError::Elsewhere(error) => (*error, true),
+        let (error, should_fail_over) = match error {
+            CallError::RetryOnOtherNode(error) => (*error, true),
             error => (error, false),
         };
         let code = match &error {
             CallError::Refused(error) => Some(error.code),
             _ => None,
         };
-        let is_unknown = code == Some(ErrorCode::OutcomeUnknown) || code.is_none() && is_elsewhere;
+        let is_unknown =
+            code == Some(ErrorCode::OutcomeUnknown) || code.is_none() && should_fail_over;
         if is_unknown {
             unknown = Some(error.clone());
         }
-        let is_passing = is_unknown || is_elsewhere || code == Some(ErrorCode::NoLeader);
-        // Another node is tried at least once, however long the first one took.
-        let is_late = begin.elapsed() > LEADER_TIMEOUT && (has_told || !is_elsewhere);
-        if !is_passing || is_late {
+        let is_transient = is_unknown || should_fail_over || code == Some(ErrorCode::NoLeader);
+        // Try another node at least once, no matter how long the first attempt took.
+        let is_late = begin.elapsed() > LEADER_TIMEOUT && (has_warned || !should_fail_over);
+        if !is_transient || is_late {
             let is_final = code.is_some_and(|code| !code.is_retryable());
             let unknown = unknown.filter(|_| !is_final);
             return Err(unknown.unwrap_or(error).into());
         }
-        if !has_told {
-            if is_elsewhere {
+        if !has_warned {
+            if should_fail_over {
                 eprintln!("{error}; retrying with another node");
             } else {
                 eprintln!("no leader, retrying");
             }
-            has_told = true;
+            has_warned = true;
         }
         failures += 1;
         tokio::time::sleep(BACKOFF.delay(failures)).await;
     }
 }
 
-/// Makes a call that is repeated soon in any case: neither waits for a leader nor says a word, but
-/// tries other nodes while one is down.
+/// Performs a call that the caller repeats periodically. Fails over to other nodes, but does not
+/// wait for a leader or print anything.
 pub(super) async fn poll<T, F>(call: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, CallError>>,
 {
     let answer = async {
         let mut answer = call().await;
-        while matches!(answer, Err(CallError::Elsewhere(_))) {
-            tokio::time::sleep(OTHER_NODE_AFTER).await;
+        while matches!(answer, Err(CallError::RetryOnOtherNode(_))) {
+            tokio::time::sleep(FAILOVER_DELAY).await;
             answer = call().await;
         }
         answer
     };
     match tokio::time::timeout(POLL_TIMEOUT, answer).await {
         Ok(answer) => Ok(answer?),
-        Err(_) => Err(Failure::Unreachable("no node answers in time".to_owned())),
+        Err(_) => Err(Failure::Unreachable("no node responded in time".to_owned())),
     }
 }
 
-/// A new secret that nobody guesses.
+/// Generates a random secret.
 pub(super) fn secret() -> String {
     jaco_adapters::system::SystemIds.secret()
 }
 
-/// Opens a sealed archive here, with a state key that the cluster may not have.
+/// Decrypts an archive locally, with a state key that the cluster might not have.
 pub(super) fn open_archive(
     state_key: &Path,
     archive: Box<dyn Archive>,
-) -> Result<(Box<dyn Archive>, Damage), Failure> {
+) -> Result<(Box<dyn Archive>, DecryptionStatus), Failure> {
     let text = std::fs::read_to_string(state_key);
     let text = text.map_err(|error| exit::file("read state key", state_key, &error))?;
     let keys = state_keys_in(&Zeroizing::new(text)).map(Zeroizing::new);
     let keys = keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
         let path = state_key.display();
-        let message = format!("{path} is no state key: lines of 64 hex digits");
+        let message = format!("{path} is not a state key file (expected lines of 64 hex digits)");
         Error::new(ErrorCode::ValidationFailed, message).with("field", "--state-key")
     })?;
     let sealer = AesSealer::new(&keys[0]);
@@ -368,7 +372,7 @@ pub(super) fn open_archive(
     ))
 }
 
-/// Now, by this host.
+/// Returns the current time according to the local clock.
 pub(super) fn now() -> Timestamp {
     jaco_adapters::system::SystemClock.now()
 }

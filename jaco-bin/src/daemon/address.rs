@@ -1,7 +1,7 @@
-//! Where this node listens and what others dial (spec 11, "Which address").
+//! Chooses the address that this node listens on and advertises.
 //!
-//! Settled once, when the host becomes a member, and kept with its identity: the others go on
-//! dialling what they were told, whatever interfaces come and go.
+//! The address is chosen once, when the host becomes a member, and stored with its identity. Other
+//! members keep dialling the advertised address, so later interface changes must not affect it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -12,15 +12,15 @@ use jaco_core::node::advertise::{check_kept, choose, has};
 use super::config::Config;
 use super::wiring;
 
-/// How often, and how many times, a member looks for its address: a host that boots may have it
-/// later than its daemon.
+/// Interval between checks for the stored address. At boot, the address may be assigned after the
+/// daemon has started.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_CHECKS: u32 = 40;
 
-/// The listeners of a member, and the host by which others reach them.
+/// A member's listen addresses and the host that it advertises.
 #[derive(Clone, Debug)]
 pub(super) struct Endpoints {
-    /// The address that stands for an unspecified host.
+    /// The IP address used for listeners that are configured with an unspecified host.
     pub(super) address: IpAddr,
     pub(super) listen: SocketAddr,
     pub(super) cluster: SocketAddr,
@@ -28,12 +28,14 @@ pub(super) struct Endpoints {
 }
 
 impl Endpoints {
-    /// For a host that becomes a member now.
+    /// Chooses the endpoints of a host that is becoming a member.
     ///
     /// # Errors
-    /// `config_invalid` when nothing is named and the host does not have one address to dial.
+    ///
+    /// Returns `config_invalid` if no address is configured and the host does not have exactly one
+    /// suitable address.
     pub(super) async fn choose(config: &Config) -> Result<Self, Error> {
-        if let Some(address) = named(config) {
+        if let Some(address) = configured_address(config) {
             return Ok(Self::at(address, config));
         }
         let interfaces = wiring::interfaces().await?;
@@ -45,18 +47,23 @@ impl Endpoints {
         Ok(Self::at(address, config))
     }
 
-    /// For a member that starts again. One from before addresses were kept chooses now.
+    /// Restores the endpoints of a restarting member. If an older version stored no address,
+    /// chooses one now.
     ///
     /// # Errors
-    /// `config_invalid` when the host does not have the address, and does not get it soon.
+    ///
+    /// Returns `config_invalid` if the stored address does not appear on the host in time.
     pub(super) async fn restore(config: &Config, kept: Option<IpAddr>) -> Result<Self, Error> {
-        let Some(kept) = kept.filter(|_| named(config).is_none()) else {
+        let Some(kept) = kept.filter(|_| configured_address(config).is_none()) else {
             return Self::choose(config).await;
         };
         let mut checks = 1;
         while let Err(error) = check_kept(kept, &wiring::interfaces().await?) {
             match checks {
-                1 => tracing::warn!(subsystem = "cluster", %error, "wait for the address"),
+                1 => {
+                    tracing::warn!(subsystem = "cluster", %error, "node address is not available \
+                        yet; waiting");
+                }
                 MAX_CHECKS => return Err(error),
                 _ => {}
             }
@@ -84,24 +91,24 @@ impl Endpoints {
         }
     }
 
-    /// The names and addresses that the certificate of a cluster's first member is for.
+    /// Returns the subject alternative names for the certificate of a cluster's first member.
     pub(super) fn own_sans(&self) -> [String; 3] {
         ["127.0.0.1", "localhost", &self.advertise].map(str::to_owned)
     }
 
-    /// `host:port` of the API as others dial it.
+    /// Returns the advertised `host:port` of the API.
     pub(super) fn api_address(&self) -> String {
         format!("{}:{}", self.advertise, self.listen.port())
     }
 
-    /// `host:port` of raft as others dial it.
+    /// Returns the advertised `host:port` of raft.
     pub(super) fn cluster_address(&self) -> String {
         format!("{}:{}", self.advertise, self.cluster.port())
     }
 }
 
-/// The host that the configuration names for a listener: it is meant for the other one too.
-fn named(config: &Config) -> Option<IpAddr> {
+/// Returns the IP address configured for either listener. It also applies to the other listener.
+fn configured_address(config: &Config) -> Option<IpAddr> {
     let hosts = [config.listen.ip(), config.cluster.ip()];
     hosts.into_iter().find(|host| !host.is_unspecified())
 }

@@ -1,4 +1,4 @@
-//! The self-test of the network: tries what the core names, and asks the other members.
+//! Network self-test: runs the checks that `jaco_core` defines for this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::services::hosts::Hosts;
 use super::signals::Signals;
 use super::wiring;
 
-/// How often, and at what interval, the host's tables are compared before a difference is reported.
+/// Number of times that the host's tables are compared before a difference is reported.
 const TABLE_CHECKS: u32 = 10;
 const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -33,7 +33,7 @@ enum ObserveError {
     Engine(#[from] RuntimeError),
 }
 
-/// Checks one member's network.
+/// Runs the network checks of one member.
 pub(super) struct MemberChecks {
     pub(super) member: LocalMember,
     pub(super) configured: LocalFirewallInputs,
@@ -52,7 +52,7 @@ impl SelfCheck for MemberChecks {
         let state = self.member.consensus.snapshot();
         let node = &self.member.name;
         let mut wanted = checks::desired(&state, node);
-        // Without the interface, every echo fails.
+        // The fallback MTU is irrelevant: without the interface, every echo fails.
         checks::fit(&mut wanted, wiring::mesh_mtu().await.unwrap_or(mesh::MTU));
         let bridges = &bridges::interfaces(&state);
         let rows = wanted.iter().map(|check| async move {
@@ -113,7 +113,8 @@ impl MemberChecks {
         }
     }
 
-    /// Repeats the comparison until it succeeds, because a change takes a moment.
+    /// Compares the host's tables with the desired state. Retries, because a recent change may not
+    /// have been applied yet.
     async fn tables(&self) -> CheckOutcome {
         let mut seen = CheckOutcome::Fine;
         for _ in 0..TABLE_CHECKS {

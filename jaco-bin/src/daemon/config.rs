@@ -1,6 +1,6 @@
-//! `jacod.yaml`: a closed schema whose keys all have defaults (spec 11).
+//! Parses and validates `jacod.yaml`. Every key has a default, and unknown keys are rejected.
 //!
-//! A key is accepted from the version on in which it works; until then it is an unknown key.
+//! A version accepts only the keys that it implements. See `docs/reference/jacod.md`.
 
 mod file;
 
@@ -26,28 +26,28 @@ use serde_json::{Map, Value};
 pub use file::ExternalAccount;
 use file::File;
 
-/// Where the file is when neither flag nor `JACO_CONFIG` says so.
+/// Path of the file if neither the flag nor `JACO_CONFIG` is set.
 pub const DEFAULT_PATH: &str = "/etc/jaco/jacod.yaml";
-/// How messages call the file.
+/// File name used in messages.
 const FILE: &str = "jacod.yaml";
 const DEFAULT_STATE_KEY: &str = "/etc/jaco/state.key";
-/// The default of `node_status_interval`.
+/// Default value of `node_status_interval`.
 const STATUS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The configuration with every value checked.
+/// The validated daemon configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub data_dir: PathBuf,
     pub state_key: PathBuf,
     pub hostname: String,
-    /// Where the API listens; an unspecified host means the one of the node (`address.rs`).
+    /// Listen address of the API. An unspecified host means the node's address (see `address.rs`).
     pub listen: SocketAddr,
-    /// Where raft listens; the same holds.
+    /// Listen address of raft. An unspecified host means the node's address.
     pub cluster: SocketAddr,
-    /// The host that others dial, if it is not the one that is listened on.
+    /// Host that other members dial, if it differs from the listen address.
     pub advertise: Option<String>,
     pub unix_socket: PathBuf,
-    /// Where the files of secrets are; in memory.
+    /// In-memory directory for the files of secrets.
     pub runtime_dir: PathBuf,
     pub http: SocketAddr,
     pub https: SocketAddr,
@@ -56,46 +56,46 @@ pub struct Config {
     pub wg_port: u16,
     pub ipam_pool: Pool,
     pub mesh_pool: MeshPool,
-    /// Who is asked for names that are not ours.
+    /// Upstream resolvers for names outside the cluster.
     pub dns_upstreams: Upstreams,
-    /// How long one of them may take.
+    /// Timeout of a query to one upstream resolver.
     pub dns_timeout: Duration,
     pub node_labels: BTreeMap<String, String>,
-    /// How often the node says what it uses.
+    /// Interval between the node's resource usage reports.
     pub node_status_interval: Duration,
     pub node_unreachable_after: Duration,
     pub acme: Acme,
-    /// Load balancers whose word about a visitor's address counts.
+    /// Load balancers that are trusted to report a client's address.
     pub trusted_proxies: TrustedPeers,
-    /// What workloads may have of this host, and what they get when they say nothing.
+    /// Limits for workloads on this host, and defaults for workloads that set none.
     pub workloads: Workloads,
-    /// Networks that no container reaches.
+    /// Networks that containers must not reach.
     pub isolation_deny: Vec<Block>,
-    /// Who reaches the API and raft besides members and private networks.
+    /// Networks that may reach the API and raft, in addition to members and private networks.
     pub control_plane_allow: Vec<Block>,
-    /// When images go that nothing needs.
+    /// Policy for removing unused images.
     pub images: pruning::PruneSettings,
     pub audit_retention: usize,
     pub log_level: String,
-    /// Where Prometheus finds what is measured; nowhere by default.
+    /// Listen address of the Prometheus endpoint, which is disabled by default.
     pub metrics: Option<SocketAddr>,
     /// The URL of an OpenTelemetry collector.
     pub collector: Option<String>,
 }
 
-/// The keys `acme_*`.
+/// Settings from the `acme_*` keys.
 #[derive(Clone, Debug)]
 pub struct Acme {
-    /// What certificates are ordered with.
+    /// Settings for ordering certificates.
     pub settings: certs::CertSettings,
-    /// A file with further roots for the CA's own certificate.
+    /// File with additional roots for verifying the CA's own TLS certificate.
     pub root: Option<PathBuf>,
-    /// The account at the CA that new ones are bound to.
+    /// External account that new ACME accounts are bound to.
     pub bound_to: Option<ExternalAccount>,
 }
 
 impl Config {
-    /// What the packet filter does on this node alone.
+    /// Returns the firewall settings that are specific to this node.
     pub fn local_rules(&self) -> LocalFirewallInputs {
         LocalFirewallInputs {
             deny: self.isolation_deny.clone(),
@@ -105,7 +105,7 @@ impl Config {
     }
 }
 
-/// What the environment adds (spec 11), so that reading it stays in one place.
+/// Configuration inputs from environment variables and the host, gathered in one place.
 #[derive(Clone, Debug, Default)]
 pub struct HostEnvironment {
     pub data_dir: Option<PathBuf>,
@@ -117,11 +117,12 @@ pub struct HostEnvironment {
     pub resolv_conf: String,
 }
 
-/// Reads and checks a configuration. A missing file means all defaults, unless it was asked
-/// for by name.
+/// Reads and validates the configuration. If `path` is `None` and the default file is missing, all
+/// keys have their defaults.
 ///
 /// # Errors
-/// Every violation, each `config_invalid`.
+///
+/// Returns all violations, each with the code `config_invalid`.
 pub fn load(path: Option<&Path>, environment: &HostEnvironment) -> Result<Config, Report> {
     let text = match std::fs::read_to_string(path.unwrap_or(Path::new(DEFAULT_PATH))) {
         Ok(text) => text,
@@ -139,10 +140,11 @@ pub fn load(path: Option<&Path>, environment: &HostEnvironment) -> Result<Config
     parse(&text, environment)
 }
 
-/// Checks the text of a configuration.
+/// Parses and validates the text of a configuration.
 ///
 /// # Errors
-/// Every violation, each `config_invalid`, in file order.
+///
+/// Returns all violations in file order, each with the code `config_invalid`.
 pub fn parse(text: &str, environment: &HostEnvironment) -> Result<Config, Report> {
     let (settings, mut report) = settings::read(text, FILE);
     for violation in &mut report.violations {
@@ -165,7 +167,7 @@ pub fn parse(text: &str, environment: &HostEnvironment) -> Result<Config, Report
     let config = check(file, environment, &mut errors);
     for error in errors {
         let field = error.details.get("field").map_or("", String::as_str);
-        // `dns.forwarders[0]` stands under `dns`.
+        // Report nested fields such as `dns.forwarders[0]` at their top-level key.
         let head = field.split(['.', '[']).next().unwrap_or(field);
         let at = |setting: &&Setting| setting.key == head;
         let span = settings.iter().find(at).map(|setting| setting.span);
@@ -175,73 +177,74 @@ pub fn parse(text: &str, environment: &HostEnvironment) -> Result<Config, Report
     config.filter(|_| report.is_empty()).ok_or(report)
 }
 
-/// `None` when a value is wrong; every wrong one is in `errors`.
+/// Validates all values, adding an error to `errors` for each invalid one. Returns `None` if no
+/// configuration can be built.
 fn check(file: File, environment: &HostEnvironment, errors: &mut Vec<Error>) -> Option<Config> {
-    let mut noted = |error: Error| errors.push(error);
-    let acme = acme(&file).map_err(&mut noted).ok();
+    let mut record = |error: Error| errors.push(error);
+    let acme = acme(&file).map_err(&mut record).ok();
     let listen = address("listen_addr", &file.listen_addr);
-    let listen = listen.map_err(&mut noted).ok();
+    let listen = listen.map_err(&mut record).ok();
     let cluster = address("cluster_addr", &file.cluster_addr);
-    let cluster = cluster.map_err(&mut noted).ok();
+    let cluster = cluster.map_err(&mut record).ok();
     let taken = listen
         .zip(cluster)
         .filter(|(one, other)| overlap(*one, *other));
     if let Some((listen, _)) = taken {
         let message = format!("{listen} is already used by listen_addr");
-        noted(invalid("cluster_addr", message));
+        record(invalid("cluster_addr", message));
     }
     let hostname = Some(file.hostname).filter(|name| !name.is_empty());
     let hostname = hostname.unwrap_or_else(|| environment.hostname.clone());
     if !jaco_core::id::is_dns_label(&hostname.replace('.', "-").to_ascii_lowercase(), 253) {
         let message = format!("\"{hostname}\" is not a hostname");
-        noted(invalid("hostname", message));
+        record(invalid("hostname", message));
     }
     let log_level = environment.log_level.clone().unwrap_or(file.log_level);
     if !["debug", "info", "warn", "error"].contains(&log_level.as_str()) {
         let message = format!("\"{log_level}\" is not one of debug, info, warn, error");
-        noted(invalid("log_level", message));
+        record(invalid("log_level", message));
     }
     let collector = environment.collector.clone();
     let is_web = |url: &String| url.starts_with("http://") || url.starts_with("https://");
     if let Some(url) = collector.as_ref().filter(|url| !is_web(url)) {
         let message = format!("\"{url}\" is not a URL like http://collector.example:4318");
-        noted(invalid("JACO_OTLP_ENDPOINT", message));
+        record(invalid("JACO_OTLP_ENDPOINT", message));
     }
     let http = address("http_addr", &file.http_addr)
-        .map_err(&mut noted)
+        .map_err(&mut record)
         .ok();
     let https = address("https_addr", &file.https_addr)
-        .map_err(&mut noted)
+        .map_err(&mut record)
         .ok();
-    let docker_host = docker_host(file.docker_host).map_err(&mut noted).ok();
-    let ipam_pool = pool("ipam_pool", &file.ipam_pool).map_err(&mut noted).ok();
+    let docker_host = docker_host(file.docker_host).map_err(&mut record).ok();
+    let ipam_pool = pool("ipam_pool", &file.ipam_pool).map_err(&mut record).ok();
     let mesh_pool = mesh_pool(&file.mesh_pool, ipam_pool)
-        .map_err(&mut noted)
+        .map_err(&mut record)
         .ok();
     let resolv_conf = &environment.resolv_conf;
     let dns_upstreams = ipam_pool.and_then(|pool| {
         let upstreams = forward::upstreams(&file.dns.forwarders, resolv_conf, pool);
-        upstreams.map_err(&mut noted).ok()
+        upstreams.map_err(&mut record).ok()
     });
-    let dns_timeout = dns_timeout(&file.dns).map_err(&mut noted).ok();
+    let dns_timeout = dns_timeout(&file.dns).map_err(&mut record).ok();
     let node_status_interval = status_interval(&file.node_status_interval)
-        .map_err(&mut noted)
+        .map_err(&mut record)
         .ok();
     let node_unreachable_after = seconds("node_unreachable_after", &file.node_unreachable_after);
-    let node_unreachable_after = node_unreachable_after.map_err(&mut noted).ok();
+    let node_unreachable_after = node_unreachable_after.map_err(&mut record).ok();
     let trusted_proxies = TrustedPeers::read(&file.ingress.trusted_proxies);
-    let trusted_proxies = trusted_proxies.map_err(&mut noted).ok();
+    let trusted_proxies = trusted_proxies.map_err(&mut record).ok();
     let metrics = Some(file.metrics_addr).filter(|text| !text.is_empty());
     let metrics = metrics.map(|text| address("metrics_addr", &text));
-    let metrics = metrics.transpose().map_err(&mut noted).ok();
+    let metrics = metrics.transpose().map_err(&mut record).ok();
     for (key, message) in file.workloads.violations() {
-        noted(invalid(key, message));
+        record(invalid(key, message));
     }
     let isolation_deny = LocalFirewallInputs::read_deny(&file.isolation.deny);
     let isolation_deny = isolation_deny.map_err(|message| invalid("isolation.deny", message));
-    let isolation_deny = isolation_deny.map_err(&mut noted).ok();
-    let control_plane_allow = allowed(&file.control_plane.allow).map_err(&mut noted).ok();
-    let images = images(&file.images).map_err(&mut noted).ok();
+    let isolation_deny = isolation_deny.map_err(&mut record).ok();
+    let control_plane_allow = allowed(&file.control_plane.allow).map_err(&mut record).ok();
+    let images = images(&file.images).map_err(&mut record).ok();
     let networks = [ipam_pool?.to_string(), mesh_pool?.to_string()];
     Some(Config {
         data_dir: environment.data_dir.clone().unwrap_or(file.data_dir),
@@ -294,18 +297,18 @@ fn acme(file: &File) -> Result<Acme, Error> {
     }
     let mail = file.acme_email.as_str();
     if !mail.is_empty() && !mail.contains('@') {
-        let message = format!("\"{mail}\" is not a mail address");
+        let message = format!("\"{mail}\" is not an email address");
         return Err(invalid("acme_email", message));
     }
     if let Some(account) = &file.acme_eab {
         let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_+/=".contains(c);
         let key = &account.hmac_key;
         if account.kid.is_empty() || key.is_empty() || !key.chars().all(is_base64) {
-            let message = "kid and hmac_key must be as the authority gave them";
+            let message = "kid and hmac_key must be the values that the CA issued";
             return Err(invalid("acme_eab", message));
         }
         if ca.is_empty() {
-            let message = "Let's Encrypt needs none; name the authority with acme_ca";
+            let message = "Let's Encrypt does not use external accounts; set acme_ca to your CA";
             return Err(invalid("acme_eab", message));
         }
     }
@@ -322,27 +325,27 @@ fn pool(key: &str, text: &str) -> Result<Pool, Error> {
         .ok_or_else(|| invalid(key, format!("\"{text}\" is not a /16 like 10.244.0.0/16")))
 }
 
-/// Whether two listeners would want the same port of the same address.
+/// Returns true if two listeners would bind the same port on the same address.
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let hosts = [one.ip(), other.ip()];
     let everywhere = hosts.iter().any(IpAddr::is_unspecified);
     one.port() == other.port() && (everywhere || hosts[0] == hosts[1])
 }
 
-/// Reads the mesh's pool; without a containers' pool that is valid, only its shape counts.
+/// Parses `mesh_pool`. If `ipam_pool` is invalid, the check for overlap is skipped.
 fn mesh_pool(text: &str, ipam_pool: Option<Pool>) -> Result<MeshPool, Error> {
     let shape = || format!("\"{text}\" is not a network from /16 to /28 like 10.245.0.0/24");
     let pool = MeshPool::parse(text).ok_or_else(|| invalid("mesh_pool", shape()))?;
     match ipam_pool {
-        Some(containers) if !pool.is_apart_from(containers) => Err(invalid(
+        Some(containers) if !pool.is_disjoint_from(containers) => Err(invalid(
             "mesh_pool",
-            format!("{pool} lies in ipam_pool {containers}"),
+            format!("{pool} overlaps ipam_pool {containers}"),
         )),
         _ => Ok(pool),
     }
 }
 
-/// Reads `control_plane.allow`.
+/// Parses the address blocks of `control_plane.allow`.
 fn allowed(list: &[String]) -> Result<Vec<Block>, Error> {
     let block = |(index, text): (usize, &String)| {
         let key = format!("control_plane.allow[{index}]");
@@ -352,7 +355,7 @@ fn allowed(list: &[String]) -> Result<Vec<Block>, Error> {
     list.iter().enumerate().map(block).collect()
 }
 
-/// Images are kept for an hour at least, and for the whole disk at most.
+/// Parses the `images` section. `keep` must be at least an hour, and `disk` between 1% and 100%.
 fn images(images: &file::ImagesSection) -> Result<pruning::PruneSettings, Error> {
     let in_units = |suffix, unit: u64| {
         let number = images.keep.strip_suffix(suffix)?.parse::<u64>().ok()?;
@@ -360,7 +363,7 @@ fn images(images: &file::ImagesSection) -> Result<pruning::PruneSettings, Error>
     };
     let keep = in_units("h", 3_600).or_else(|| in_units("d", 86_400));
     let keep = keep.filter(|seconds| *seconds > 0).ok_or_else(|| {
-        let message = format!("\"{}\" is not a time like 12h or 14d", images.keep);
+        let message = format!("\"{}\" is not a duration like 12h or 14d", images.keep);
         invalid("images.keep", message)
     })?;
     let disk = images.disk.strip_suffix('%');
@@ -387,7 +390,7 @@ fn docker_host(text: String) -> Result<String, Error> {
     ))
 }
 
-/// From 5 s to 5 min; zero means the default.
+/// Parses `node_status_interval`, which must be between 5 s and 5 min. Zero selects the default.
 fn status_interval(value: &Value) -> Result<Duration, Error> {
     let range = Duration::from_secs(5)..=Duration::from_secs(300);
     match duration(value) {
@@ -400,7 +403,8 @@ fn status_interval(value: &Value) -> Result<Duration, Error> {
     }
 }
 
-/// `forwarder_timeout` is the Go version's name, with its rules: any unit, and zero for unset.
+/// Parses the DNS timeout. `forwarder_timeout` is the Go version's key and follows its rules: it
+/// accepts any unit, and zero means unset.
 fn dns_timeout(dns: &file::DnsSection) -> Result<Duration, Error> {
     let value = &dns.forwarder_timeout;
     match duration(value) {

@@ -1,4 +1,5 @@
-//! When a daemon ends by itself: its node was removed, its log failed, or a loop crashed.
+//! Cases in which the daemon exits by itself: its node was removed, its log failed or a loop
+//! crashed.
 
 use std::os::unix::process::CommandExt;
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use super::services::bridges::BridgeService;
 use super::services::keys::KeyService;
 use super::wiring::{is_managed, manager};
 
-/// How often a node that hears of no leader asks the others whether it is still a member.
-const ASK_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which a node without a leader asks its peers whether it is still a member.
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The exit code after a loop has crashed: `EX_SOFTWARE` of sysexits.h.
 const CRASH_EXIT_CODE: i32 = 70;
 
@@ -28,7 +29,7 @@ pub(super) struct Teardown {
 }
 
 /// Waits for this node's removal from the cluster. Then stops its containers, deletes its keys and
-/// its copy of the state, and restarts the daemon, uninitialized.
+/// its copy of the state, and restarts the daemon as a non-member.
 pub(super) async fn when_removed(
     member: LocalMember,
     consensus: Arc<dyn MemberLog>,
@@ -42,8 +43,10 @@ pub(super) async fn when_removed(
             break;
         }
         was_member |= is_member;
-        let news = member.consensus.applied_after(state.index);
-        let is_silent = tokio::time::timeout(ASK_INTERVAL, news).await.is_err();
+        let change = member.consensus.applied_after(state.index);
+        let is_silent = tokio::time::timeout(REMOVAL_CHECK_INTERVAL, change)
+            .await
+            .is_err();
         if is_silent && !consensus.hears_leader() && is_refused(&member, &*consensus, &state).await
         {
             break;
@@ -51,9 +54,10 @@ pub(super) async fn when_removed(
     }
     tracing::info!(
         subsystem = "cluster",
-        "this node was removed from its cluster; leaving"
+        "removed from the cluster; cleaning up"
     );
-    // The others remove it from the raft group once it has this entry. Answer them first.
+    // The leader removes this node from the raft group once it acknowledges this entry, so allow
+    // time for that.
     tokio::time::sleep(Duration::from_secs(1)).await;
     for container in node
         .runtime
@@ -66,18 +70,18 @@ pub(super) async fn when_removed(
     node.bridges.remove_all().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), member.consensus.shutdown()).await;
     if let Err(error) = node.keys.leave() {
-        tracing::error!(subsystem = "cluster", %error, "delete the membership");
+        tracing::error!(subsystem = "cluster", %error, "failed to delete membership files");
     }
-    // Last, because the driver would repair it. The leader of a cluster that this node joins next
-    // must reach its control plane.
+    // Flush the table last, because the driver would restore it. The leader of the next cluster
+    // that this node joins must be able to reach its control plane.
     if let Err(error) = node.firewall.replace(&Ruleset::default()).await {
-        tracing::warn!(subsystem = "firewall", %error, "empty the table");
+        tracing::warn!(subsystem = "firewall", %error, "failed to flush the nftables table");
     }
     restart();
 }
 
-/// Whether the others have removed this node while it was cut off. It is not sent the entry that
-/// says so any more.
+/// Returns true if the other members removed this node while it was partitioned. In that case it
+/// never receives the log entry for its removal.
 async fn is_refused(member: &LocalMember, consensus: &dyn MemberLog, state: &ClusterState) -> bool {
     let others = state.nodes.values().filter(|it| it.name != member.name);
     let asked = others.map(|other| consensus.is_revoked_by(&other.cluster_address));
@@ -95,7 +99,7 @@ pub(super) fn restart_after_crash() -> ! {
     restart();
 }
 
-/// Replaces this process by a new daemon, or has the service manager do it.
+/// Replaces this process with a new daemon, or exits so that the service manager starts one.
 pub(super) fn restart() -> ! {
     if is_managed() {
         std::process::exit(0);
@@ -106,18 +110,14 @@ pub(super) fn restart() -> ! {
             .exec(),
         Err(error) => error,
     };
-    tracing::error!(subsystem = "cluster", %error, "restart the daemon");
+    tracing::error!(subsystem = "cluster", %error, "failed to restart the daemon");
     std::process::exit(1);
 }
 
-/// Ends the daemon when its log fails: a member must not continue with a state that does not follow
-/// the log. The service manager starts it again.
+/// Exits when the raft log fails, because a member must not run with a state that has stopped
+/// following the log. The service manager then restarts the daemon.
 pub(super) async fn when_log_fails(consensus: Arc<dyn MemberLog>) {
     let reason = consensus.ended().await;
-    tracing::error!(
-        subsystem = "raft",
-        reason,
-        "the replicated log failed; this daemon ends"
-    );
+    tracing::error!(subsystem = "raft", reason, "raft storage failed; exiting");
     std::process::exit(1);
 }

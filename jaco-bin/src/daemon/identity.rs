@@ -1,7 +1,7 @@
-//! Who this daemon is in its cluster: one file in the data directory, and the state key.
+//! This daemon's identity in its cluster: one file in the data directory, plus the state key.
 //!
-//! The file is written last when a cluster is formed or joined, so that a daemon that was cut
-//! off half-way starts over as uninitialized.
+//! The file is written last when creating or joining a cluster, so an interrupted daemon starts
+//! again as a non-member.
 
 use std::fs;
 use std::io;
@@ -25,49 +25,50 @@ const FILE: &str = "node.json";
 const MESH_KEY: &str = "mesh.key";
 /// A copy of the cluster's CA certificate for scripts. The Go version has it in the same place.
 const CA_FILE: &str = "node/ca.crt";
-/// Where a member's copy of the state is.
+/// Directory of the member's raft log and state.
 pub(super) const LOG_DIR: &str = "raft";
-/// Where the contents of deployments are.
+/// Directory of the blobs that deployments use.
 pub(super) const CONTENTS_DIR: &str = "contents";
-/// Where parts of images are that operators have sent.
+/// Directory of the image parts that operators have uploaded.
 pub(super) const UPLOADS_DIR: &str = "uploads";
 
-/// The keys that open what this node has stored, the newest first.
+/// The keys that decrypt this node's stored data, newest first.
 pub(super) type StateKeys = Zeroizing<Vec<[u8; 32]>>;
 
-/// What a member needs to come back after a restart.
+/// The data that a member needs to rejoin its cluster after a restart.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Identity {
     pub(super) cluster_id: String,
     pub(super) member: u64,
     pub(super) hostname: String,
-    /// The node's certificate, then those of CAs, the cluster's last; PEM.
+    /// PEM certificate chain, from the node's certificate to the cluster's CA.
     pub(super) chain: String,
-    /// Its private key; PEM. In the file it is sealed.
+    /// PEM private key of the node's certificate. It is encrypted in the file.
     #[serde(default, skip_serializing)]
     pub(super) key: Zeroizing<String>,
-    /// The certificates of the CAs that it trusts, the cluster's first; PEM.
+    /// PEM certificates of the trusted CAs, starting with the cluster's CA.
     pub(super) ca_cert: String,
-    /// What the others dial, where the configuration names nothing (`address.rs`).
+    /// The address that other members dial if none is configured (see `address.rs`).
     #[serde(default)]
     pub(super) address: Option<IpAddr>,
 }
 
-/// The file as written: the key is sealed with the state key, which lies elsewhere.
+/// The on-disk form of the identity. Its key is encrypted with the state key, which is stored
+/// separately.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     #[serde(flatten)]
     identity: Identity,
-    /// Hex. Absent in what versions wrote that did not seal it.
+    /// The encrypted key, in hex. Empty in files from versions that did not encrypt it.
     #[serde(default)]
     key_sealed: String,
 }
 
-/// The names under which keys are sealed.
+/// Record names that the keys are encrypted under.
 const NODE_KEY: &str = "node-key";
 const MESH_KEY_NAME: &str = "mesh-key";
 
-/// Whether this data directory has an identity.
+/// Returns true if the data directory contains an identity.
 pub(super) fn exists(config: &Config) -> bool {
     config.data_dir.join(FILE).exists()
 }
@@ -78,12 +79,12 @@ pub(super) fn has_go_state(config: &Config) -> bool {
     config.data_dir.join(CA_FILE).exists() && !exists(config)
 }
 
-/// Protects the Go version's raft log, which has the same path as ours.
+/// Fails if the data directory has the Go version's raft log, which uses the same path as ours.
 pub(super) fn refuse_go_state(config: &Config) -> Result<(), Error> {
     if has_go_state(config) {
         let directory = config.data_dir.display();
         let message =
-            format!("{directory} has the state of the Go version; run `jaco migrate check`");
+            format!("{directory} contains state from the Go version; run `jaco migrate check`");
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
     Ok(())
@@ -99,14 +100,14 @@ pub(super) fn publish_ca(config: &Config, identity: &Identity) {
     }
 }
 
-/// The identity of this data directory. A key that lies there in the clear is sealed.
+/// Loads the identity. If its key is stored in plaintext, encrypts it.
 pub(super) fn load(config: &Config, sealer: &dyn Sealer) -> io::Result<Identity> {
     let json = fs::read(config.data_dir.join(FILE))?;
     let stored: Stored = serde_json::from_slice(&json).map_err(io::Error::other)?;
     let mut identity = stored.identity;
     if stored.key_sealed.is_empty() {
         if let Err(error) = save(config, &identity, sealer) {
-            tracing::warn!(subsystem = "cluster", %error, "seal this node's key");
+            tracing::warn!(subsystem = "cluster", %error, "failed to encrypt the node key");
         }
         return Ok(identity);
     }
@@ -115,7 +116,7 @@ pub(super) fn load(config: &Config, sealer: &dyn Sealer) -> io::Result<Identity>
     Ok(identity)
 }
 
-/// Makes this daemon a member from its next start on.
+/// Saves the identity, which makes this daemon a member on its next start.
 pub(super) fn save(config: &Config, identity: &Identity, sealer: &dyn Sealer) -> io::Result<()> {
     let stored = Stored {
         identity: identity.clone(),
@@ -125,15 +126,15 @@ pub(super) fn save(config: &Config, identity: &Identity, sealer: &dyn Sealer) ->
     write_secret(&config.data_dir.join(FILE), &json)
 }
 
-/// The private key of this node's end of the mesh, made by `draw` on the first boot. One that
-/// lies there in the clear is sealed.
+/// Loads this node's WireGuard private key, or generates it with `generate` on first boot. If the
+/// key is stored in plaintext, encrypts it.
 pub(super) fn mesh_key(
     config: &Config,
     sealer: &dyn Sealer,
-    draw: impl FnOnce() -> [u8; 32],
+    generate: impl FnOnce() -> [u8; 32],
 ) -> io::Result<Zeroizing<[u8; 32]>> {
     let path = config.data_dir.join(MESH_KEY);
-    let shape = || io::Error::other(format!("{} is not a key", path.display()));
+    let shape = || io::Error::other(format!("{} does not contain a valid key", path.display()));
     let key = match fs::read_to_string(&path) {
         Ok(text) if text.trim().len() > 64 => {
             let key = open_mesh_key(text.trim(), sealer)?;
@@ -141,14 +142,14 @@ pub(super) fn mesh_key(
             return Ok(Zeroizing::new(key));
         }
         Ok(text) => key_in(&text).ok_or_else(shape)?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => draw(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => generate(),
         Err(error) => return Err(error),
     };
     write_secret(&path, hex(&sealer.seal(MESH_KEY_NAME, &key)).as_bytes())?;
     Ok(Zeroizing::new(key))
 }
 
-/// Seals the key of the mesh with the newest state key.
+/// Re-encrypts the mesh key with the newest state key.
 pub(super) fn reseal_mesh_key(config: &Config, sealer: &dyn Sealer) -> io::Result<()> {
     let path = config.data_dir.join(MESH_KEY);
     let key = open_mesh_key(fs::read_to_string(&path)?.trim(), sealer)?;
@@ -160,22 +161,22 @@ fn open_mesh_key(sealed: &str, sealer: &dyn Sealer) -> io::Result<Zeroizing<Vec<
     opened.map(Zeroizing::new).map_err(io::Error::other)
 }
 
-/// Deletes what a membership left: the keys and the copy of the state (spec 10, Between members).
-/// The state key goes too, unless somebody else keeps it.
+/// Deletes all membership data: the identity, the keys and the copy of the state. This includes the
+/// state key file.
 pub(super) fn forget(config: &Config) -> io::Result<()> {
-    let gone = |result: io::Result<()>| match result {
+    let ignore_not_found = |result: io::Result<()>| match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     };
-    gone(fs::remove_file(config.data_dir.join(CA_FILE)))?;
-    gone(fs::remove_file(config.data_dir.join(FILE)))?;
-    gone(fs::remove_file(config.data_dir.join(MESH_KEY)))?;
+    ignore_not_found(fs::remove_file(config.data_dir.join(CA_FILE)))?;
+    ignore_not_found(fs::remove_file(config.data_dir.join(FILE)))?;
+    ignore_not_found(fs::remove_file(config.data_dir.join(MESH_KEY)))?;
     clear(config)?;
-    gone(fs::remove_file(&config.state_key))
+    ignore_not_found(fs::remove_file(&config.state_key))
 }
 
-/// Deletes what an attempt to become a member left that was cut off: it must not come back as the
-/// log of another cluster.
+/// Deletes data from an interrupted attempt to become a member, so that it is not loaded as the log
+/// of another cluster.
 pub(super) fn clear(config: &Config) -> io::Result<()> {
     for directory in [LOG_DIR, CONTENTS_DIR, UPLOADS_DIR] {
         match fs::remove_dir_all(config.data_dir.join(directory)) {
@@ -186,7 +187,7 @@ pub(super) fn clear(config: &Config) -> io::Result<()> {
     Ok(())
 }
 
-/// Every file and directory that makes a host a member.
+/// Returns all files and directories that hold membership data.
 pub(super) fn written(config: &Config) -> io::Result<Vec<PathBuf>> {
     let mut paths = vec![config.data_dir.join(FILE), config.state_key.clone()];
     for directory in [LOG_DIR, CONTENTS_DIR] {
@@ -199,19 +200,19 @@ pub(super) fn written(config: &Config) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Makes the data directory, readable by this user only.
+/// Creates the data directory, accessible only to the daemon's user.
 pub(super) fn prepare(config: &Config) -> io::Result<()> {
     fs::create_dir_all(&config.data_dir)?;
     fs::set_permissions(&config.data_dir, fs::Permissions::from_mode(0o700))
 }
 
-/// The state keys, the newest first; more than one while it is replaced, none before the node is a
-/// member. A file that others can read is refused: it opens everything.
+/// Loads the state keys, newest first. There are several during a rotation and none before the node
+/// is a member. Rejects a file that other users can read, since the keys decrypt everything.
 pub(super) fn load_state_keys(config: &Config) -> io::Result<StateKeys> {
     let path = &config.state_key;
     if let Ok(file) = fs::metadata(path) {
         let (mode, owner) = (file.mode() & 0o777, file.uid());
-        // Root reads it for the daemon's user (`jaco cluster recover`).
+        // Root may read the file of the daemon's user, as `jaco cluster recover` does.
         let is_foreign = ![0, owner].contains(&user()) && owner != 0;
         if mode & 0o177 != 0 || is_foreign {
             let path = path.display();
@@ -226,11 +227,16 @@ pub(super) fn load_state_keys(config: &Config) -> io::Result<StateKeys> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(StateKeys::default()),
         Err(error) => return Err(error),
     };
-    let shape = || io::Error::other(format!("{} is not lines of 64 hex digits", path.display()));
+    let shape = || {
+        io::Error::other(format!(
+            "{} is not a state key file (expected lines of 64 hex digits)",
+            path.display()
+        ))
+    };
     state_keys_in(&text).map(Zeroizing::new).ok_or_else(shape)
 }
 
-/// Keeps the state keys, outside the data directory.
+/// Saves the state keys, which are stored outside the data directory.
 pub(super) fn save_state_keys(config: &Config, keys: &[[u8; 32]]) -> io::Result<()> {
     if let Some(dir) = config.state_key.parent() {
         fs::create_dir_all(dir)?;

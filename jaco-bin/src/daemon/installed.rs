@@ -9,8 +9,8 @@ use jaco_core::migration::GoHost;
 use super::wiring::environment;
 use super::{config, identity};
 
-/// Returns the facts that the settings lead to, and the mistakes in them. With mistakes, the facts
-/// are those of the default settings.
+/// Returns the host facts derived from the configuration, and its violations. If there are
+/// violations, the facts are derived from the default configuration.
 pub(crate) fn examine(file: Option<&Path>) -> (GoHost, Report) {
     let environment = environment();
     let (config, report) = match config::load(file, &environment) {

@@ -1,4 +1,4 @@
-//! The life of a daemon: start, become a member again, stop, leave (spec 04).
+//! The daemon's lifecycle: startup, resuming its membership and shutdown.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub struct Args {
     /// Configuration file (default: /etc/jaco/jacod.yaml, if it exists)
     #[arg(long, env = "JACO_CONFIG")]
     config: Option<PathBuf>,
-    /// Log level, instead of that of the configuration and of JACO_LOG
+    /// Log level; overrides the configuration file and JACO_LOG
     #[arg(long)]
     log_level: Option<String>,
     /// Check the configuration and exit
@@ -34,18 +34,19 @@ pub struct Args {
     check_config: bool,
 }
 
-/// How `main` ends.
+/// The reason why the daemon exited with an error.
 pub enum DaemonError {
-    /// The configuration breaks its schema.
+    /// The configuration is invalid.
     Config(Report),
-    /// The daemon could not run.
+    /// The daemon failed to start or to keep running.
     Run(anyhow::Error),
 }
 
-/// Runs the daemon until it is told to stop.
+/// Runs the daemon until it receives a termination signal.
 ///
 /// # Errors
-/// When the configuration is wrong, or something that it needs cannot be had.
+///
+/// Fails if the configuration is invalid or a required resource is unavailable.
 pub fn run(args: &Args) -> Result<(), DaemonError> {
     let mut environment = wiring::environment();
     if args.log_level.is_some() {
@@ -56,19 +57,19 @@ pub fn run(args: &Args) -> Result<(), DaemonError> {
         println!("configuration is valid");
         return Ok(());
     }
-    // Before there is another thread: it changes the environment.
+    // This modifies the environment, so it must run before any other thread starts.
     wiring::take_inherited_sockets();
     let spans = wiring::spans(&config).map_err(DaemonError::Run)?;
     start_logging(&config.log_level, spans.as_ref());
-    wiring::harden();
+    wiring::apply_process_limits();
     wiring::use_small_pages();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| DaemonError::Run(error.into()))?;
     let served = runtime.block_on(serve(Arc::new(config)));
-    // A file server that hangs does not keep the next daemon waiting.
-    runtime.shutdown_timeout(LAST_FILES_TIMEOUT);
+    // A hung file server must not delay the start of the next daemon.
+    runtime.shutdown_timeout(BLOCKING_TASKS_TIMEOUT);
     if let Some(spans) = spans {
         spans.finish();
     }
@@ -84,14 +85,14 @@ enum StopReason {
     LoopCrashed,
 }
 
-/// Logs to the journal with fields, to a terminal as text, and else as JSON.
+/// Sets up logging: structured fields for the journal, text for a terminal and JSON otherwise.
 fn start_logging(level: &str, spans: Option<&wiring::Spans>) {
     let filter = EnvFilter::new(format!(
         "{level},audit=info,openraft=off,bollard=warn,hyper=warn,h2=warn,opentelemetry=off,{}=off",
         wiring::SPANS
     ));
     let registry = tracing_subscriber::registry().with(spans.map(wiring::Spans::layer));
-    // The service manager names the journal's stream if it reads our output.
+    // systemd sets this variable if our output is connected to the journal.
     if std::env::var_os("JOURNAL_STREAM").is_some()
         && let Ok(journal) = tracing_journald::layer()
     {
@@ -107,9 +108,9 @@ fn start_logging(level: &str, spans: Option<&wiring::Spans>) {
     }
 }
 
-/// How long work on files may take after everything else has ended.
-const LAST_FILES_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long requests in flight may take when the daemon stops. A service manager waits 90 s.
+/// Maximum time to wait for blocking file operations at the end of shutdown.
+const BLOCKING_TASKS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that in-flight requests get to finish at shutdown. The service manager waits 90 s.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
 
 async fn serve(config: Arc<Config>) -> anyhow::Result<StopReason> {
@@ -128,10 +129,10 @@ async fn serve(config: Arc<Config>) -> anyhow::Result<StopReason> {
             Ok(()) => {
                 let opened = wiring::open(&config, &identity, &state_keys).await?;
                 daemon.activate(identity, opened).await?;
-                tracing::info!(subsystem = "cluster", "this node is a member");
+                tracing::info!(subsystem = "cluster", "resumed cluster membership");
             }
             Err(error) => {
-                daemon.stall(error);
+                daemon.refuse_all_calls(error);
                 stalled::begin(&supervisor, &config, &identity, &state_keys).await;
                 is_stalled = true;
             }
@@ -150,9 +151,9 @@ async fn serve(config: Arc<Config>) -> anyhow::Result<StopReason> {
     .await?;
     let member = daemon.membership();
     tokio::spawn(async move {
-        // The start of a member has succeeded once its containers are isolated (spec 11).
+        // A member is ready only once its containers are isolated.
         if let Some(member) = member {
-            member.signals.is_isolated().await;
+            member.signals.wait_for_isolation().await;
         }
         manager::ready();
     });
@@ -162,12 +163,15 @@ async fn serve(config: Arc<Config>) -> anyhow::Result<StopReason> {
         _ = terminate.recv() => StopReason::Signal,
         _ = interrupt.recv() => StopReason::Signal,
         () = supervisor.until_restart(manager::feed_watchdog) => StopReason::LoopCrashed,
-        () = stalled::until_room(&config), if is_stalled => exit::restart(),
+        () = stalled::wait_for_disk_space(&config), if is_stalled => exit::restart(),
     };
-    tracing::info!(subsystem = "cluster", "stopping; containers go on");
+    tracing::info!(
+        subsystem = "cluster",
+        "shutting down; containers keep running"
+    );
     if let Some(member) = daemon.membership() {
-        let continued = member.volumes.end_pauses();
-        let _ = tokio::time::timeout(Duration::from_secs(5), continued).await;
+        let resumed = member.volumes.end_pauses();
+        let _ = tokio::time::timeout(Duration::from_secs(5), resumed).await;
         member.ingress.leave(SHUTDOWN_GRACE).await;
         let _ = tokio::time::timeout(Duration::from_secs(5), member.consensus.shutdown()).await;
     }

@@ -29,24 +29,24 @@ impl LocalMember {
         self.consensus.snapshot()
     }
 
-    /// Commits a command of the system. A failure is not retried here: the driver finds the same to
-    /// do when it wakes again.
+    /// Commits a system command. Failures are not retried, because the driver derives the same
+    /// command again on its next pass.
     pub(super) async fn write(&self, command: Command) {
         log_failure(&self.consensus.write(&self.author(), command).await);
     }
 
-    /// The same for decisions of the leader. Returns whether it is committed; after a failure, it
-    /// may still be.
+    /// Commits a decision that only the leader may make. Returns true if it was committed. After a
+    /// failure, the command may still be committed later.
     pub(super) async fn write_as_leader(&self, command: Command) -> bool {
         let written = self.consensus.write_leading(&self.author(), command).await;
         log_failure(&written);
         matches!(written, Ok(Ok(_)))
     }
 
-    /// Commits a command of the system, however long that takes.
-    pub(super) async fn write_at_last(&self, command: Command) {
+    /// Commits a system command, retrying indefinitely.
+    pub(super) async fn write_with_retry(&self, command: Command) {
         while let Err(error) = self.consensus.write(&self.author(), command.clone()).await {
-            tracing::debug!(%error, "a system command is tried again");
+            tracing::debug!(%error, "command not committed; retrying");
             without_deadline(tokio::time::sleep(WRITE_RETRY_AFTER)).await;
         }
     }
@@ -63,13 +63,13 @@ impl LocalMember {
         Author::Member(self.name.clone())
     }
 
-    /// Waits for a newer state than `index`, at most for `timeout`.
+    /// Waits up to `timeout` for a state newer than `index`.
     pub(super) async fn changed_after(&self, index: u64, timeout: Duration) {
         let _ = tokio::time::timeout(timeout, self.consensus.applied_after(index)).await;
     }
 
-    /// Waits until the local state has everything that was committed before. Only then may a node
-    /// remove what the state does not name.
+    /// Waits until the local state includes everything committed before the call. Until then, a
+    /// node must not remove resources that its state does not mention.
     pub(super) async fn caught_up(&self) {
         while without_deadline(self.consensus.catch_up()).await.is_err() {
             tokio::time::sleep(CATCH_UP_RETRY_AFTER).await;
@@ -77,11 +77,11 @@ impl LocalMember {
     }
 }
 
-/// Logs why a command was not committed, or not taken.
+/// Logs why a command was rejected or not committed.
 fn log_failure(written: &Result<Applied, ConsensusError>) {
     match written {
         Ok(Ok(_)) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "a system command was refused"),
-        Err(error) => tracing::debug!(%error, "a system command was not committed"),
+        Ok(Err(error)) => tracing::debug!(%error, "command rejected"),
+        Err(error) => tracing::debug!(%error, "command not committed"),
     }
 }

@@ -1,4 +1,5 @@
-//! The daemon: configuration, wiring, life cycle, and the drivers that connect core and ports.
+//! The daemon: configuration, wiring, lifecycle and the drivers that connect `jaco_core` to its
+//! ports.
 
 mod address;
 mod checks;

@@ -1,5 +1,6 @@
-//! `jaco cluster recover`: a stopped member whose peers are lost for good goes on alone (spec 04,
-//! Failure). The daemon does not run meanwhile; it is the next start that finds itself alone.
+//! `jaco cluster recover`: makes a stopped member the only member after its peers are permanently
+//! lost. The change is made offline and takes effect on the daemon's next start. See
+//! `docs/operations/recovery.md`.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, lchown};
@@ -18,28 +19,33 @@ use super::config::{self, Config};
 use super::identity::{self, Identity};
 use super::wiring::{self, StoppedMember, SystemClock};
 
-/// A lost member that answers within this time is not lost.
+/// A member that accepts a connection within this time is not considered lost.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A stopped member that could go on alone.
+/// A stopped member that is eligible for recovery.
 pub struct Stopped {
     config: Config,
     identity: Identity,
-    survivor: StoppedMember,
-    /// What that means.
+    stopped: StoppedMember,
+    /// The effects that the recovery would have.
     pub recovery: Recovery,
 }
 
-/// Looks at what the stopped daemon of this host has; changes nothing.
+/// Inspects the data of this host's stopped daemon without changing it.
 ///
 /// # Errors
-/// `config_invalid` when the configuration, the state key or the log cannot be read,
-/// `cluster_uninitialized` when this host is no member of a cluster, `validation_failed` when its
-/// daemon runs, when other members still answer, or when there are none.
+///
+/// - `config_invalid` if the configuration, the state key or the log cannot be read.
+/// - `cluster_uninitialized` if this host is not a member of a cluster.
+/// - `validation_failed` if the daemon is running, other members still respond or there are no
+///   other members.
 pub async fn examine(config: Option<&Path>) -> Result<Stopped, Error> {
     let config = stopped_config(config)?;
     if !identity::exists(&config) {
-        let message = format!("{} holds no membership", config.data_dir.display());
+        let message = format!(
+            "{} contains no cluster membership",
+            config.data_dir.display()
+        );
         return Err(Error::new(ErrorCode::ClusterUninitialized, message));
     }
     let path = config.state_key.display();
@@ -50,28 +56,29 @@ pub async fn examine(config: Option<&Path>) -> Result<Stopped, Error> {
     }
     let identity = identity::load(&config, &wiring::sealer(&keys));
     let identity = identity.map_err(|error| unreadable("data_dir", &error))?;
-    let survivor = wiring::survivor(&config, &keys).await;
-    let survivor = survivor.map_err(|error| unreadable("data_dir", &error))?;
-    let recovery = Recovery::of(survivor.state(), identity.member)?;
-    refuse_answering(&recovery.lost).await?;
+    let stopped = wiring::open_stopped_member(&config, &keys).await;
+    let stopped = stopped.map_err(|error| unreadable("data_dir", &error))?;
+    let recovery = Recovery::of(stopped.state(), identity.member)?;
+    require_unreachable(&recovery.lost).await?;
     Ok(Stopped {
         config,
         identity,
-        survivor,
+        stopped,
         recovery,
     })
 }
 
-/// The configuration of this host's daemon, which does not run.
+/// Loads the daemon's configuration, and checks that the daemon is stopped and that the user may
+/// modify its data.
 pub(super) fn stopped_config(file: Option<&Path>) -> Result<Config, Error> {
     let environment = wiring::environment();
     let config = config::load(file, &environment).map_err(|report| {
         let error = report.to_error();
-        error.unwrap_or_else(|| Error::internal("an empty report"))
+        error.unwrap_or_else(|| Error::internal("empty violation report"))
     })?;
     let owner = std::fs::metadata(&config.data_dir).map_or(0, |directory| directory.uid());
     if ![0, owner].contains(&wiring::user()) {
-        return Err(refused("user", "only root can do this: use sudo"));
+        return Err(refused("user", "this command requires root: use sudo"));
     }
     if UnixStream::connect(&config.unix_socket).is_ok() {
         let message =
@@ -82,29 +89,31 @@ pub(super) fn stopped_config(file: Option<&Path>) -> Result<Config, Error> {
 }
 
 impl Stopped {
-    /// Makes this member the only one from its next start on. Gives the index up to which its
-    /// state is then.
+    /// Makes this the only member, effective on its next start. Returns the new last index of its
+    /// state.
     ///
     /// # Errors
-    /// `internal` when the disk fails; the member is then as it was.
-    pub async fn go_on_alone(self) -> Result<u64, Error> {
+    ///
+    /// Returns `internal` on a disk error, which leaves the member unchanged.
+    pub async fn make_only_member(self) -> Result<u64, Error> {
         let (commands, node) = (self.recovery.commands(), &self.recovery.node);
         let member = self.identity.member;
-        let address = self.survivor.state().node(node)?.cluster_address.clone();
-        let alone = self
-            .survivor
-            .go_on_alone(member, node, &address, commands, SystemClock.now());
+        let address = self.stopped.state().node(node)?.cluster_address.clone();
+        let alone =
+            self.stopped
+                .make_only_member(member, node, &address, commands, SystemClock.now());
         let index = alone.await.map_err(Error::internal)?;
-        hand_over(&self.config).map_err(Error::internal)?;
+        chown_to_daemon(&self.config).map_err(Error::internal)?;
         Ok(index)
     }
 }
 
-/// Gives what root has written to the daemon's user, to whom the data directory belongs.
-pub(super) fn hand_over(config: &Config) -> std::io::Result<()> {
+/// Changes the owner of the membership files to the owner of the data directory, since root may
+/// have written them.
+pub(super) fn chown_to_daemon(config: &Config) -> std::io::Result<()> {
     let owner = std::fs::metadata(&config.data_dir)?;
     for path in identity::written(config)? {
-        // Not what a link leads to: the daemon's user could name any file.
+        // Do not follow symlinks: the daemon's user could point one at any file.
         match lchown(path, Some(owner.uid()), Some(owner.gid())) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -113,8 +122,8 @@ pub(super) fn hand_over(config: &Config) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Refuses when the API of members that should be lost can be connected to all the same.
-pub(super) async fn refuse_answering(lost: &[(NodeName, String)]) -> Result<(), Error> {
+/// Fails if any supposedly lost member still accepts connections to its API.
+pub(super) async fn require_unreachable(lost: &[(NodeName, String)]) -> Result<(), Error> {
     let tries = lost.iter().map(|(name, address)| async move {
         let dialled = tokio::time::timeout(PEER_TIMEOUT, TcpStream::connect(address)).await;
         matches!(dialled, Ok(Ok(_))).then(|| name.to_string())
@@ -124,7 +133,7 @@ pub(super) async fn refuse_answering(lost: &[(NodeName, String)]) -> Result<(), 
         return Ok(());
     }
     let names = names.join(", ");
-    let message = format!("these members can still be reached: {names}");
+    let message = format!("these members still respond: {names}");
     Err(refused("members", &message))
 }
 

@@ -1,5 +1,5 @@
-//! `jaco restore`: a host without a membership becomes the only member of the cluster that a backup
-//! was made of (spec 11, Backup and restore). Its daemon does not run meanwhile.
+//! `jaco restore`: makes a non-member host the only member of the cluster in a backup. The daemon
+//! must be stopped. See `docs/operations/backups.md`.
 
 use std::fs::File;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -17,43 +17,46 @@ use zeroize::Zeroizing;
 use super::address::Endpoints;
 use super::config::Config;
 use super::identity::{self, Identity, StateKeys};
-use super::recover::{hand_over, refuse_answering, refused, stopped_config, unreadable};
+use super::recover::{chown_to_daemon, refused, require_unreachable, stopped_config, unreadable};
 use super::wiring::{self, Backup, SystemClock};
 
-/// What to restore.
+/// The options of a restore.
 pub struct Restore<'a> {
-    /// The backup.
+    /// Path of the backup archive.
     pub input: &'a Path,
-    /// The state key of its cluster, if it is not where the daemon looks for it.
+    /// Path of the cluster's state key, if it is not at the daemon's configured path.
     pub state_key: Option<&'a Path>,
-    /// The name that this host must have.
+    /// The hostname that this host must have.
     pub name: Option<&'a str>,
     /// The daemon's configuration file.
     pub config: Option<&'a Path>,
-    /// Revokes all tokens in the backup.
+    /// True to revoke all tokens in the backup.
     pub revoke_tokens: bool,
 }
 
-/// What a host has become.
+/// The result of a restore.
 pub struct Restored {
-    /// What the backup says of itself.
+    /// The metadata of the backup.
     pub backup: BackupMeta,
-    /// The only member.
+    /// This host, which is now the only member.
     pub node: NodeName,
-    /// The deployments that it will run.
+    /// Number of restored deployments.
     pub deployments: usize,
-    /// The members that there were, with the `host:port` of their API.
+    /// The former members, with the `host:port` of their API.
     pub former: Vec<(NodeName, String)>,
-    /// The names of the tokens that work.
+    /// Names of the tokens that are valid after the restore.
     pub tokens: Vec<String>,
 }
 
-/// Checks the whole backup, then makes this host a member from its daemon's next start on.
+/// Verifies the entire backup, then makes this host a member, effective on the daemon's next start.
 ///
 /// # Errors
-/// `backup_invalid`; `cluster_already_initialized` when this host is a member;
-/// `validation_failed` when its daemon runs, a former member still answers, or the name is another;
-/// `config_invalid` when the configuration or the state key cannot be read.
+///
+/// - `backup_invalid` if the backup cannot be read.
+/// - `cluster_already_initialized` if this host is a member.
+/// - `validation_failed` if the daemon is running, a former member still responds or the hostname
+///   does not match.
+/// - `config_invalid` if the configuration or the state key cannot be read.
 pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     let config = stopped_config(wanted.config)?;
     check_host(&config, wanted)?;
@@ -68,7 +71,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     let former: Vec<_> = former
         .map(|node| (node.name.clone(), node.api_address.clone()))
         .collect();
-    refuse_answering(&former).await?;
+    require_unreachable(&former).await?;
     let sealer = wiring::sealer(&state_keys);
     let cluster = backup.state.cluster.as_ref();
     let cluster = cluster.ok_or_else(|| Error::internal("no cluster"))?;
@@ -106,7 +109,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     let identity = (&identity, &node);
     let written = write(&config, &state_keys, &backup, state, identity).await;
     written.map_err(|error| {
-        // The next attempt, of whatever kind, starts over.
+        // Clean up, so that the next restore, init or join starts from scratch.
         let _ = identity::clear(&config);
         let directory = config.data_dir.display();
         let message = format!("cannot write to {directory}: {error}");
@@ -122,8 +125,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     })
 }
 
-/// Writes what the daemon finds at its next start. The identity comes last: without it, this host
-/// is no member.
+/// Writes the data directory. The identity is written last, because it makes this host a member.
 async fn write(
     config: &Config,
     state_keys: &StateKeys,
@@ -134,24 +136,24 @@ async fn write(
     let is_new = !config.data_dir.exists();
     identity::prepare(config)?;
     if is_new && let Some(settings) = config.state_key.parent() {
-        // Whoever may replace the state key there is the daemon's user.
+        // The owner of the state key's directory is the daemon's user.
         let owner = std::fs::metadata(settings)?;
         chown(&config.data_dir, Some(owner.uid()), Some(owner.gid()))?;
     }
     identity::clear(config)?;
     identity::save_state_keys(config, state_keys)?;
     let voter = (identity.member, &node.name, node.cluster_address.as_str());
-    wiring::plant(config, state_keys, backup, state, voter).await?;
-    hand_over(config)?;
+    wiring::seed_data_dir(config, state_keys, backup, state, voter).await?;
+    chown_to_daemon(config)?;
     identity::save(config, identity, &wiring::sealer(state_keys))?;
-    hand_over(config)?;
+    chown_to_daemon(config)?;
     Ok(())
 }
 
 fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
     if identity::exists(config) {
         let message = format!(
-            "{} belongs to a member of a cluster; restore on a host that is not a member",
+            "{} belongs to a cluster member; restore on a host that is not a member",
             config.data_dir.display()
         );
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
@@ -160,8 +162,8 @@ fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
     match wanted.name {
         Some(name) if name != config.hostname => {
             let message = format!(
-                "this host is called \"{}\": set `hostname: {name}` in jacod's configuration, or \
-                 leave out --name",
+                "this host is named \"{}\": set `hostname: {name}` in jacod's configuration, or \
+                 omit --name",
                 config.hostname
             );
             Err(refused("name", &message))
@@ -170,7 +172,8 @@ fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
     }
 }
 
-/// The keys that open the backup. One that this host has already is not written over.
+/// Returns the keys that decrypt the backup. Fails if they would overwrite a different key on this
+/// host.
 fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error> {
     let own = identity::load_state_keys(config);
     let own = own.map_err(|error| unreadable("state_key", &error))?;
@@ -178,7 +181,7 @@ fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error>
     let Some(named) = named else {
         return if own.is_empty() {
             let message = format!(
-                "{path} is missing: name the copy of the cluster's state key with --state-key"
+                "{path} is missing: pass a copy of the cluster's state key with --state-key"
             );
             Err(unreadable("state_key", &message))
         } else {
@@ -189,7 +192,8 @@ fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error>
     if own.is_empty() || own == named_keys {
         return Ok(named_keys);
     }
-    let message = format!("{path} holds another key: move it away first, or leave out --state-key");
+    let message =
+        format!("{path} contains a different key: move it away first, or omit --state-key");
     Err(refused("state_key", &message))
 }
 
@@ -201,7 +205,7 @@ fn read_state_keys(path: &Path) -> Result<StateKeys, Error> {
     let shape = || {
         unreadable(
             "state_key",
-            &format!("{shown} is not lines of 64 hex digits"),
+            &format!("{shown} is not a state key file (expected lines of 64 hex digits)"),
         )
     };
     keys.map(Zeroizing::new).ok_or_else(shape)

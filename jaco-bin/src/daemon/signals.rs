@@ -1,4 +1,4 @@
-//! The values that one loop publishes and others wait for.
+//! Values that one loop publishes and other loops wait for.
 
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
@@ -9,17 +9,18 @@ use tokio::sync::{Notify, watch};
 
 use super::supervisor::without_deadline;
 
-/// The longest time that a container's start waits for the firewall.
+/// Maximum time that a container start waits for the firewall.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of this node's loops.
 #[derive(Default)]
 pub(super) struct Signals {
-    /// The newest log index whose routes the ingress serves.
+    /// The highest log index whose routes the ingress serves.
     pub(super) routed_at: watch::Sender<u64>,
-    /// The newest log index whose names DNS resolves.
+    /// The highest log index whose names the DNS responder resolves.
     pub(super) resolved_at: watch::Sender<u64>,
-    /// The newest log index whose isolation was verified; none while there is no isolation.
+    /// The highest log index whose isolation was verified, or `None` while isolation is not in
+    /// effect.
     pub(super) isolated_at: watch::Sender<Option<u64>>,
     /// Notified once, after the first attempt to bring up the mesh.
     pub(super) mesh_restored: Notify,
@@ -31,7 +32,7 @@ pub(super) struct Signals {
 /// The part of a node's report that describes its network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct NetworkFacts {
-    /// Its end of the mesh while that is up.
+    /// This node's mesh endpoint, while the mesh is up.
     pub(super) mesh: Option<MeshEnd>,
     pub(super) isolation: Isolation,
 }
@@ -59,38 +60,39 @@ impl Signals {
         });
     }
 
-    /// Waits until the firewall isolates everything up to a log index. No container starts earlier.
+    /// Waits until the firewall enforces the isolation rules as of `index`. No container may start
+    /// before that.
     pub(super) async fn isolation_ready(&self, index: u64) -> Result<(), RuntimeError> {
         let mut verified = self.isolated_at.subscribe();
-        let there = verified.wait_for(|at| at.is_some_and(|at| at >= index));
-        match tokio::time::timeout(ISOLATION_TIMEOUT, there).await {
+        let reached = verified.wait_for(|at| at.is_some_and(|at| at >= index));
+        match tokio::time::timeout(ISOLATION_TIMEOUT, reached).await {
             Ok(_) => Ok(()),
             Err(_) => Err(RuntimeError::Refused(
-                "the packet filter does not isolate containers on this node".to_owned(),
+                "the firewall is not isolating containers on this node".to_owned(),
             )),
         }
     }
 
-    /// Waits until the packet filter isolated containers for the first time.
-    pub(super) async fn is_isolated(&self) {
+    /// Waits until the firewall has isolated containers for the first time.
+    pub(super) async fn wait_for_isolation(&self) {
         let mut verified = self.isolated_at.subscribe();
-        // The sender lives as long as the member.
+        // This cannot fail: the sender lives as long as the member.
         let _ = verified.wait_for(Option::is_some).await.is_ok();
     }
 
-    /// Waits until DNS resolves the names up to a log index. A container may never repeat a lookup
+    /// Waits until DNS resolves the names as of `index`. A container might never retry a lookup
     /// that failed at its start.
     pub(super) async fn dns_ready(&self, index: u64) {
         reached(&self.resolved_at, index).await;
     }
 
-    /// Waits until the ingress serves the routes up to a log index.
+    /// Waits until the ingress serves the routes as of `index`.
     pub(super) async fn ingress_ready(&self, index: u64) {
         reached(&self.routed_at, index).await;
     }
 }
 
 async fn reached(signal: &watch::Sender<u64>, index: u64) {
-    // If this takes long, the loop that sends the signal is the one that is stuck.
+    // No deadline: if this takes long, it is the signalling loop that is stuck.
     let _ = without_deadline(signal.subscribe().wait_for(|at| *at >= index)).await;
 }

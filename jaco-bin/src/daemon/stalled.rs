@@ -1,6 +1,6 @@
-//! A member whose disk takes nothing (spec 04, Failure): every call is refused with the reason,
-//! visitors and containers are served from the state that it remembers, nothing new runs. It comes
-//! back by itself once there is room.
+//! Degraded mode for a member whose disk is not writable. Every call is rejected with the reason,
+//! the ingress and DNS serve the last saved state, and no new containers start. The member recovers
+//! automatically once there is space.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use super::services::blobs;
 use super::supervisor::Supervisor;
 use super::{drive, wiring};
 
-/// How often a full disk is checked.
+/// Interval between checks of a full disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Serves what this member served, as far as it can read it.
+/// Starts serving from the last saved state, if it can be read.
 pub(super) async fn begin(
     supervisor: &Arc<Supervisor>,
     config: &Arc<Config>,
@@ -31,16 +31,16 @@ pub(super) async fn begin(
 ) {
     tracing::error!(
         subsystem = "cluster",
-        "cannot write to the data directory: this node stays out of the cluster until it can"
+        "data directory is not writable; staying out of the cluster until it is"
     );
-    let state = match wiring::survivor(config, state_keys).await {
-        Ok(survivor) => survivor.state().clone(),
+    let state = match wiring::open_stopped_member(config, state_keys).await {
+        Ok(stopped) => stopped.state().clone(),
         Err(error) => {
-            tracing::error!(subsystem = "cluster", %error, "the state cannot be read either");
+            tracing::error!(subsystem = "cluster", %error, "failed to read the saved state");
             return;
         }
     };
-    // They may be what has filled it.
+    // Unreferenced blobs may be what filled the disk.
     let pruned = async {
         blobs::prune(
             &wiring::blob_store(config, state_keys)?,
@@ -50,7 +50,7 @@ pub(super) async fn begin(
         .await
     };
     if let Err(error) = pruned.await {
-        tracing::warn!(subsystem = "cluster", %error, "delete contents that nothing names");
+        tracing::warn!(subsystem = "cluster", %error, "failed to delete unreferenced blobs");
     }
     let last = Arc::new(LastState(Arc::new(state)));
     let link = wiring::from_last_state(identity, state_keys, last);
@@ -58,23 +58,23 @@ pub(super) async fn begin(
         Ok(node) => drive::start_front_ends(supervisor, &node),
         Err(error) => {
             let error = format!("{error:#}");
-            tracing::error!(subsystem = "ingress", error, "visitors cannot be served");
+            tracing::error!(subsystem = "ingress", error, "failed to start the ingress");
         }
     }
 }
 
-/// Returns once the disk takes what a member writes.
-pub(super) async fn until_room(config: &Config) {
+/// Waits until the data directory is writable again.
+pub(super) async fn wait_for_disk_space(config: &Config) {
     while wiring::check_disk(config).is_err() {
         tokio::time::sleep(DISK_CHECK_INTERVAL).await;
     }
     tracing::info!(
         subsystem = "cluster",
-        "the data directory can be written again"
+        "data directory is writable again; restarting"
     );
 }
 
-/// The last state that this member has, which does not change.
+/// A read-only stand-in for consensus that always returns the last saved state.
 struct LastState(Arc<ClusterState>);
 
 #[async_trait]
@@ -87,7 +87,7 @@ impl Consensus for LastState {
         Err(ConsensusError::NoLeader)
     }
 
-    /// There is nothing newer that this member could learn.
+    /// Succeeds immediately, because this member cannot receive a newer state.
     async fn catch_up(&self) -> Result<(), ConsensusError> {
         Ok(())
     }

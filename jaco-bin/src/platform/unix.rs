@@ -14,7 +14,7 @@ pub(crate) fn connect(socket: &Path) -> io::Result<LocalSocket> {
     LocalSocket::connect(socket)
 }
 
-/// Returns the options to write a file that only its owner can read.
+/// Returns options for writing a file that only its owner can read.
 pub(crate) fn private_file() -> OpenOptions {
     let mut options = File::options();
     options.write(true).mode(0o600);
@@ -25,7 +25,7 @@ pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Makes a rename in the directory durable.
+/// Syncs a directory, so that renames in it are durable.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -47,7 +47,7 @@ pub(crate) fn is_socket(kind: FileType) -> bool {
     kind.is_socket()
 }
 
-/// Yields whenever the size of the terminal may have changed.
+/// Returns a stream that yields whenever the terminal size may have changed.
 pub(crate) fn resizes() -> io::Result<impl Stream<Item = ()> + Unpin> {
     let mut signal = signal(SignalKind::window_change())?;
     Ok(futures::stream::poll_fn(move |cx| signal.poll_recv(cx)))

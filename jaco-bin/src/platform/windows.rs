@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures::Stream;
 
-/// Windows has no signal for a new terminal size.
+/// Interval between polls of the terminal size. Windows has no resize signal.
 const RESIZE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A named pipe.
+/// A connection to a named pipe.
 pub(crate) type LocalSocket = File;
 
 pub(crate) fn connect(socket: &Path) -> io::Result<LocalSocket> {
@@ -29,7 +29,7 @@ pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)
 }
 
-/// NTFS journals renames.
+/// Does nothing, because NTFS journals renames.
 pub(crate) fn sync_directory(_: &Path) -> io::Result<()> {
     Ok(())
 }
@@ -38,7 +38,8 @@ pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Any file may be a script, so all are executable, as with `docker build` on Windows.
+/// Returns an executable mode for every file, as `docker build` does on Windows, since any file may
+/// be a script.
 pub(crate) fn mode(_: &Metadata) -> u32 {
     0o755
 }

@@ -1,4 +1,4 @@
-//! A load balancer for TCP in front of a bed's hosts: each connection goes to the next host.
+//! A round-robin TCP load balancer in front of the hosts of a test cluster.
 
 use std::io;
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -6,8 +6,8 @@ use std::thread;
 
 use jaco_testkit::bed::{Bed, Host};
 
-/// Passes port 80 of the bed's CA, whose address this gives, to the hosts in turn until the test's
-/// process ends.
+/// Forwards port 80 of the test CA's address to the hosts until the test exits, and returns that
+/// address.
 pub fn start(bed: &Bed) -> Ipv4Addr {
     let acme = bed.acme();
     let address = *acme.sockets()[0].ip();
@@ -20,21 +20,21 @@ pub fn start(bed: &Bed) -> Ipv4Addr {
             let host = hosts[number % hosts.len()];
             let dial = || TcpStream::connect((host, 80));
             if let Ok(Ok(upstream)) = namespace.enter(dial) {
-                carry(&client, &upstream);
-                carry(&upstream, &client);
+                relay(&client, &upstream);
+                relay(&upstream, &client);
             }
         }
     });
     address
 }
 
-/// Copies one way until it ends.
-fn carry(from: &TcpStream, to: &TcpStream) {
+/// Copies one direction of a connection until EOF.
+fn relay(from: &TcpStream, to: &TcpStream) {
     let (Ok(mut from), Ok(mut to)) = (from.try_clone(), to.try_clone()) else {
         return;
     };
     thread::spawn(move || {
-        // A connection that was cut off ends as well.
+        // Treat a reset like EOF.
         let _ = io::copy(&mut from, &mut to);
         let _ = to.shutdown(Shutdown::Write);
     });

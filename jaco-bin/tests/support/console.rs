@@ -1,4 +1,4 @@
-//! `jaco console`, as a browser on its host sees it.
+//! An HTTP client for `jaco console`, in place of a browser.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -7,18 +7,18 @@ use jaco_testkit::bed::Host;
 use jaco_testkit::bed::http::{Request, Response};
 use serde_json::Value;
 
-/// A console that runs until this is dropped.
+/// A running console, which is stopped on drop.
 pub struct Console<'a> {
     host: &'a Host,
     process: Child,
-    /// `127.0.0.1` and its port.
+    /// The loopback address and port.
     pub address: String,
     /// The secret path, with a slash at both ends.
     pub path: String,
 }
 
 impl<'a> Console<'a> {
-    /// Starts one with these flags.
+    /// Starts a console with these flags.
     pub fn open(host: &'a Host, flags: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
         command.arg("console").args(flags).envs(host.environment());
@@ -37,19 +37,19 @@ impl<'a> Console<'a> {
         }
     }
 
-    /// Sends any request.
+    /// Sends an arbitrary request.
     pub fn send(&self, request: &Request) -> Response {
         self.host.http(&self.address, request).unwrap()
     }
 
-    /// What the page reads.
+    /// Fetches one of the JSON documents that the page displays.
     pub fn read(&self, what: &str) -> Value {
         let request = Request::get(&self.address, &format!("{}api/{what}", self.path));
         let answer = self.send(&request);
         serde_json::from_slice(&answer.body).unwrap_or_else(|_| panic!("{what}: {answer:?}"))
     }
 
-    /// A change as the page asks for it.
+    /// Builds the request that the page sends for a change.
     pub fn change(&self, change: &Value) -> Request {
         let path = format!("{}api/act", self.path);
         Request {

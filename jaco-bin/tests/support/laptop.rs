@@ -1,4 +1,4 @@
-//! A machine beside the nodes: it has no daemon, and a home of its own.
+//! An operator's machine, which has its own home directory and no daemon.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -10,12 +10,12 @@ use serde_json::Value;
 pub struct Laptop {
     namespace: Namespace,
     variables: Vec<(&'static str, String)>,
-    /// Its home. Programs in `bin` are found first.
+    /// The home directory. Its `bin` folder comes first in `PATH`.
     pub home: Project,
 }
 
 impl Laptop {
-    /// On the bed's switch, with the Docker of the first host.
+    /// Creates a laptop on the switch that uses the engine of the first host.
     pub fn new(bed: &Bed) -> Self {
         let home = Project::new(&format!("{}-home", bed.name())).unwrap();
         let mut variables = bed.host(1).environment();
@@ -33,7 +33,7 @@ impl Laptop {
         }
     }
 
-    /// Exit code, output and errors of a command.
+    /// Runs a command and returns its exit code, stdout and stderr.
     pub fn run(&self, command: &mut Command, input: &str) -> (i32, String, String) {
         command.env_remove("XDG_CONFIG_HOME");
         command.envs(self.variables.iter().cloned());
@@ -41,7 +41,7 @@ impl Laptop {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = self.namespace.enter(|| command.spawn());
         let mut child = child.unwrap().unwrap();
-        // Whoever asks for nothing may be gone.
+        // A command that reads no input can exit before the write.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let done = child.wait_with_output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -49,16 +49,16 @@ impl Laptop {
         (code, text(done.stdout), text(done.stderr))
     }
 
-    /// The same of `jaco`.
+    /// Runs `jaco` and returns its exit code, stdout and stderr.
     pub fn jaco(&self, words: &[&str], input: &str) -> (i32, String, String) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
         self.run(command.args(words), input)
     }
 
-    /// The document that `jaco` gives, whether it fails or not.
+    /// Runs `jaco` and returns its JSON output, whether or not it succeeds.
     pub fn json(&self, words: &[&str], input: &str) -> Value {
         let words = [words, &["-o", "json"]].concat();
-        let (_, told, errors) = self.jaco(&words, input);
-        serde_json::from_str(&told).unwrap_or_else(|_| panic!("{words:?}: {told}{errors}"))
+        let (_, message, errors) = self.jaco(&words, input);
+        serde_json::from_str(&message).unwrap_or_else(|_| panic!("{words:?}: {message}{errors}"))
     }
 }

@@ -1,6 +1,5 @@
-//! Let's Encrypt as daemons see it, on a bed: its two names lead to a relay, which has a
-//! certificate for them, and hands what is said to one of two Pebbles. They serve their
-//! directories at another path; nothing else is changed.
+//! Impersonates Let's Encrypt in a test cluster. Its two host names resolve to a TLS relay, which
+//! forwards to two Pebble servers and rewrites only the path of the directory.
 
 use std::net::{SocketAddr, SocketAddrV4, TcpListener as StdListener};
 use std::sync::Arc;
@@ -14,23 +13,23 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// The host of production, and of staging.
+/// The host names of production and staging.
 const NAMES: [&str; 2] = [
     "acme-v02.api.letsencrypt.org",
     "acme-staging-v02.api.letsencrypt.org",
 ];
-/// The beginning of a request for the directory, there and at Pebble.
+/// The start of a directory request at Let's Encrypt and at Pebble.
 const DIRECTORY: (&[u8], &[u8]) = (b"GET /directory ", b"GET /dir ");
 
 #[derive(Clone)]
 struct Relay {
     accept: TlsAcceptor,
     connect: TlsConnector,
-    /// The Pebbles in the order of the names.
+    /// The Pebble servers, in the order of `NAMES`.
     to: [SocketAddrV4; 2],
 }
 
-/// Makes both names lead to the Pebbles, which must run, until the test's process ends.
+/// Points both names at the running Pebble servers until the test exits.
 pub fn start(acme: &Acme) {
     let address = *acme.sockets()[0].ip();
     for name in NAMES {
@@ -88,14 +87,14 @@ fn run(listener: StdListener, relay: &Relay) {
         let listener = TcpListener::from_std(listener).unwrap();
         while let Ok((stream, _)) = listener.accept().await {
             let relay = relay.clone();
-            // What fails here fails at the daemon, which asks again.
-            tokio::spawn(async move { drop(relay.carry(stream).await) });
+            // The daemon sees any failure and retries.
+            tokio::spawn(async move { drop(relay.forward(stream).await) });
         }
     });
 }
 
 impl Relay {
-    async fn carry(self, stream: TcpStream) -> std::io::Result<()> {
+    async fn forward(self, stream: TcpStream) -> std::io::Result<()> {
         let client = self.accept.accept(stream).await?;
         let staging = client.get_ref().1.server_name() == Some(NAMES[1]);
         let to = SocketAddr::from(self.to[usize::from(staging)]);
@@ -113,12 +112,12 @@ impl Relay {
                 if length == 0 {
                     return to_pebble.shutdown().await;
                 }
-                // A request is written at once, so its beginning is that of what was read.
-                let said = match bytes[..length].strip_prefix(DIRECTORY.0) {
+                // Each request is written at once, so a read starts at the start of a request.
+                let printed = match bytes[..length].strip_prefix(DIRECTORY.0) {
                     Some(rest) => [DIRECTORY.1, rest].concat(),
                     None => bytes[..length].to_vec(),
                 };
-                to_pebble.write_all(&said).await?;
+                to_pebble.write_all(&printed).await?;
             }
         };
         tokio::try_join!(up, copy(&mut from_pebble, &mut to_client))?;

@@ -1,4 +1,4 @@
-//! What the bed tests of the daemons share.
+//! Helpers shared by the tests that run on test clusters.
 
 pub mod balancer;
 pub mod console;
@@ -23,12 +23,12 @@ use jaco_testkit::bed::{Bed, BedBuilder, Host, cluster_status};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-/// A bed that runs the binaries under test, or those of a release that `$JACO_BIN_DIR` names.
+/// Builds a test cluster that runs the binaries under test, or those in `$JACO_BIN_DIR`.
 pub fn bed(name: &str, hosts: usize) -> Bed {
     builder(name, hosts).build().unwrap()
 }
 
-/// The same, to be changed before it is built.
+/// Returns the builder behind [`bed`], for tests that need other settings.
 pub fn builder(name: &str, hosts: usize) -> BedBuilder {
     let builder = Bed::builder().name(name).hosts(hosts).shared();
     builder.binaries(&binaries())
@@ -40,7 +40,7 @@ pub fn binaries() -> PathBuf {
     std::env::var_os("JACO_BIN_DIR").map_or_else(|| built.to_owned(), PathBuf::from)
 }
 
-/// How many voters there are, by the word of the leader.
+/// Returns the number of voters according to the leader.
 pub fn voters(bed: &Bed) -> Option<usize> {
     let statuses = bed
         .hosts()
@@ -54,7 +54,7 @@ pub fn voters(bed: &Bed) -> Option<usize> {
     counts.max()
 }
 
-/// The present leader's host number, by the word of some node that answers.
+/// Returns the host number of the leader, according to any node that responds.
 pub fn leader(bed: &Bed) -> Option<usize> {
     let statuses = bed
         .hosts()
@@ -68,7 +68,7 @@ pub fn leader(bed: &Bed) -> Option<usize> {
         .map(|host| host.index())
 }
 
-/// Container ids by name, of the cluster's containers on a host.
+/// Returns the IDs of the cluster's containers on a host, by name.
 pub fn containers(host: &Host) -> BTreeMap<String, String> {
     let format = "{{.Names}} {{.ID}}";
     let filter = "label=jaco.cluster_id";
@@ -86,7 +86,7 @@ pub fn deploy_web(bed: &Bed, project: &Project, replicas: usize) {
     write_web(bed, project, route, replicas);
 }
 
-/// Writes a project with one web service behind these lines of routes.
+/// Writes a project with one web service and the given YAML lines as routes.
 pub fn write_web(bed: &Bed, project: &Project, routes: &str, replicas: usize) {
     let service = format!("  - {{name: web, replicas: {replicas}}}\n");
     let jaco = format!("deployment: web\nroutes:\n{routes}services:\n{service}");
@@ -104,7 +104,7 @@ pub fn apply(host: &Host, project: &Project) -> Value {
         .unwrap()
 }
 
-/// How many replicas of a deployment are in a state.
+/// Counts the replicas of a deployment that are in a state.
 pub fn replicas(host: &Host, deployment: &str, state: &str) -> usize {
     let status = host.jaco_json(&["status", deployment]);
     let status = status.unwrap_or_default();
@@ -115,17 +115,18 @@ pub fn replicas(host: &Host, deployment: &str, state: &str) -> usize {
         .count()
 }
 
-/// Runs a command that must be refused; its JSON error.
+/// Runs a command that must fail, and returns its JSON error.
 pub fn refusal(host: &Host, words: &[&str]) -> Value {
     let mut words = words.to_vec();
     words.extend(["-o", "json"]);
     let output = host.jaco(&words).unwrap();
-    assert!(!output.status.success(), "{words:?} was not refused");
+    assert!(!output.status.success(), "{words:?} unexpectedly succeeded");
     let text = String::from_utf8_lossy(&output.stdout);
-    serde_json::from_str(&text).unwrap_or_else(|_| panic!("{words:?} said no JSON: {text}"))
+    serde_json::from_str(&text).unwrap_or_else(|_| panic!("{words:?} printed no JSON: {text}"))
 }
 
-/// What `jaco exec` or `jaco run` gives for a line of shell: exit code, output, errors.
+/// Runs a shell command with `jaco exec` or `jaco run`, and returns its exit code, stdout and
+/// stderr.
 pub fn shell(
     host: &Host,
     words: &[&str],

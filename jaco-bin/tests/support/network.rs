@@ -1,4 +1,4 @@
-//! Containers of a cluster as ends of connections, and what can be tried between them.
+//! Connectivity probes between the containers of a cluster.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -9,32 +9,32 @@ use jaco_testkit::bed::{Bed, Host, Namespace};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-/// How long what should arrive may take, and how long what should not is waited for.
+/// Time to wait for a packet, whether or not it is expected to arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// Asks for `web`, type A.
+/// A DNS query for the A records of `web`.
 const QUESTION: &[u8] =
     b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x03web\x00\x00\x01\x00\x01";
 
 /// A running container of the cluster.
 #[derive(Clone, Debug)]
 pub struct RunningContainer {
-    /// The number of its host.
+    /// The number of the container's host.
     pub host: usize,
-    /// Its name, which is its replica's id.
+    /// The container name, which is the replica ID.
     pub name: String,
     pub service: String,
-    /// Its addresses, by network.
+    /// The container's addresses, by network.
     pub addresses: BTreeMap<String, Ipv4Addr>,
     pid: u64,
 }
 
-/// The containers of a deployment on all hosts.
+/// Returns the running containers of a deployment on all hosts.
 pub fn running_containers(bed: &Bed, deployment: &str) -> Vec<RunningContainer> {
-    let on = |host: &Host| seats_on(host, deployment);
+    let on = |host: &Host| containers_on(host, deployment);
     bed.hosts().iter().flat_map(on).collect()
 }
 
-fn seats_on(host: &Host, deployment: &str) -> Vec<RunningContainer> {
+fn containers_on(host: &Host, deployment: &str) -> Vec<RunningContainer> {
     let filter = format!("label=jaco.deployment={deployment}");
     let ids = host.docker_text(&["ps", "--quiet", "--filter", &filter]);
     let ids = ids.unwrap();
@@ -42,7 +42,7 @@ fn seats_on(host: &Host, deployment: &str) -> Vec<RunningContainer> {
         return Vec::new();
     }
     let words = ["inspect"].into_iter().chain(ids.lines());
-    // One that goes meanwhile is an error of the whole command, and counts for nothing.
+    // The command fails if a container is removed in the meantime; treat that as an empty list.
     let found = host.docker_text(&words.collect::<Vec<_>>());
     let found: Vec<Value> = serde_json::from_str(&found.unwrap_or_default()).unwrap_or_default();
     let container = |container: &Value| {
@@ -51,7 +51,7 @@ fn seats_on(host: &Host, deployment: &str) -> Vec<RunningContainer> {
         let networks = container["NetworkSettings"]["Networks"].as_object();
         let addresses = networks.unwrap().iter().filter_map(|(name, end)| {
             let network = name.strip_prefix(&prefix)?.to_owned();
-            // A container that is being stopped has none.
+            // A container that is being stopped has no address.
             Some((network, end["IPAddress"].as_str()?.parse().ok()?))
         });
         RunningContainer {
@@ -66,24 +66,24 @@ fn seats_on(host: &Host, deployment: &str) -> Vec<RunningContainer> {
 }
 
 impl RunningContainer {
-    /// Its address on a network.
+    /// Returns the container's address on a network.
     pub fn on(&self, network: &str) -> Ipv4Addr {
         self.addresses[network]
     }
 
-    /// Its network namespace.
+    /// Returns the container's network namespace.
     pub fn namespace(&self) -> Namespace {
         Namespace::named(format!("/proc/{}/ns/net", self.pid))
     }
 
-    /// True when a connection is made; false also when the container is gone.
+    /// Returns true if a TCP connection succeeds, and false if it fails or the container is gone.
     pub fn connects(&self, to: SocketAddr) -> bool {
         let dial = || TcpStream::connect_timeout(&to, READ_TIMEOUT).is_ok();
         self.namespace().enter(dial).unwrap_or(false)
     }
 
-    /// Repeats every datagram to this port behind the container's name, for as long as the test
-    /// runs. Without the container it repeats nothing that comes from elsewhere.
+    /// Echoes every datagram on a port, prefixed with the container's name, until the test ends.
+    /// Once the container is removed, the echo is unreachable.
     pub fn repeat_datagrams(&self, port: u16) {
         let socket = self
             .namespace()
@@ -92,14 +92,14 @@ impl RunningContainer {
         std::thread::spawn(move || {
             let mut bytes = [0; 512];
             while let Ok((length, from)) = socket.recv_from(&mut bytes) {
-                let said = [name.as_bytes(), b" ", &bytes[..length]].concat();
-                // The way back may be gone.
-                let _ = socket.send_to(&said, from);
+                let printed = [name.as_bytes(), b" ", &bytes[..length]].concat();
+                // The route back can have disappeared.
+                let _ = socket.send_to(&printed, from);
             }
         });
     }
 
-    /// True when a datagram arrives at another container, from an address of this one.
+    /// Returns true if a datagram from this container arrives at `other`.
     pub fn datagram_arrives(&self, other: &RunningContainer, address: Ipv4Addr) -> bool {
         let bind = || UdpSocket::bind("0.0.0.0:0").unwrap();
         let there = other.namespace().enter(bind).unwrap();
@@ -113,15 +113,15 @@ impl RunningContainer {
         })
     }
 
-    /// Sends a datagram; nobody need hear it.
+    /// Sends a datagram without checking that it arrives.
     pub fn send(&self, to: SocketAddr, bytes: &[u8]) {
         let bind = || UdpSocket::bind("0.0.0.0:0").unwrap();
         let socket = self.namespace().enter(bind).unwrap();
-        // A filter of the own host shows as an error.
+        // The sender's own firewall can make this fail.
         let _ = socket.send_to(bytes, to);
     }
 
-    /// True when a resolver answers, whatever it says.
+    /// Returns true if a resolver sends any response.
     pub fn resolver_answers(&self, resolver: Ipv4Addr) -> bool {
         let bind = || UdpSocket::bind("0.0.0.0:0").unwrap();
         let socket = self.namespace().enter(bind).unwrap();
@@ -130,7 +130,7 @@ impl RunningContainer {
         sent.is_ok() && socket.recv(&mut [0; 512]).is_ok()
     }
 
-    /// What a web server says to a path; empty when it does not answer.
+    /// Fetches a path from a web server. Returns an empty string if it does not respond.
     pub fn fetch(&self, address: Ipv4Addr, path: &str) -> String {
         let fetch = || -> std::io::Result<String> {
             let mut stream = TcpStream::connect_timeout(&(address, 80).into(), READ_TIMEOUT)?;
@@ -143,7 +143,7 @@ impl RunningContainer {
         self.namespace().enter(fetch).unwrap().unwrap_or_default()
     }
 
-    /// Runs a shell's line in the container; what it prints.
+    /// Runs a shell command in the container and returns its output.
     pub fn run(&self, bed: &Bed, line: &str) -> String {
         let output = bed
             .host(self.host)
@@ -153,13 +153,13 @@ impl RunningContainer {
             + &String::from_utf8_lossy(&output.stderr)
     }
 
-    /// True when an address answers a ping.
+    /// Returns true if an address responds to a ping.
     pub fn pings(&self, bed: &Bed, address: Ipv4Addr) -> bool {
         let line = format!("ping -c 1 -W 2 {address} >/dev/null && echo answered");
         self.run(bed, &line).contains("answered")
     }
 
-    /// By each name, the address that its web server saw this container come from.
+    /// Returns, for each name, the source address that its web server saw for this container.
     pub fn seen_as(&self, bed: &Bed, names: &[&str]) -> BTreeMap<String, String> {
         let line = format!(
             "for name in {}; do \
@@ -169,7 +169,7 @@ impl RunningContainer {
         );
         let text = self.run(bed, &line);
         let pairs = text.lines().filter_map(|line| line.split_once(' '));
-        // The server listens on IPv6 too and says `[::ffff:10.0.0.1]`.
+        // The server also listens on IPv6 and prints `[::ffff:10.0.0.1]`.
         let address = |text: &str| {
             let text = text.trim_start_matches(['[', ':', 'f']);
             let end = text.find([']', ':']).unwrap_or(text.len());
@@ -181,13 +181,13 @@ impl RunningContainer {
     }
 }
 
-/// The gateway of the network that an address is in.
+/// Returns the gateway of the network that contains an address.
 pub fn gateway(address: Ipv4Addr) -> Ipv4Addr {
     Ipv4Addr::from(u32::from(address) & !0xff | 1)
 }
 
-/// `web` is on one network of `shop`, `db` on the other, `api` on both; `other` has one more
-/// `web`. A replica of each on each host.
+/// Deploys `shop`, with `web` on one network, `db` on another and `api` on both, and `other`, with
+/// its own `web`. Each service has a replica on each host.
 pub fn deploy_two(bed: &Bed, shop: &Project, other: &Project) {
     let image = bed.image("web:1");
     let service = |name: &str, networks: &str| {
@@ -226,7 +226,7 @@ pub fn deploy_two(bed: &Bed, shop: &Project, other: &Project) {
         .unwrap();
 }
 
-/// The events of a type, oldest first.
+/// Returns the audit events of a type, oldest first.
 pub fn events(host: &Host, kind: &str) -> Vec<Value> {
     let log = host.jaco_json(&["audit", "--type", kind]).unwrap();
     log["events"].as_array().unwrap().clone()

@@ -1,19 +1,19 @@
-//! The packages of the programs under test, and what they leave on a machine.
+//! Builds packages of the binaries under test, and lists their traces on a machine.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use jaco_testkit::bed::{Bed, Machine};
 
-/// Packs the programs under test: a Debian package, with an RPM of the same stem, and a tarball.
+/// Builds a Debian package, an RPM with the same file stem, and a tarball.
 pub fn package(bed: &Bed) -> (PathBuf, PathBuf) {
     let output = bed.host(1).directory().join("dist");
     let binaries = super::binaries();
     let mut dist = Command::new("../packaging/dist.sh");
     dist.arg(binaries).arg(&output).env("COMPRESSION", "1");
     let packed = dist.output().unwrap();
-    let said = String::from_utf8_lossy(&packed.stderr);
-    assert!(packed.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&packed.stderr);
+    assert!(packed.status.success(), "{printed}");
     let files = output.read_dir().unwrap().map(|file| file.unwrap().path());
     let files: Vec<PathBuf> = files.collect();
     let ends = |end: &str| {
@@ -25,8 +25,8 @@ pub fn package(bed: &Bed) -> (PathBuf, PathBuf) {
     (ends(".deb"), ends(".tar.gz"))
 }
 
-/// What JACO could leave behind in the kernel. Docker's rules stay as they are; tables that are
-/// empty do nothing.
+/// Lists everything that JACO could leave behind on a machine. Empty tables are ignored, because
+/// they have no effect.
 pub fn traces(machine: &Machine) -> String {
     let list = "ip -o link show | cut -d: -f2; ip rule; ip route; nft list table inet jaco 2>&1; \
                 iptables-save -t filter | grep '^-A'; iptables-save -t raw | grep '^-A'; \

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use jaco_testkit::bed::{Bed, Host};
 use jaco_testkit::project::Project;
 
-/// Where the image declares its volume.
+/// The path of the volume that the image declares.
 pub const DATA: &str = "/var/lib/postgresql/data";
 
 /// The image's start script. It runs `initdb` on an empty volume only.
@@ -22,7 +22,7 @@ grep -q 0.0.0.0 /var/lib/postgresql/data/pg_hba.conf ||
 exec postgres -D /var/lib/postgresql/data -c listen_addresses='*' -c unix_socket_directories=/tmp
 ";
 
-/// The programs of the newest version on this machine.
+/// Returns the `bin` folder of the newest PostgreSQL version on this machine.
 fn programs() -> Result<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").context("PostgreSQL is not installed")?;
     let programs = versions.flatten().map(|version| version.path().join("bin"));
@@ -30,7 +30,7 @@ fn programs() -> Result<PathBuf> {
     newest.context("the PostgreSQL server is not installed")
 }
 
-/// Puts the image into the registry of a test cluster; its reference.
+/// Pushes the image to the registry of a test cluster and returns its reference.
 pub fn push_image(bed: &Bed, project: &Project) -> Result<String> {
     let (host, root) = (bed.host(1), project.dir().join("postgres"));
     let programs = programs()?;
@@ -99,14 +99,14 @@ pub fn query(host: &Host, port: u16, statement: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-/// Copies a file or a directory to the same place below `root`; links become what they name.
+/// Copies a file or directory to the same path below `root`, following symbolic links.
 fn copy(from: &Path, root: &Path) -> Result<()> {
     let to = root.join(from.strip_prefix("/")?);
     fs::create_dir_all(to.parent().context("not the root")?)?;
     run("cp", &["-rL", &text(from), &text(&to)])
 }
 
-/// The shared libraries of the server, its clients and what it loads for every database.
+/// Returns the shared libraries of the server, its clients and its preloaded modules.
 fn libraries(installed: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut found = BTreeSet::new();
     for program in [

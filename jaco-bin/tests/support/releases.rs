@@ -1,4 +1,4 @@
-//! Releases that hosts of the bed can upgrade to.
+//! Signed releases that the hosts of a test cluster can upgrade to.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -12,16 +12,16 @@ use jaco_testkit::bed::Host;
 pub const INSTALLED: &str = env!("CARGO_PKG_VERSION");
 pub const SERVER: &str = "127.0.0.1:8000";
 
-/// Releases, as whoever publishes them makes them.
+/// A directory of releases, built as a publisher would build them.
 pub struct Releases {
     pub directory: PathBuf,
     pub version: String,
 }
 
 impl Releases {
-    /// Packs the programs under test, and the same ones as a later version.
+    /// Packages the binaries under test, and a copy of them with a later version number.
     pub fn new(directory: PathBuf) -> Self {
-        // As long as the installed one, which it takes the place of in the programs.
+        // The version is patched into the binaries, so it must keep its length.
         let version = format!("{}9", &INSTALLED[..INSTALLED.len() - 1]);
         let releases = Self { directory, version };
         let built = super::binaries();
@@ -44,7 +44,7 @@ impl Releases {
         releases
     }
 
-    /// The Debian package of the programs under test.
+    /// Returns the Debian package of the binaries under test.
     pub fn package(&self) -> PathBuf {
         let packages = self.directory.join("installed").read_dir().unwrap();
         let mut packages = packages.map(|file| file.unwrap().path());
@@ -56,12 +56,12 @@ impl Releases {
         shell(&self.directory, script);
     }
 
-    /// A copy of the good one, to which something was done.
+    /// Copies the valid release and tampers with the copy by running `script`.
     pub fn forge(&self, name: &str, script: &str) {
         self.shell(&format!("cp -r good {name}; cd {name}; {script}"));
     }
 
-    /// One that is signed, with a daemon that does this instead of its work.
+    /// Publishes a signed release whose daemon is the shell script `daemon`.
     pub fn publish(&self, name: &str, daemon: &str) {
         let release = self.name();
         self.shell(&format!(
@@ -86,7 +86,7 @@ END
         format!("jaco-v{}-linux-{}", self.version, architecture.trim())
     }
 
-    /// Has a host serve them to itself as long as the test runs.
+    /// Serves the releases on a host's loopback until the test ends.
     pub fn serve(&self, host: &Host) {
         let listener = host.enter(|| TcpListener::bind(SERVER).unwrap()).unwrap();
         serve(listener, self.directory.clone());

@@ -1,10 +1,10 @@
-//! Hosts that are lost for good, and new ones in their places.
+//! Replaces hosts that are permanently lost.
 
 use std::fs;
 
 use jaco_testkit::bed::{Bed, Host, SOON, poll_until};
 
-/// Ends a host for good, and gives its name to a new one without anything of the old.
+/// Destroys a host and creates an empty one with the same name.
 pub fn replace(host: &Host) {
     host.start_engine().unwrap();
     let all = host.docker_text(&["ps", "--all", "--quiet"]).unwrap();

@@ -1,4 +1,4 @@
-//! Logins of the laptop on machines.
+//! SSH access from the laptop to the machines.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,19 +9,19 @@ use jaco_testkit::bed::Machine;
 
 use super::laptop::Laptop;
 
-/// What `ssh` on the laptop and on the machines is told: the key, and to trust whoever answers.
+/// SSH settings for the laptop and the machines that accept any host key.
 pub const SSH: &str = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\n";
 
-/// Has a key of the laptop open root and two more users on the machines: `ops` may use sudo, and
-/// `guest` may not.
-pub fn let_in(laptop: &Laptop, machines: &[Machine]) {
+/// Authorises the laptop's key for root and two more users: `ops`, who has sudo, and `guest`, who
+/// does not.
+pub fn authorize(laptop: &Laptop, machines: &[Machine]) {
     let key = laptop.home.path("key");
     let mut make = Command::new("ssh-keygen");
     make.args(["-q", "-t", "ed25519", "-N", "", "-f", &key]);
     assert!(make.status().unwrap().success());
     let config = format!("{SSH}IdentityFile {key}\n");
     laptop.home.write("ssh_config", &config).unwrap();
-    // The real one looks for its files in the home of root.
+    // The real `ssh` would read its files from root's home directory.
     let program = format!(
         "#!/bin/sh\nexec /usr/bin/ssh -F {} \"$@\"\n",
         laptop.home.path("ssh_config")

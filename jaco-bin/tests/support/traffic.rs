@@ -7,16 +7,16 @@ use std::thread;
 use jaco_testkit::bed::http::Request;
 use jaco_testkit::bed::{Bed, Host};
 
-/// Visitors on every host, and what went wrong for them.
+/// HTTP clients on every host, and the failures that they saw.
 #[derive(Default)]
-pub struct Visitors {
+pub struct Clients {
     over: AtomicBool,
     served: AtomicUsize,
     failures: Mutex<Vec<String>>,
 }
 
-impl Visitors {
-    /// Asks through one host until it is over.
+impl Clients {
+    /// Sends requests through one host until the load is stopped.
     fn visit(&self, host: &Host) {
         while !self.over.load(Ordering::Relaxed) {
             self.ask(host, "/");
@@ -27,7 +27,7 @@ impl Visitors {
         self.send(host, &Request::get("web.example.com", path));
     }
 
-    /// Sends what is not repeated at another replica, and takes some seconds.
+    /// Sends a slow POST request, which the ingress cannot retry on another replica.
     pub fn post(&self, host: &Host, seconds: u32) {
         let path = format!("/cgi-bin/slow?{seconds}");
         let request = Request {
@@ -40,7 +40,7 @@ impl Visitors {
 
     fn send(&self, host: &Host, request: &Request) {
         let problem = match host.http("127.0.0.1:80", request) {
-            // A program that ends too early leaves an answer without text.
+            // A replica that exits too early leaves an empty response body.
             Ok(answer) if answer.status == 200 && !answer.body.is_empty() => None,
             Ok(answer) => Some(format!(
                 "{}: {} {}",
@@ -55,25 +55,25 @@ impl Visitors {
     }
 }
 
-/// Runs `work` while visitors ask through every host; none of them may be turned away.
-pub fn under_visitors(bed: &Bed, work: impl FnOnce(&Visitors)) {
-    let visitors = Visitors::default();
+/// Runs `work` while clients send requests through every host, and asserts that none fails.
+pub fn under_load(bed: &Bed, work: impl FnOnce(&Clients)) {
+    let clients = Clients::default();
     thread::scope(|scope| {
         for host in bed.hosts() {
-            scope.spawn(|| visitors.visit(host));
+            scope.spawn(|| clients.visit(host));
         }
-        let end = End(&visitors);
-        work(&visitors);
+        let end = End(&clients);
+        work(&clients);
         drop(end);
     });
-    let failures = visitors.failures.into_inner().unwrap();
-    let served = visitors.served.into_inner();
+    let failures = clients.failures.into_inner().unwrap();
+    let served = clients.served.into_inner();
     assert!(failures.is_empty(), "of {served}: {failures:?}");
     assert!(served > 100, "only {served} requests were made");
 }
 
-/// Sends the visitors home, also when the test fails.
-struct End<'a>(&'a Visitors);
+/// Stops the clients on drop, even if the test fails.
+struct End<'a>(&'a Clients);
 
 impl Drop for End<'_> {
     fn drop(&mut self) {

@@ -1,7 +1,7 @@
-//! Which right each log entry requires, and who its author is.
+//! Authorization of log entries: the right that each command requires, and its author's rights.
 //!
-//! Entries without an author, from older versions, are accepted as they are: they were checked when
-//! they were written, and every member must get the same result again.
+//! Entries written by older versions have no author and are accepted unchecked. They were checked
+//! when they were written, and replaying them must produce the same result on every member.
 
 use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
@@ -12,31 +12,31 @@ use crate::id::{DeploymentName, Identity, NodeName};
 use crate::manifest::host_access::Granted;
 use crate::trace::TraceParent;
 
-/// Who may write a command.
+/// The author or right that a command requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryRequirement<'a> {
-    /// The unix socket of the node that forms the cluster.
+    /// The unix socket of the node that creates the cluster.
     Socket,
-    /// This member, of itself.
+    /// The named member, reporting on itself.
     Own(&'a NodeName),
-    /// The member that leads; other members cannot pass it on.
+    /// The leader only. Other members cannot forward the command.
     Leader,
-    /// Any member: the outcome of work that it began while it led.
+    /// Any member, since the command may report the outcome of work that it started as leader.
     Member,
-    /// Any member, for a host that showed it a join token.
+    /// Any member, on behalf of a host that presented a join token.
     JoinToken,
-    /// Whoever has this role, for the deployment where one is named.
+    /// Any caller with this role, for the deployment if one is named.
     Role(Role, Option<&'a DeploymentName>),
-    /// Whoever deploys, and is not bound to some deployments.
+    /// Any caller with the `deploy` role for all deployments.
     DeployAll,
-    /// An admin, or whoever is so named.
+    /// An admin, or the caller with this identity.
     Named(&'a Identity),
 }
 
 /// The former name of [`EntryRequirement`].
 pub use EntryRequirement as Need;
 
-/// Who may write this.
+/// Returns the author or right that `command` requires.
 pub fn need(command: &Command) -> EntryRequirement<'_> {
     let deploy = |name| EntryRequirement::Role(Role::Deploy, Some(name));
     match command {
@@ -95,19 +95,19 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
     }
 }
 
-/// On whose behalf an entry is applied, and with which rights.
+/// The identity and rights with which an entry is applied.
 #[derive(Clone, Debug)]
 pub(crate) struct EntryCaller {
     pub(crate) identity: Identity,
     pub(crate) rights: Rights,
-    /// The entry names its author, so that the bounds of this version hold for it.
+    /// True if the entry has an author. Only such entries are subject to this version's limits.
     pub(crate) is_named: bool,
-    /// What the entry is a part of.
+    /// The trace that the entry belongs to.
     pub(crate) trace: Option<TraceParent>,
 }
 
 impl EntryCaller {
-    /// The scheduler, inside an entry that was judged already.
+    /// Returns the caller for scheduler steps inside an entry that is already authorized.
     pub(crate) fn scheduler() -> Self {
         Self {
             identity: Identity::system(),
@@ -117,7 +117,7 @@ impl EntryCaller {
         }
     }
 
-    /// Somebody with these rights, who is only asking.
+    /// Returns an anonymous caller with the given rights, for dry runs.
     pub(crate) fn with(rights: &Rights) -> Self {
         Self {
             identity: Identity::new(""),
@@ -127,12 +127,12 @@ impl EntryCaller {
         }
     }
 
-    /// Whether it is the scheduler that acts.
+    /// Returns true if the caller is the scheduler.
     pub(crate) fn is_scheduler(&self) -> bool {
         self.identity == Identity::system()
     }
 
-    /// What a revision is let in with. Entries without an author said nothing of that.
+    /// Returns the grants to record in a revision. Entries without an author record none.
     pub(crate) fn granted(&self) -> Granted {
         if self.is_named {
             Granted {
@@ -145,9 +145,10 @@ impl EntryCaller {
     }
 }
 
-/// The author of an entry, after checking that it has the right to write it.
+/// Checks that the author of an entry is allowed to write it, and returns the caller.
 ///
 /// # Errors
+///
 /// `permission_denied`, `token_invalid`, `token_revoked`, `node_not_found`.
 pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<EntryCaller, Error> {
     let command = &proposal.command;
@@ -183,7 +184,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
                 EntryRequirement::Role(..)
                 | EntryRequirement::Named(_)
                 | EntryRequirement::DeployAll => (identity.clone(), rights.clone()),
-                _ => return Err(not_yours(author)),
+                _ => return Err(author_mismatch(author)),
             }
         }
         Author::Local { node, .. } => {
@@ -192,7 +193,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
                 EntryRequirement::Role(..)
                 | EntryRequirement::Named(_)
                 | EntryRequirement::DeployAll => drop(state.node(node)?),
-                _ => return Err(not_yours(author)),
+                _ => return Err(author_mismatch(author)),
             }
             (Identity::new("local"), Rights::every())
         }
@@ -208,7 +209,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
                 (EntryRequirement::Leader | EntryRequirement::Member, _) => {
                     (Identity::system(), Rights::of(Role::Read))
                 }
-                _ => return Err(not_yours(author)),
+                _ => return Err(author_mismatch(author)),
             }
         }
     };
@@ -224,12 +225,15 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
     })
 }
 
-/// Whether a member may forward this. It can speak for itself, its own socket and tokens, but only
-/// the leader itself can write a leader's decisions.
+/// Checks that `member` is allowed to forward a command to the leader.
+///
+/// A member can act for itself, its own socket and token holders. It cannot forward commands that
+/// are reserved for the leader.
 ///
 /// # Errors
+///
 /// `permission_denied`.
-pub fn may_pass_on(member: &NodeName, author: &Author, command: &Command) -> Result<(), Error> {
+pub fn may_forward(member: &NodeName, author: &Author, command: &Command) -> Result<(), Error> {
     let is_its_own = match author {
         Author::Member(node) | Author::Local { node, .. } => node == member,
         Author::Token(_) => true,
@@ -242,18 +246,21 @@ pub fn may_pass_on(member: &NodeName, author: &Author, command: &Command) -> Res
     {
         return Ok(());
     }
-    let message = format!("member \"{member}\" may not propose this");
+    let message = format!("member \"{member}\" is not allowed to forward this command");
     Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "its own reports"))
 }
 
-/// The refusal of a command that an older leader would write only in part, or not at all.
+/// The former name of [`may_forward`].
+pub use may_forward as may_pass_on;
+
+/// Returns the error for a command that an older leader would drop or write only in part.
 pub fn newer_than_leader() -> Error {
-    let message = "the leader has an older version of JACO, which does not know all of this \
-                   command: finish the upgrade first (`jaco node list` shows the versions)";
+    let message = "the leader runs an older version of JACO that does not fully support this \
+        command; finish the upgrade first (`jaco node list` shows the versions)";
     Error::new(ErrorCode::ValidationFailed, message).with("field", "version")
 }
 
-fn not_yours(author: &Author) -> Error {
-    let message = format!("{author:?} may not write this");
+fn author_mismatch(author: &Author) -> Error {
+    let message = format!("{author:?} is not allowed to propose this command");
     Error::new(ErrorCode::PermissionDenied, message).with("right", "another author's")
 }

@@ -14,7 +14,7 @@ pub fn join_token_ttl(seconds: u64) -> Result<Duration, Error> {
     if !(1..=MAX_JOIN_TOKEN_TTL_SECONDS).contains(&seconds) {
         return Err(invalid(
             "ttl",
-            "a join token lives between 1 second and 30 days",
+            "join token TTL must be between 1 second and 30 days",
         ));
     }
     Ok(Duration::from_secs(seconds))
@@ -25,16 +25,16 @@ pub fn token_ttl(seconds: u64) -> Result<Duration, Error> {
     if !(1..=MAX_TOKEN_TTL_SECONDS).contains(&seconds) {
         return Err(invalid(
             "ttl",
-            "a token lives between 1 second and 10 years",
+            "token TTL must be between 1 second and 10 years",
         ));
     }
     Ok(Duration::from_secs(seconds))
 }
 
-/// Checks the size of a secret or config of the cluster.
+/// Checks the size of a cluster secret or config.
 pub fn check_file_size(bytes: usize) -> Result<(), Error> {
     if bytes > MAX_FILE_BYTES {
-        let message = format!("{bytes} bytes; at most {MAX_FILE_BYTES} are allowed");
+        let message = format!("size must be at most {MAX_FILE_BYTES} bytes, got {bytes}");
         return Err(invalid("data", message));
     }
     Ok(())
@@ -43,7 +43,7 @@ pub fn check_file_size(bytes: usize) -> Result<(), Error> {
 /// Checks the total size of the blobs in one upload.
 pub fn check_upload_size(bytes: usize) -> Result<(), Error> {
     if bytes > MAX_CONTENTS {
-        let message = format!("more than {MAX_CONTENTS} bytes of contents");
+        let message = format!("upload exceeds {MAX_CONTENTS} bytes");
         return Err(invalid("contents", message));
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! Failed logins: counted by address, reported at most once a minute for each (spec 10, Tokens).
+//! Counts failed logins per address, and reports each address at most once a minute.
 //!
-//! Nothing here is replicated; each node counts what is shown to it. Addresses beyond what is
-//! remembered are counted together, so that no crowd of them fills the memory or the audit log.
+//! The counts are local to each node. Beyond [`MAX_ADDRESSES`], addresses share one counter, so a
+//! flood of them cannot fill memory or the audit log.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,48 +10,50 @@ use std::time::Duration;
 use crate::error::{Error, ErrorCode};
 use crate::time::Timestamp;
 
-/// How often one address is told of.
+/// Minimum time between two reports about the same address.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// Failed logins of one address within a [`REPORT_INTERVAL`] before [`Logins::admit`] refuses it.
+/// Number of failed logins per [`REPORT_INTERVAL`] after which [`Logins::admit`] rejects an
+/// address.
 pub const MAX_FAILURES: u32 = 30;
-/// Addresses that are told apart at once.
+/// Maximum number of addresses tracked individually.
 pub const MAX_ADDRESSES: usize = 64;
 
-/// What is to be told of an address: how many failures there were since it was last told of.
+/// Failed logins from one address since the last audit event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failures {
-    /// Absent for all the addresses that are not told apart.
+    /// The client's address, or `None` for the shared counter of untracked addresses.
     pub address: Option<IpAddr>,
-    /// How many.
+    /// The number of failed logins.
     pub count: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Counted {
-    told_at: Timestamp,
-    /// Since it was last told of.
-    untold: u32,
-    /// Within the present interval.
+struct FailureCounter {
+    reported_at: Timestamp,
+    /// Failures since the last report.
+    unreported: u32,
+    /// Failures in the current interval.
     failures: u32,
 }
 
-/// The failed logins of one node.
+/// The failed login counters of one node.
 #[derive(Clone, Debug, Default)]
 pub struct Logins {
-    counted: BTreeMap<Option<IpAddr>, Counted>,
+    counted: BTreeMap<Option<IpAddr>, FailureCounter>,
 }
 
 impl Logins {
-    /// Refuses an address that has failed too often in this minute.
+    /// Rejects an address that has failed too often in the current interval.
     ///
     /// # Errors
-    /// `token_invalid`, with when it may try again.
+    ///
+    /// `token_invalid`, with the earliest time to retry.
     pub fn admit(&self, address: IpAddr, now: Timestamp) -> Result<(), Error> {
         let key = Some(address.to_canonical());
         let Some(counted) = self.counted.get(&key) else {
             return Ok(());
         };
-        let until = counted.told_at + REPORT_INTERVAL;
+        let until = counted.reported_at + REPORT_INTERVAL;
         if counted.failures < MAX_FAILURES || now >= until {
             return Ok(());
         }
@@ -59,20 +61,21 @@ impl Logins {
         Err(Error::new(ErrorCode::TokenInvalid, message).with("next_try_at", until))
     }
 
-    /// Counts a failure. Gives what is to be told now, at most once an interval and address.
+    /// Counts a failed login. Returns the failures to report, at most once per interval and
+    /// address.
     pub fn fail(&mut self, address: IpAddr, now: Timestamp) -> Option<Failures> {
         let mut key = Some(address.to_canonical());
         if !self.counted.contains_key(&key) && self.counted.len() >= MAX_ADDRESSES {
             self.counted
-                .retain(|_, counted| now < counted.told_at + REPORT_INTERVAL);
+                .retain(|_, counted| now < counted.reported_at + REPORT_INTERVAL);
             if self.counted.len() >= MAX_ADDRESSES {
                 key = None;
             }
         }
         let Some(counted) = self.counted.get_mut(&key) else {
-            let counted = Counted {
-                told_at: now,
-                untold: 0,
+            let counted = FailureCounter {
+                reported_at: now,
+                unreported: 0,
                 failures: 1,
             };
             self.counted.insert(key, counted);
@@ -82,14 +85,14 @@ impl Logins {
             });
         };
         counted.failures = counted.failures.saturating_add(1);
-        counted.untold = counted.untold.saturating_add(1);
-        if now < counted.told_at + REPORT_INTERVAL {
+        counted.unreported = counted.unreported.saturating_add(1);
+        if now < counted.reported_at + REPORT_INTERVAL {
             return None;
         }
-        let count = counted.untold;
-        *counted = Counted {
-            told_at: now,
-            untold: 0,
+        let count = counted.unreported;
+        *counted = FailureCounter {
+            reported_at: now,
+            unreported: 0,
             failures: 1,
         };
         Some(Failures {

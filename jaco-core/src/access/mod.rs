@@ -1,10 +1,10 @@
-//! Who may do what (spec 10, Tokens and rights).
+//! Access control. See `docs/operations/security.md`.
 //!
-//! [`rpc`] defines which right each API call requires, [`entry`] which right each log entry
-//! requires. The first is checked before a request is read; the second by every member when it
-//! applies the entry, with the token as it is in the replicated state.
+//! [`rpc`] defines the right that each API call requires, and [`entry`] the right that each log
+//! entry requires. The former is checked before a request is read. The latter is checked by every
+//! member when it applies the entry, against the token in the replicated state.
 //!
-//! Invariant (`tests/access_props.rs`): a token can change nothing outside its role and its
+//! Invariant (`tests/access_props.rs`): a token cannot change anything outside its role and its
 //! deployments.
 
 pub mod entry;
@@ -27,7 +27,7 @@ use crate::trace::TraceParent;
 pub use rights::{Author, Rights, Role};
 
 impl Author {
-    /// What audit events call it; a token is called by the name that it has in the state.
+    /// Returns the identity to record in audit events. For a token, this is its name in the state.
     pub fn identity(&self, state: &ClusterState) -> Identity {
         match self {
             Author::Member(_) => Identity::new("system"),
@@ -40,25 +40,27 @@ impl Author {
     }
 }
 
-/// Who calls the API.
+/// An authenticated caller of the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub identity: Identity,
     pub author: Author,
     pub rights: Rights,
-    /// The caller's id for this write, so that it can repeat the write; hex.
+    /// The idempotency key (hex) that lets the caller retry this write safely.
     pub write_id: Option<Secret>,
-    /// What the call is a part of.
+    /// The trace that the call belongs to.
     pub trace: Option<TraceParent>,
 }
 
 impl Caller {
-    /// Makes sure that a command is executed once, however often the caller sends it. The log
-    /// contains only a hash of the id, since secrets are derived from the id itself.
+    /// Wraps a command so that it runs only once, even if the caller retries it.
+    ///
+    /// The log stores only a hash of the write id, because secrets are derived from the id itself.
     pub fn once(&self, command: Command) -> Command {
         match &self.write_id {
-            // With one id, a caller would be let in everywhere, and recorded once.
-            Some(_) if command.only_admits() => command,
+            // Otherwise a caller could reuse one id to gain access many times with a single audit
+            // event.
+            Some(_) if command.only_grants_access() => command,
             Some(id) => Command::Once {
                 id: sha256_hex(format!("write {} {}", self.identity, &**id).as_bytes()),
                 trace: self.trace.clone(),
@@ -68,7 +70,7 @@ impl Caller {
         }
     }
 
-    /// A secret for this write: the same one when it is repeated, else a new one.
+    /// Returns a secret for this write. A retry with the same write id returns the same secret.
     pub fn secret(&self, ids: &dyn Ids) -> String {
         match &self.write_id {
             Some(id) => sha256_hex(format!("secret {} {}", self.identity, &**id).as_bytes()),
@@ -76,7 +78,7 @@ impl Caller {
         }
     }
 
-    /// Whoever opened the unix socket of a node; its permissions let them in.
+    /// Creates the caller for a client of the node's unix socket, which file permissions protect.
     pub fn local(node: NodeName, uid: u32, user: String) -> Self {
         Self {
             identity: Identity::new("local"),
@@ -87,9 +89,10 @@ impl Caller {
         }
     }
 
-    /// The holder of a token.
+    /// Creates the caller for the token with the given hash.
     ///
     /// # Errors
+    ///
     /// `token_invalid`, `token_revoked`.
     pub fn of_token(state: &ClusterState, hash: &str, now: Timestamp) -> Result<Self, Error> {
         let token = state.authenticate(hash, now)?;
@@ -102,10 +105,11 @@ impl Caller {
         })
     }
 
-    /// Refuses a caller who lacks a role, for one deployment if `deployment` is given.
+    /// Checks that the caller has `role`, for `deployment` if one is specified.
     ///
     /// # Errors
-    /// `permission_denied`, which says who has the right.
+    ///
+    /// `permission_denied`, listing the identities that have the role.
     pub fn require(
         &self,
         state: &ClusterState,
@@ -120,9 +124,10 @@ impl Caller {
 }
 
 impl Caller {
-    /// Refuses a caller who may not set the cluster's own secrets and configs.
+    /// Checks that the caller is allowed to set cluster secrets and configs.
     ///
     /// # Errors
+    ///
     /// `permission_denied`.
     pub fn require_all(&self, state: &ClusterState) -> Result<(), Error> {
         if self.rights.may_deploy_all() {
@@ -133,7 +138,7 @@ impl Caller {
     }
 }
 
-/// The refusal of who lacks a role; names who has it.
+/// Returns the error for a caller that lacks `role`, listing the identities that have it.
 pub(crate) fn denied(
     state: &ClusterState,
     identity: &Identity,

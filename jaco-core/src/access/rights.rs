@@ -1,4 +1,4 @@
-//! Roles, rights, and who an entry of the log is from.
+//! Roles, rights and the authors of log entries.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,26 +7,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{DeploymentName, NodeName};
 
-/// What a token is for, each role with all that the ones before it may do.
+/// The role of a token. Each role includes the rights of the preceding ones.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Looks at deployments.
+    /// Grants read-only access to deployments.
     Read,
-    /// Changes deployments.
+    /// Grants the right to change deployments.
     #[default]
     Deploy,
-    /// Runs the cluster: nodes, tokens, certificates.
+    /// Can administer the cluster: nodes, tokens and certificates.
     Admin,
 }
 
 impl Role {
-    /// All of them, the weakest first.
+    /// All roles, from least to most privileged.
     pub const ALL: [Role; 3] = [Role::Read, Role::Deploy, Role::Admin];
 
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Role::Read => "read",
@@ -35,7 +35,7 @@ impl Role {
         }
     }
 
-    /// Reads a role's name.
+    /// Parses the name of a role.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.as_str() == text)
     }
@@ -47,25 +47,25 @@ impl fmt::Display for Role {
     }
 }
 
-/// What a token, or whoever calls, may do.
+/// The rights of a token or caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
-    /// Absent in what versions without roles wrote: their tokens deploy.
+    /// Defaults to `deploy` for tokens issued by versions that had no roles.
     #[serde(default)]
     pub role: Role,
-    /// The only deployments that it may touch or see; all when absent.
+    /// The deployments that the caller can see and change. `None` means all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployments: Option<BTreeSet<DeploymentName>>,
-    /// May run what reaches into its host.
+    /// Allows containers that access their host.
     #[serde(default)]
     pub allow_host: bool,
-    /// May run privileged containers.
+    /// Allows running privileged containers.
     #[serde(default)]
     pub allow_privileged: bool,
 }
 
 impl Rights {
-    /// Those of the unix socket: every one.
+    /// Returns full rights, as granted to the unix socket.
     pub fn every() -> Self {
         Self {
             role: Role::Admin,
@@ -75,7 +75,7 @@ impl Rights {
         }
     }
 
-    /// Those of a role, for all deployments, without access to hosts.
+    /// Returns the rights of `role` for all deployments, without host access.
     pub fn of(role: Role) -> Self {
         Self {
             role,
@@ -83,32 +83,32 @@ impl Rights {
         }
     }
 
-    /// Whether a deployment is among those that it is for.
+    /// Returns true if these rights apply to `deployment`.
     pub fn covers(&self, deployment: &DeploymentName) -> bool {
         let listed = self.deployments.as_ref();
         listed.is_none_or(|listed| listed.contains(deployment))
     }
 
-    /// Whether it deploys and is not bound to some deployments: the secrets and configs of the
-    /// cluster are for all of them.
+    /// Returns true if these rights allow deploying to all deployments. Cluster secrets and configs
+    /// require this because all deployments share them.
     pub fn may_deploy_all(&self) -> bool {
         self.role >= Role::Deploy && self.deployments.is_none()
     }
 
-    /// Whether it has a role, for a deployment where one is named.
+    /// Returns true if these rights include `role`, for `deployment` if one is specified.
     pub fn has(&self, role: Role, deployment: Option<&DeploymentName>) -> bool {
         self.role >= role && deployment.is_none_or(|deployment| self.covers(deployment))
     }
 }
 
-/// Who proposed an entry of the log. A member that passes one on can name nobody but itself, its
-/// own socket, or a token.
+/// The author of a log entry. A member that forwards an entry can only name itself, its own socket
+/// or a token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Author {
-    /// A member, of itself.
+    /// A member acting on its own behalf.
     Member(NodeName),
-    /// Whoever used a member's unix socket.
+    /// A user of a member's unix socket.
     Local {
         node: NodeName,
         uid: u32,

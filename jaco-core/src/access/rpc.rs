@@ -1,30 +1,30 @@
-//! The right that each API call requires; `docs/reference/rights.md` is made from this table.
+//! The right that each API call requires. `docs/reference/rights.md` is generated from this table.
 
 use std::fmt::Write as _;
 
 use super::{Role, workloads};
 
-/// What lets a caller in.
+/// The credential that an API call requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// The unix socket of the host itself.
+    /// Access to the host's unix socket.
     Socket,
-    /// A join token, which the request carries.
+    /// A join token in the request.
     JoinToken,
-    /// This role, or a stronger one.
+    /// This role or a more privileged one.
     Role(Role),
 }
 
-/// One call of the API.
+/// An API call and its access rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rpc {
-    /// As in the path: `Cluster/Init`.
+    /// The service and method, such as `Cluster/Init`.
     pub path: &'static str,
-    /// What lets a caller in.
+    /// The credential that the call requires.
     pub need: Need,
-    /// Whether a token that is bound to deployments sees and changes those only.
+    /// True if a token limited to certain deployments sees and changes only those.
     pub is_scoped: bool,
-    /// The command of `jaco` that makes it.
+    /// The `jaco` command that makes this call.
     pub command: &'static str,
 }
 
@@ -41,7 +41,7 @@ const READ: Need = Need::Role(Role::Read);
 const DEPLOY: Need = Need::Role(Role::Deploy);
 const ADMIN: Need = Need::Role(Role::Admin);
 
-/// Every call, in the order of the interface's files.
+/// All API calls, in the order of the proto files.
 pub const RPCS: &[Rpc] = &[
     rpc("Cluster/Init", Need::Socket, false, "cluster init"),
     rpc("Cluster/Join", Need::Socket, false, "node join"),
@@ -156,22 +156,20 @@ pub const RPCS: &[Rpc] = &[
     rpc("Logs/Stream", READ, true, "logs"),
 ];
 
-/// The row of a path like `/jaco.v1.Cluster/Init`; a call without a row is refused.
+/// Looks up the call for a path such as `/jaco.v1.Cluster/Init`. Unlisted calls must be rejected.
 pub fn of_path(path: &str) -> Option<&'static Rpc> {
     let path = path.strip_prefix("/jaco.v1.")?;
     RPCS.iter().find(|rpc| rpc.path == path)
 }
 
-/// The page that says what each role may do.
+/// Generates `docs/reference/rights.md`.
 pub fn page() -> String {
     let mut page = String::from(
-        "# Rights\n\n\
-         Generated from the table that the daemon checks before it reads a request\n\
-         (`jaco-core/src/access/rpc.rs`).\n\n\
-         Each role includes those above it. Where the last column says so, a token\n\
-         that was issued with `--deployment` sees and changes those deployments only. What\n\
-         reaches into a host needs `--allow-host` as well, and a privileged container\n\
-         `--allow-privileged`. The unix socket has every right.\n",
+        "# Rights\n\nGenerated from the table that the daemon checks before it reads a \
+         request\n(`jaco-core/src/access/rpc.rs`).\n\nEach role includes those above it. For \
+         calls marked in the last column, a token\nissued with `--deployment` sees and changes \
+         only those deployments. Host access\nalso requires `--allow-host`, and a privileged \
+         container requires\n`--allow-privileged`. The unix socket has every right.\n",
     );
     let mut section = |title: &str, need: Need| {
         let _ = write!(
@@ -193,7 +191,7 @@ pub fn page() -> String {
     page
 }
 
-/// The commands of a row as code; what is said of them stays prose.
+/// Formats the commands of a row as code, leaving the remark after `;` as prose.
 fn commands(text: &str) -> String {
     let (names, remark) = match text.split_once(';') {
         Some((names, remark)) => (names, Some(remark)),

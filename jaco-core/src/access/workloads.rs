@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-/// A right of a token in addition to its role.
+/// A right that a token can have in addition to its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtraRight {
     /// The token was issued with `--allow-host`.
@@ -17,7 +17,7 @@ pub enum ExtraRight {
 }
 
 impl ExtraRight {
-    /// Returns the commands of `jaco` that are refused without the right.
+    /// Returns the `jaco` commands that are rejected without this right.
     pub fn commands(self) -> &'static [&'static str] {
         match self {
             Self::Host | Self::Privileged => &["apply", "rollback", "scale", "exec", "run"],
@@ -29,11 +29,11 @@ impl ExtraRight {
 /// One kind of access, with an example.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkloadRule {
-    /// The description for the page.
+    /// The description shown in the generated page.
     pub access: &'static str,
     /// The right that this access requires.
     pub right: ExtraRight,
-    /// A key of a service.
+    /// An example service key that requests this access.
     pub example: &'static str,
     /// The top-level key that the example refers to, or empty.
     pub declared: &'static str,

@@ -1,25 +1,26 @@
-//! Whether an issued chain is what was asked for (spec 08, Stage first).
+//! Validation of issued certificate chains.
 
 use crate::id::Domain;
 use crate::time::Timestamp;
 
-/// What the leaf of a chain says.
+/// The relevant fields of a chain's leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leaf {
-    /// Lower-case hex.
+    /// The serial number in lower-case hex.
     pub serial: String,
-    /// Valid from.
+    /// The start of the validity period.
     pub not_before: Timestamp,
-    /// Valid until.
+    /// The end of the validity period.
     pub not_after: Timestamp,
-    /// Its DNS names, lower case.
+    /// The DNS names, in lower case.
     pub names: Vec<String>,
 }
 
-/// Says why a leaf cannot be served for a domain.
+/// Checks that a leaf certificate can be served for `domain`.
 ///
 /// # Errors
-/// The reason, for the operator.
+///
+/// Returns the reason as a message for the operator.
 pub fn check(leaf: &Leaf, domain: &Domain, now: Timestamp) -> Result<(), String> {
     if !leaf.names.iter().any(|name| name == domain.as_str()) {
         let names = leaf.names.join(", ");
@@ -29,7 +30,7 @@ pub fn check(leaf: &Leaf, domain: &Domain, now: Timestamp) -> Result<(), String>
         return Err(format!("the certificate expired at {}", leaf.not_after));
     }
     if leaf.not_after <= leaf.not_before {
-        return Err("the certificate is never valid".to_owned());
+        return Err("the certificate has an empty validity period".to_owned());
     }
     Ok(())
 }

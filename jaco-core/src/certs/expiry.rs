@@ -1,7 +1,7 @@
-//! Certificates that are about to expire because they are not renewed (spec 08, Certificates).
+//! Warnings about certificates that will expire because renewal is overdue.
 //!
-//! Invariant (`tests/certs/rules.rs`): there is no warning unless a renewal is overdue, and the
-//! warning comes while two thirds of the time between the due renewal and the expiry are left.
+//! Invariant (`tests/certs/rules.rs`): a warning is raised only for an overdue renewal, and while
+//! two thirds of the time between the renewal date and the expiry still remain.
 
 use super::renewal::renew_at;
 use crate::cluster::certs::Certificate;
@@ -9,21 +9,20 @@ use crate::cluster::state::ClusterState;
 use crate::id::Domain;
 use crate::time::Timestamp;
 
-/// A day, in seconds.
 const DAY: u64 = 24 * 60 * 60;
 
-/// One that will expire, or has.
+/// A certificate that has expired or is about to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiring {
-    /// Its only name.
+    /// The only domain that the certificate covers.
     pub domain: Domain,
-    /// Whole days that are left.
+    /// Days until expiry, rounded down.
     pub days: u64,
-    /// For operators: when, and what stands in the way.
+    /// A message for operators with the expiry time and the reason why renewal failed.
     pub reason: String,
 }
 
-/// True while a route of the certificate's deployment wants TLS for the domain.
+/// Returns true if a route of the certificate's deployment uses TLS for its domain.
 pub fn is_routed(state: &ClusterState, certificate: &Certificate) -> bool {
     let deployment = state.deployments.get(&certificate.deployment);
     deployment
@@ -34,19 +33,19 @@ pub fn is_routed(state: &ClusterState, certificate: &Certificate) -> bool {
         })
 }
 
-/// Those of routed domains that have expired, or will unless something changes.
+/// Returns the certificates of routed domains that have expired or are overdue for renewal.
 pub fn expiring(state: &ClusterState, now: Timestamp) -> Vec<Expiring> {
     let certificates = state.certs.values().filter(|it| is_routed(state, it));
     certificates.filter_map(|c| warning(c, now)).collect()
 }
 
-/// What is to be told of one certificate, once its renewal is overdue.
+/// Returns the warning for a certificate whose renewal is overdue.
 pub fn warning(certificate: &Certificate, now: Timestamp) -> Option<Expiring> {
     let newest = certificate.newest()?;
     let due = renew_at(newest, &certificate.renewal);
     let why = match &certificate.failure {
         Some(failure) => format!("{}: {}", failure.stage, failure.reason),
-        None => format!("nothing has renewed it since {due}"),
+        None => format!("renewal has been overdue since {due}"),
     };
     let days = newest.not_after.since(now).as_secs() / DAY;
     let when = if newest.not_after <= now {
@@ -63,8 +62,8 @@ pub fn warning(certificate: &Certificate, now: Timestamp) -> Option<Expiring> {
     })
 }
 
-/// When something is to be told of a certificate, if it is not renewed before: a third of the
-/// time that its renewal has is over then, ten days for a certificate of ninety.
+/// Returns the time at which renewal counts as overdue: a third of the way from the renewal date to
+/// the expiry. For a 90-day certificate, that is ten days after the renewal date.
 pub(super) fn overdue_at(certificate: &Certificate) -> Option<Timestamp> {
     let served = certificate.served.as_ref()?;
     let due = renew_at(served, &certificate.renewal);

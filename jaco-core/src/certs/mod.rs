@@ -1,10 +1,10 @@
-//! Decides the next steps for certificates (spec 08, Certificates).
+//! Plans the issuance and renewal of certificates. See `docs/concepts/certificates.md`.
 //!
-//! Everything relevant is in the state: which order is in progress, what failed and when the next
-//! attempt may start. So a new leader continues where the last one stopped.
+//! Pending orders, failures and retry times are all in the replicated state, so a new leader
+//! continues where the previous one stopped.
 //!
-//! Invariants (`tests/certs/course.rs`): a domain moves from staging to production once; after
-//! failures nothing is tried before its time, whoever leads; each change happens once.
+//! Invariants (`tests/certs/issuance_props.rs`): a domain moves from staging to production once;
+//! back-off after a failure survives leader changes; each step is applied once.
 
 mod check;
 mod expiry;
@@ -25,38 +25,41 @@ use crate::time::Timestamp;
 pub use check::{Leaf, check};
 pub use expiry::{Expiring, expiring, is_routed, warning};
 pub use preflight::{
-    PROBE_PATH, Probed, is_conclusive, nowhere, probe_answer, probe_token, prober, retry_after,
-    verdict,
+    PROBE_PATH, Probed, is_conclusive, no_dns_record, probe_answer, probe_token, prober,
+    retry_after, verdict,
 };
 pub use renewal::{RenewalAdvice, renew_at, renewal};
 
-/// Let's Encrypt, for visitors.
+/// The former name of [`no_dns_record`].
+pub use no_dns_record as nowhere;
+
+/// The production directory of Let's Encrypt.
 pub const PRODUCTION: &str = "https://acme-v02.api.letsencrypt.org/directory";
-/// Let's Encrypt, for trying.
+/// The staging directory of Let's Encrypt.
 pub const STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
-/// Below this path a CA asks for the answer to a challenge (RFC 8555, 8.3).
+/// The path prefix from which a CA fetches challenge responses (RFC 8555, section 8.3).
 pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
-/// A CA that has not decided on an order is asked again after this.
+/// Interval at which a pending order is polled.
 pub const ORDER_RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Domains that are worked on at once.
+/// Maximum number of domains processed concurrently.
 const MAX_ORDERS: usize = 8;
-/// How long a live node may take to serve a challenge.
+/// Maximum time for a live node to start serving a challenge.
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// How long a CA may take over one order.
+/// Maximum time for the CA to complete an order.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-/// What the leader's configuration says.
+/// The ACME settings from the leader's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertSettings {
-    /// False: no ACME traffic at all.
+    /// If false, no ACME requests are made.
     pub enabled: bool,
-    /// Directory whose certificates visitors get.
+    /// The directory that issues the certificates served to clients.
     pub production: String,
-    /// Directory that is tried first; absent when none is.
+    /// The directory to try before production, if any.
     pub staging: Option<String>,
-    /// Contact of deployments that name none.
+    /// The contact address for deployments that do not specify one.
     pub email: Option<String>,
 }
 
@@ -64,8 +67,8 @@ pub struct CertSettings {
 pub use CertSettings as Settings;
 
 impl CertSettings {
-    /// From the configuration (spec 11): an empty `ca` is Let's Encrypt, and only that has a
-    /// staging directory.
+    /// Creates the settings from the daemon's configuration. An empty `ca` selects Let's Encrypt,
+    /// the only CA with a staging directory.
     pub fn new(enabled: bool, ca: &str, email: &str, skip_staging: bool) -> Self {
         let production = if ca.is_empty() { PRODUCTION } else { ca };
         let staged = production == PRODUCTION && !skip_staging;
@@ -78,17 +81,17 @@ impl CertSettings {
     }
 }
 
-/// What the leader does next. Each names the steps it was decided on.
+/// An action for the leader. `after` is the certificate's step count when the action was planned.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CertAction {
-    /// Have an account made; orders that need it wait.
+    /// Register an account. Orders that need it wait until it exists.
     Register {
         domain: Domain,
         after: u64,
         environment: Environment,
         account: AccountKey,
     },
-    /// Look whether the domain leads here if `preflight`, then place an order.
+    /// Place an order. If `preflight` is set, first check that the domain resolves to this cluster.
     Order {
         domain: Domain,
         after: u64,
@@ -96,7 +99,7 @@ pub enum CertAction {
         account: AccountKey,
         preflight: bool,
     },
-    /// Tell the CA that the nodes are ready, and take what it issues.
+    /// Notify the CA that the nodes serve the challenge, and fetch the certificate.
     Complete {
         domain: Domain,
         after: u64,
@@ -108,7 +111,7 @@ pub enum CertAction {
         after: u64,
         issued: Arc<Issued>,
     },
-    /// Nothing but a change of the state.
+    /// Commit a state change without contacting the CA.
     Commit(Command),
 }
 
@@ -116,7 +119,7 @@ pub enum CertAction {
 pub use CertAction as Action;
 
 impl CertAction {
-    /// Whom it is about.
+    /// Returns the domain that the action applies to.
     pub fn domain(&self) -> Option<&Domain> {
         match self {
             Self::Register { domain, .. }
@@ -128,7 +131,7 @@ impl CertAction {
     }
 }
 
-/// What to do now; `busy` are the domains that something is being done for.
+/// Returns the actions to start now. `busy` lists the domains with an action in progress.
 pub fn plan(
     state: &ClusterState,
     settings: &CertSettings,
@@ -159,7 +162,7 @@ pub fn plan(
     actions
 }
 
-/// The next moment after `now` at which the plan may differ although nothing happens.
+/// Returns the next time after `now` at which the plan can change without a state change.
 pub fn wake(state: &ClusterState, now: Timestamp) -> Option<Timestamp> {
     let times = state.certs.values().flat_map(|certificate| {
         let order = certificate.order.as_ref();
@@ -189,14 +192,14 @@ fn next(
     }
     let action = match &certificate.order {
         _ if !settings.enabled => None,
-        Some(order) => go_on(state, certificate, order, now),
+        Some(order) => advance_order(state, certificate, order, now),
         None if is_due(certificate, now) => Some(order(state, settings, certificate)),
-        None => ask_renewal(certificate, now),
+        None => renewal_info_action(certificate, now),
     };
     action.filter(|_| is_routed(state, certificate))
 }
 
-/// True when a new certificate is to be ordered.
+/// Returns true if a new certificate should be ordered.
 fn is_due(certificate: &Certificate, now: Timestamp) -> bool {
     let held = certificate.failure.as_ref();
     let held = held.is_some_and(|failure| failure.next_attempt_at > now);
@@ -206,7 +209,7 @@ fn is_due(certificate: &Certificate, now: Timestamp) -> bool {
     certificate.wanted_now || wanted && !held
 }
 
-fn ask_renewal(certificate: &Certificate, now: Timestamp) -> Option<CertAction> {
+fn renewal_info_action(certificate: &Certificate, now: Timestamp) -> Option<CertAction> {
     let asked = certificate.renewal.ask_at.is_some_and(|at| at > now);
     let served = certificate.served.as_ref().filter(|_| !asked)?;
     Some(CertAction::AskRenewal {
@@ -216,8 +219,8 @@ fn ask_renewal(certificate: &Certificate, now: Timestamp) -> Option<CertAction> 
     })
 }
 
-/// What an order that the CA has waits for.
-fn go_on(
+/// Returns the next action for a pending order.
+fn advance_order(
     state: &ClusterState,
     certificate: &Certificate,
     order: &Order,
@@ -225,7 +228,7 @@ fn go_on(
 ) -> Option<CertAction> {
     if now >= order.at + ORDER_TIMEOUT {
         let reason = format!(
-            "the CA did not finish the order in {} min",
+            "the CA did not complete the order within {} min",
             minutes(ORDER_TIMEOUT)
         );
         return Some(commit(certificate, failed(Stage::Issue, order, reason)));
@@ -260,12 +263,12 @@ fn order(state: &ClusterState, settings: &CertSettings, certificate: &Certificat
     }
 }
 
-/// True before a CA has issued anything.
+/// Returns true if no certificate has been issued yet, not even by staging.
 fn is_new(certificate: &Certificate) -> bool {
     certificate.served.is_none() && !certificate.staged
 }
 
-/// Where the next certificate is ordered, and by whom.
+/// Returns the environment and account for the next order.
 fn account(
     state: &ClusterState,
     settings: &CertSettings,
@@ -282,7 +285,7 @@ fn account(
     (environment, account)
 }
 
-/// Puts the making of an account before the first order that needs it; the others wait.
+/// Replaces the first order that lacks an account with a registration, and defers the others.
 fn with_account(
     state: &ClusterState,
     action: CertAction,
@@ -307,15 +310,15 @@ fn with_account(
     }
 }
 
-/// The live nodes that have not yet said that they answer an order's challenge.
+/// Returns the live nodes that have not yet confirmed that they serve the order's challenge.
 fn unacknowledged<'a>(state: &'a ClusterState, order: &Order) -> Vec<&'a NodeName> {
     let lacks = |node: &&Node| node.is_live() && node.published < order.index;
     let nodes = state.nodes.values().map(AsRef::as_ref);
     nodes.filter(lacks).map(|node| &node.name).collect()
 }
 
-/// The index that a node has yet to tell the cluster it has published, because a CA is to be
-/// told that every node answers.
+/// Returns the log index that `node` must report as published before the CA is asked to validate
+/// the pending challenges.
 pub fn awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
     let published = state.nodes.get(node)?.published;
     let orders = state.certs.values().filter_map(|c| c.order.as_ref());

@@ -1,4 +1,4 @@
-//! Checks that a domain leads to this cluster before a CA is asked (spec 08, Certificates).
+//! Checks that a domain resolves to this cluster before an order is placed.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,30 +10,30 @@ use crate::cluster::state::{Cluster, ClusterState};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, NodeName};
 
-/// Where a node shows which cluster it belongs to, as a challenge of this token.
+/// The challenge path at which a node identifies its cluster.
 pub const PROBE_PATH: &str = "/.well-known/acme-challenge/jaco-probe";
 
-/// What came of fetching the probe from one address of the domain.
+/// The result of fetching the probe from one address of the domain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Probed {
-    /// Something answered with this status and body.
+    /// A server responded with this status and body.
     Answered { status: u16, body: String },
-    /// Nothing did; why.
+    /// No server responded. Contains the error message.
     Silent(String),
 }
 
-/// The token under [`PROBE_PATH`].
+/// Returns the last segment of [`PROBE_PATH`].
 pub fn probe_token() -> &'static str {
     PROBE_PATH.rsplit('/').next().unwrap_or_default()
 }
 
-/// What every node of a cluster answers there, and no other cluster.
+/// Returns the probe response, which is the same on all nodes and unique to the cluster.
 pub fn probe_answer(cluster: &Cluster) -> String {
     sha256_hex(format!("jaco-probe {} {}", cluster.id, cluster.ca_cert).as_bytes())
 }
 
-/// The node that fetches the probe: another than the leader, if one is there.
+/// Returns a live node other than the leader to fetch the probe, if there is one.
 pub fn prober<'a>(state: &'a ClusterState, leader: &NodeName) -> Option<&'a Node> {
     let nodes = state.nodes.values().map(AsRef::as_ref);
     nodes
@@ -41,32 +41,33 @@ pub fn prober<'a>(state: &'a ClusterState, leader: &NodeName) -> Option<&'a Node
         .find(|node| node.is_live() && node.name != *leader)
 }
 
-/// How long to wait before an address is tried again, when it has been tried for so long without
-/// being right; none when it is given up. The nodes learn of a domain one after the other, so
-/// that what is right shows soon.
+/// Returns the delay before probing an address again, or `None` once `tried` reaches the timeout.
+///
+/// A few retries are needed because the nodes learn about a new domain at different times.
 pub fn retry_after(tried: Duration) -> Option<Duration> {
     const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(10);
     const CHALLENGE_RETRY_AFTER: Duration = Duration::from_millis(500);
     (tried < CHALLENGE_TIMEOUT).then_some(CHALLENGE_RETRY_AFTER)
 }
 
-/// Why a domain that has no address cannot be validated.
-pub fn nowhere(domain: &Domain) -> String {
-    format!("{domain} has no address in the DNS")
+/// Returns the failure reason for a domain without an address.
+pub fn no_dns_record(domain: &Domain) -> String {
+    format!("{domain} has no DNS record")
 }
 
-/// Returns true if the CA would fail as well, because another server answered.
+/// Returns true if another server responded, in which case the CA's validation would fail too.
 ///
-/// Silence proves nothing: the CA may reach an address that no node can, such as an IPv6 address
-/// from hosts without IPv6, or the public address of a router that does not forward it back inside.
+/// A missing response proves nothing. The CA may reach an address that no node can, such as an IPv6
+/// address when the hosts lack IPv6, or the public address of a router without hairpin NAT.
 pub fn is_conclusive(probed: &Probed) -> bool {
     matches!(probed, Probed::Answered { .. })
 }
 
-/// Judges what one address of a domain answered.
+/// Checks the probe response from one address of a domain.
 ///
 /// # Errors
-/// The reason why an order would be lost, for the operator.
+///
+/// Returns the reason why an order would fail, as a message for the operator.
 pub fn verdict(
     state: &ClusterState,
     domain: &Domain,
@@ -75,18 +76,18 @@ pub fn verdict(
 ) -> Result<(), String> {
     let ours = |node: &&Node| node.host().parse() == Ok(address);
     let node = state.nodes.values().map(AsRef::as_ref).find(ours);
-    let whose = match node {
+    let target = match node {
         Some(node) => format!("{address} ({})", node.name),
-        None => format!("{address}, no address of a node,"),
+        None => format!("{address} (not a node of this cluster)"),
     };
     let expected = state.cluster.as_ref().map(probe_answer);
     match probed {
         Probed::Answered { status: 200, body } if Some(body) == expected.as_ref() => Ok(()),
         Probed::Answered { status, .. } => Err(format!(
-            "{domain} leads to {whose} where another server answers with status {status}"
+            "{domain} resolves to {target}, but another server responds there (HTTP {status})"
         )),
         Probed::Silent(why) => Err(format!(
-            "{domain} leads to {whose} where nothing answers: {why}"
+            "{domain} resolves to {target}, but nothing responds there: {why}"
         )),
     }
 }

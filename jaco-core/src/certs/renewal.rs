@@ -1,4 +1,4 @@
-//! When a certificate is renewed, and when its CA is asked about that (RFC 9773).
+//! Renewal times, including ACME Renewal Information (RFC 9773).
 
 use std::time::Duration;
 
@@ -6,27 +6,29 @@ use crate::cluster::certs::{Issued, Renewal};
 use crate::hash::sha256_hex;
 use crate::time::Timestamp;
 
-/// A CA is asked about renewal again after this when it did not answer, and within these bounds
-/// when it did.
+/// Delay before requesting renewal information again after a failed request. After a successful
+/// one, the CA's interval is clamped to the two limits below.
 const RENEWAL_INFO_RETRY_AFTER: Duration = Duration::from_secs(6 * 60 * 60);
 const MIN_RENEWAL_INFO_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const MAX_RENEWAL_INFO_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// When a certificate is renewed: at a moment of the CA's window that differs from domain to
-/// domain, else when two thirds of its life are over.
+/// Returns the time at which to renew a certificate.
+///
+/// This is a point in the CA's suggested window, derived from the serial number to spread renewals.
+/// Without a window, it is two thirds into the validity period.
 pub fn renew_at(issued: &Issued, renewal: &Renewal) -> Timestamp {
     match renewal.window {
         Some((start, end)) => {
             let length = u64::try_from(end.since(start).as_millis()).unwrap_or(u64::MAX);
-            let somewhere = spread(&issued.serial) % length.max(1);
-            start + Duration::from_millis(somewhere)
+            let offset = stable_hash(&issued.serial) % length.max(1);
+            start + Duration::from_millis(offset)
         }
         None => issued.not_before + issued.not_after.since(issued.not_before) * 2 / 3,
     }
 }
 
-/// What is kept of a CA's answer about renewal: its window, and when it is asked again. An
-/// answer that did not come leaves what was known.
+/// Returns the renewal window and next poll time to store after querying the CA. If the CA did not
+/// respond, the previous window is kept.
 pub fn renewal(before: &Renewal, answer: Option<RenewalAdvice>, now: Timestamp) -> Renewal {
     let (window, again) = match answer {
         Some(RenewalAdvice::Window { start, end, again }) => (Some((start, end)), again),
@@ -39,21 +41,21 @@ pub fn renewal(before: &Renewal, answer: Option<RenewalAdvice>, now: Timestamp) 
     }
 }
 
-/// A CA's word on renewal.
+/// The renewal information returned by a CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RenewalAdvice {
-    /// It wants it within this window, and to be asked again after a while.
+    /// Renew between `start` and `end`, and query again after `again`.
     Window {
         start: Timestamp,
         end: Timestamp,
         again: Duration,
     },
-    /// It has no word on it.
+    /// The CA provides no renewal information.
     None,
 }
 
-/// A number that is always the same for a text and looks like no other's.
-fn spread(text: &str) -> u64 {
+/// Returns a deterministic, evenly distributed hash of `text`.
+fn stable_hash(text: &str) -> u64 {
     let digits = sha256_hex(text.as_bytes());
     u64::from_str_radix(&digits[..16], 16).unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Addresses: a pool cut into /24s, one per (deployment, network), and one address per replica
-//! per network (spec 07, Addresses).
+//! Address management: the pool is split into one /24 per deployment and network, and each replica
+//! gets one address per network. See `docs/concepts/networking.md`.
 //!
 //! Invariants (`tests/cluster_props.rs`): no two scopes share a /24; no two replicas share an
 //! address; a released address is not reused for [`ADDRESS_COOLDOWN`].
@@ -15,18 +15,18 @@ use crate::id::{DeploymentName, NetworkName, ReplicaId};
 use crate::serde_text::as_text;
 use crate::time::Timestamp;
 
-/// How long an address is not reused after its replica is gone.
+/// Time before the address of a removed replica can be reused.
 pub const ADDRESS_COOLDOWN: Duration = Duration::from_secs(60);
 
-/// How many replicas fit in one network: `.2` to `.254`.
+/// Maximum number of replicas in one network (`.2` to `.254`).
 pub const ADDRESSES_PER_NETWORK: usize = 253;
 
-/// A private /16.
+/// A private /16 from which subnets are allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pool([u8; 2]);
 
 impl Pool {
-    /// Reads `a.b.0.0/16`; any other prefix is refused.
+    /// Parses `a.b.0.0/16`. Any other prefix length is rejected.
     pub fn parse(text: &str) -> Option<Self> {
         let address: Ipv4Addr = text.strip_suffix("/16")?.parse().ok()?;
         let [a, b, 0, 0] = address.octets() else {
@@ -35,18 +35,18 @@ impl Pool {
         Some(Self([a, b]))
     }
 
-    /// True for an address of the pool.
+    /// Returns true if `address` is in the pool.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         address.octets().starts_with(&self.0)
     }
 
-    /// The pool that an address belongs to, if it were one.
+    /// Returns the /16 that contains `address`.
     pub fn around(address: Ipv4Addr) -> Self {
         let [a, b, ..] = address.octets();
         Self([a, b])
     }
 
-    /// The 256 /24s, lowest first, by their first address.
+    /// Returns the base addresses of the 256 subnets in ascending order.
     pub(super) fn subnets(self) -> impl Iterator<Item = Ipv4Addr> {
         (0..=255).map(move |third| Ipv4Addr::new(self.0[0], self.0[1], third, 0))
     }
@@ -60,8 +60,10 @@ impl fmt::Display for Pool {
 
 as_text!(Pool, "not a /16 like 10.244.0.0/16");
 
-/// The owner of a /24. Written as `<deployment>/<network>`, or as `@<network>` for one that all
-/// deployments may join: its name has that mark, and it has no deployment.
+/// The owner of a /24, written as `<deployment>/<network>`.
+///
+/// A shared network is written as `@<network>`. The `@` is part of its name, and its deployment is
+/// empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scope {
     pub deployment: DeploymentName,
@@ -69,7 +71,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// A network of a deployment.
+    /// Creates the scope for a network used by `deployment`.
     pub fn new(deployment: &DeploymentName, network: &NetworkName) -> Self {
         let owner = if network.is_shared() {
             DeploymentName::new("")
@@ -82,7 +84,7 @@ impl Scope {
         }
     }
 
-    /// Reads `<deployment>/<network>`.
+    /// Parses `<deployment>/<network>` or `@<network>`.
     pub fn parse(text: &str) -> Option<Self> {
         let is_shared = NetworkName::from(text).is_shared();
         let (deployment, network) = if is_shared {
@@ -106,24 +108,24 @@ impl fmt::Display for Scope {
 
 as_text!(Scope, "not deployment/network");
 
-/// A /24 and the replicas that have its addresses.
+/// A /24 and the addresses allocated from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subnet {
     /// The address that ends in `.0`.
     pub base: Ipv4Addr,
-    /// Holders by last octet.
+    /// The replica that holds each address, by last octet.
     pub used: BTreeMap<u8, ReplicaId>,
     /// Recently released addresses by last octet, with the time from which each can be reused.
     pub resting: BTreeMap<u8, Timestamp>,
 }
 
 impl Subnet {
-    /// `.1`, on every node.
+    /// Returns the gateway address (`.1`), which is the same on every node.
     pub fn gateway(&self) -> Ipv4Addr {
         gateway(self.base)
     }
 
-    /// How many more replicas fit in it at `now`.
+    /// Returns the number of addresses available at `now`.
     pub fn free(&self, now: Timestamp) -> usize {
         let resting = self.resting.values().filter(|until| **until > now).count();
         ADDRESSES_PER_NETWORK.saturating_sub(self.used.len() + resting)
@@ -157,7 +159,7 @@ impl fmt::Display for Subnet {
     }
 }
 
-/// The gateway of the /24 that an address is in.
+/// Returns the gateway of the /24 that contains `address`.
 pub fn gateway(address: Ipv4Addr) -> Ipv4Addr {
     sibling(address, 1)
 }

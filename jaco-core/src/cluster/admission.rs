@@ -1,4 +1,4 @@
-//! Which names a host with a join token may have in its certificate (spec 10, Between members).
+//! Admission checks for a joining host: its version and the names in its certificate.
 
 use std::net::IpAddr;
 
@@ -8,23 +8,26 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{NodeName, is_dns_label};
 use crate::release::Version;
 
-/// What a joining host says about itself, and where the request came from.
+/// The identity that a joining host claims, and the origin of its request.
 #[derive(Clone, Copy, Debug)]
 pub struct Joiner<'a> {
-    /// Its hostname.
+    /// The hostname of the joining host.
     pub name: &'a NodeName,
-    /// The address of the connection; absent if it did not come over the network.
+    /// The peer address of the connection, or `None` for a local request.
     pub from: Option<IpAddr>,
-    /// The hosts under which other members should reach it.
+    /// The hosts at which other members should reach it.
     pub advertised: [&'a str; 2],
 }
 
-/// The names and addresses in its certificate besides the hostname: those that the token lists, or
-/// else the address that the request came from.
+/// Returns the subject alternative names for the joiner's certificate, excluding its hostname.
+///
+/// These are the names listed in the token or, if there are none, the source address of the
+/// request.
 ///
 /// # Errors
-/// `validation_failed` for a hostname that is none, for a name or address of another member, and
-/// for an advertised host that the certificate would not be good for.
+///
+/// `validation_failed` if the hostname is invalid, a name or address belongs to another member, or
+/// the certificate would not cover an advertised host.
 pub fn sans(
     state: &ClusterState,
     token: &JoinToken,
@@ -37,7 +40,7 @@ pub fn sans(
     let labels = name.split('.').map(str::to_ascii_lowercase);
     let is_name = name.len() <= 253 && labels.into_iter().all(|label| is_dns_label(&label, 63));
     if !is_name || name.parse::<IpAddr>().is_ok() {
-        return invalid("hostname", format!("\"{name}\" is not a hostname"));
+        return invalid("hostname", format!("\"{name}\" is not a valid hostname"));
     }
     let from = joiner.from.map(|from| from.to_canonical().to_string());
     let sans: Vec<String> = if token.sans.is_empty() {
@@ -50,7 +53,10 @@ pub fn sans(
         members.any(|node| san.eq_ignore_ascii_case(node.name.as_str()) || **san == node.host())
     };
     if let Some(taken) = sans.iter().find(is_others) {
-        return invalid("sans", format!("\"{taken}\" is another member's"));
+        return invalid(
+            "sans",
+            format!("\"{taken}\" already belongs to another member"),
+        );
     }
     let is_good = |host: &str| host == name || sans.iter().any(|san| san == host);
     let wrong = joiner.advertised.into_iter().find(|host| !is_good(host));
@@ -69,12 +75,13 @@ pub fn sans(
     invalid("advertise_addr", message)
 }
 
-/// Refuses a host whose version of JACO does not work together with that of each member.
+/// Checks that a joining host's JACO version is compatible with that of every member.
 ///
 /// # Errors
-/// `validation_failed`, which names the versions.
+///
+/// `validation_failed`, naming both versions.
 pub fn check_version(state: &ClusterState, name: &NodeName, version: &str) -> Result<(), Error> {
-    // Versions before the first release did not say theirs.
+    // Builds before the first release did not report a version.
     let Ok(own) = version.parse::<Version>() else {
         return Ok(());
     };
@@ -84,7 +91,7 @@ pub fn check_version(state: &ClusterState, name: &NodeName, version: &str) -> Re
         return Ok(());
     };
     let message = format!(
-        "{name} has JACO {own}, which does not work together with {other} in this cluster: install \
+        "{name} runs JACO {own}, which is not compatible with {other} in this cluster; install \
          {other} on {name} first"
     );
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "version"))
@@ -116,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_names_what_the_token_lists_or_where_the_joiner_came_from() {
+    fn sans_come_from_token_or_source_address() {
         assert_eq!(
             check("node-9", &[], "10.0.0.9").ok(),
             Some(vec!["10.0.0.9".to_owned()])

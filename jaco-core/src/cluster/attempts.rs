@@ -1,7 +1,6 @@
-//! Limits how often one address can present a wrong join token (spec 10).
+//! Rate limit for invalid join tokens, per address.
 //!
-//! Each address has a number of tries, which refill over time. Nothing here is replicated: each
-//! node counts on its own.
+//! Each address has a budget of attempts that refills over time. The counts are local to each node.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -10,14 +9,14 @@ use std::time::Duration;
 use crate::error::{Error, ErrorCode};
 use crate::time::Timestamp;
 
-/// Wrong tokens that an address may show in a row.
+/// Maximum number of consecutive invalid tokens from one address.
 pub const BURST: u32 = 5;
-/// After this long it may show one more.
+/// Time to regain one attempt.
 pub const REFILL: Duration = Duration::from_secs(10);
-/// Addresses that are remembered at once; more than this many forget the oldest.
+/// Maximum number of addresses tracked. The oldest is evicted first.
 const MAX_ADDRESSES: usize = 1_024;
 
-/// The tries that addresses have used up.
+/// The attempts that each address has used.
 #[derive(Clone, Debug, Default)]
 pub struct Attempts {
     used: BTreeMap<IpAddr, Used>,
@@ -26,19 +25,20 @@ pub struct Attempts {
 #[derive(Clone, Copy, Debug)]
 struct Used {
     tries: u32,
-    /// When the last try was put back, or the first one made.
+    /// The time of the last refill, or of the first attempt.
     since: Timestamp,
 }
 
 impl Attempts {
-    /// Takes one try of an address; [`Attempts::forgive`] gives it back when the token was right.
+    /// Uses one attempt of `address`. Call [`Attempts::refund`] if the token turns out to be valid.
     ///
     /// # Errors
-    /// `join_token_invalid` while the address has no try left.
+    ///
+    /// `join_token_invalid` if the address has no attempts left.
     pub fn begin(&mut self, address: IpAddr, now: Timestamp) -> Result<(), Error> {
         let key = network(address);
         if !self.used.contains_key(&key) && self.used.len() >= MAX_ADDRESSES {
-            self.make_room(now);
+            self.evict(now);
         }
         let fresh = Used {
             tries: 0,
@@ -48,15 +48,15 @@ impl Attempts {
         used.refill(now);
         if used.tries >= BURST {
             let again = used.since + REFILL;
-            let message = format!("too many wrong join tokens from {address}");
+            let message = format!("too many invalid join tokens from {address}");
             return Err(Error::new(ErrorCode::JoinTokenInvalid, message).with("next_try_at", again));
         }
         used.tries += 1;
         Ok(())
     }
 
-    /// Gives a try back.
-    pub fn forgive(&mut self, address: IpAddr) {
+    /// Refunds one attempt to `address`.
+    pub fn refund(&mut self, address: IpAddr) {
         let key = network(address);
         if let Some(used) = self.used.get_mut(&key) {
             used.tries = used.tries.saturating_sub(1);
@@ -66,13 +66,13 @@ impl Attempts {
         }
     }
 
-    /// How many addresses are remembered.
-    pub fn remembered(&self) -> usize {
+    /// Returns the number of addresses being tracked.
+    pub fn tracked_addresses(&self) -> usize {
         self.used.len()
     }
 
-    /// Forgets all that have their tries back, or else the oldest.
-    fn make_room(&mut self, now: Timestamp) {
+    /// Evicts all addresses with a full budget or, if there are none, the oldest.
+    fn evict(&mut self, now: Timestamp) {
         self.used.values_mut().for_each(|used| used.refill(now));
         self.used.retain(|_, used| used.tries > 0);
         if self.used.len() >= MAX_ADDRESSES {
@@ -90,7 +90,7 @@ impl Used {
         let back = now.0.saturating_sub(self.since.0) / step;
         let tries = u32::try_from(back).unwrap_or(u32::MAX);
         self.tries = self.tries.saturating_sub(tries);
-        // With all tries left the wait for the next one begins anew.
+        // A full budget does not accumulate refill time.
         self.since = match self.tries {
             0 => now,
             _ => Timestamp(self.since.0 + back * step),
@@ -98,7 +98,7 @@ impl Used {
     }
 }
 
-/// What one caller can freely choose addresses from: a /64 in IPv6.
+/// Returns the rate limit key: the /64 for IPv6, since a client can pick any address in it.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => {

@@ -1,4 +1,4 @@
-//! The audit log: events are appended by the entry that makes the change (spec 03).
+//! The audit log. Each event is appended by the log entry that makes the change.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::Identity;
 use crate::time::Timestamp;
 
-/// The type of an event. A closed set (spec 03); a type is added with the feature that emits it.
+/// The type of an audit event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventType {
@@ -58,11 +58,12 @@ pub enum EventType {
     RestoreCompleted,
     UpgradeSucceeded,
     UpgradeFailed,
-    ImagePush,
+    // `Newer` must come last for serde, but keeps the number that it was released with.
+    ImagePush = 48,
     ImagePrune,
-    /// One of a newer version, which this node ran before.
+    /// An unknown type, recorded while this node ran a newer version.
     #[serde(other)]
-    Newer,
+    Newer = 47,
 }
 
 impl EventType {
@@ -119,7 +120,7 @@ impl EventType {
         EventType::ImagePrune,
     ];
 
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             EventType::ClusterInit => "cluster_init",
@@ -176,7 +177,7 @@ impl EventType {
     }
 }
 
-/// One committed change, for people. Holds no secret.
+/// An audit event for a committed change. Never contains secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub index: u64,

@@ -1,7 +1,7 @@
-//! Backups of the cluster's state (spec 11, Backup and restore).
+//! Backup and restore of the cluster state. See `docs/operations/backups.md`.
 //!
-//! Invariant (`tests/recover_props.rs`): a restored cluster has one member, which is new, and every
-//! deployment is at the revision at which it was.
+//! Invariant (`tests/recover_props.rs`): a restored cluster has a single, new member, and every
+//! deployment keeps its revision.
 
 pub mod destination;
 pub mod job;
@@ -16,30 +16,34 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{ClusterId, Identity, MemberId};
 use crate::time::Timestamp;
 
-/// Terms by which a restored cluster is ahead of the backup: what members of the former cluster
-/// still say is then out of date.
-pub const TERMS_AHEAD: u64 = 1000;
+/// Offset added to the raft term on restore, so that messages from members of the old cluster are
+/// stale.
+pub const RESTORE_TERM_OFFSET: u64 = 1000;
 
-/// What a backup says of itself, for people too: it is not sealed.
+/// The former name of [`RESTORE_TERM_OFFSET`].
+pub use RESTORE_TERM_OFFSET as TERMS_AHEAD;
+
+/// The metadata of a backup. It is stored unencrypted so that operators can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMeta {
-    /// [`STATE_FORMAT`] of the state in it.
+    /// The [`STATE_FORMAT`] of the backed-up state.
     pub format: u32,
-    /// The version of JACO that made it.
+    /// The JACO version that created the backup.
     pub version: String,
     pub cluster_id: ClusterId,
-    /// The cluster's name.
+    /// The name of the cluster.
     pub cluster: String,
-    /// The last log entry that is in it.
+    /// The index of the last log entry in the backup.
     pub index: u64,
     pub term: u64,
     pub taken_at: Timestamp,
 }
 
 impl BackupMeta {
-    /// Describes a backup of this state.
+    /// Creates the metadata for a backup of `state`.
     ///
     /// # Errors
+    ///
     /// `cluster_uninitialized`.
     pub fn of(state: &ClusterState, term: u64, version: &str) -> Result<Self, Error> {
         let cluster = state.cluster.as_ref().ok_or_else(|| {
@@ -57,27 +61,29 @@ impl BackupMeta {
         })
     }
 
-    /// Refuses a backup that only another version understands.
+    /// Checks that this version can read the backup's state format.
     ///
     /// # Errors
+    ///
     /// `backup_invalid`.
     pub fn check_format(&self) -> Result<(), Error> {
         if self.format == STATE_FORMAT {
             return Ok(());
         }
         let version = &self.version;
-        let message =
-            format!("the backup was made by JACO {version}: restore it with that version");
+        let message = format!("backup was made by JACO {version}; restore it with that version");
         Err(Error::new(ErrorCode::BackupInvalid, message))
     }
 }
 
-/// The state of a backup as that of a cluster whose only member is this new node. Its schedule of
-/// backups has ended, and later ones have other names: the former cluster may still live, as in a
-/// drill, and both would remove each other's.
+/// Converts a backed-up state into that of a cluster whose only member is `node`.
+///
+/// The backup schedule is removed, and later backups get different names. The old cluster may still
+/// be running, as in a restore drill, and the two would otherwise delete each other's backups.
 ///
 /// # Errors
-/// `config_invalid` when the mesh's pool has no address for it.
+///
+/// `config_invalid` if the mesh pool has no address for the node.
 pub fn restored(
     state: &ClusterState,
     node: &NewNode,
@@ -92,8 +98,8 @@ pub fn restored(
     Ok((state, member))
 }
 
-/// Returns the names of the tokens that work in a restored state, sorted. They include those that
-/// were revoked after the backup.
+/// Returns the sorted names of the active tokens in a restored state. They include tokens that were
+/// revoked after the backup was taken.
 pub fn active_tokens(state: &ClusterState) -> Vec<Identity> {
     let active = state.tokens.values().filter(|it| it.is_active(state.clock));
     let mut names: Vec<Identity> = active.map(|token| token.identity.clone()).collect();
@@ -101,7 +107,7 @@ pub fn active_tokens(state: &ClusterState) -> Vec<Identity> {
     names
 }
 
-/// Returns a restored state in which no operator token or join token works.
+/// Revokes all operator tokens and join tokens in a restored state.
 pub fn without_tokens(mut state: ClusterState) -> ClusterState {
     revoke_all_tokens(&mut state);
     state

@@ -1,8 +1,7 @@
-//! Certificates of routed domains: which ones are served, ordered or failed, and the accounts with
-//! which they are ordered (spec 08, Certificates).
+//! Replicated state of certificates, pending orders and ACME accounts.
 //!
-//! Private keys and account credentials are sealed with the state key. Certificates from a staging
-//! CA are never stored, so they cannot be served.
+//! Private keys and account credentials are encrypted with the state key. Certificates from a
+//! staging CA are never stored, so they cannot be served.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,13 +19,13 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(15 * 60), Duration::fr
 /// The certificate of one domain, and the progress towards the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// The domain; its only name.
+    /// The only domain that the certificate covers.
     pub domain: Domain,
-    /// The deployment that routes the domain, or did last.
+    /// The deployment that routes the domain, or that last did.
     pub deployment: DeploymentName,
-    /// The number of steps taken. A step is stale if it was decided at another number.
+    /// The number of steps applied. A step planned at a different count is stale.
     pub steps: u64,
-    /// Set once the staging CA has issued a valid chain: from then on production is used.
+    /// Set once the staging CA has issued a valid chain. All later orders use production.
     pub staged: bool,
     /// The order in progress at a CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,20 +33,20 @@ pub struct Certificate {
     /// The certificate that is served while it is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served: Option<Arc<Issued>>,
-    /// A certificate that expired before another was issued. It is served until then: clients warn
-    /// their users, and nothing is sent in clear text.
+    /// A certificate that expired before it was replaced. It is still served, so that clients show
+    /// a warning instead of sending clear text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired: Option<Arc<Issued>>,
-    /// The failures since something was last issued.
+    /// The latest failure since a certificate was last issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<CertFailure>,
-    /// What the CA says about renewing `served`.
+    /// The CA's renewal information for `served`.
     #[serde(default)]
     pub renewal: Renewal,
-    /// When one certificate last took the place of another.
+    /// The time of the last renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_at: Option<Timestamp>,
-    /// An operator wants a new one now.
+    /// True if an operator has requested an immediate renewal.
     #[serde(default)]
     pub wanted_now: bool,
 }
@@ -56,14 +55,14 @@ pub struct Certificate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Environment {
-    /// For tests; nobody trusts its certificates.
+    /// The test environment, whose certificates are not trusted by clients.
     Staging,
-    /// For visitors.
+    /// The production environment, whose certificates are served.
     Prod,
 }
 
 impl Environment {
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Staging => "staging",
@@ -78,12 +77,12 @@ impl fmt::Display for Environment {
     }
 }
 
-/// An account as orders name it: one for each directory and contact.
+/// The key of an ACME account. There is one account per directory and contact.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AccountKey {
     /// URL of the CA's directory.
     pub directory: String,
-    /// A mail address; absent for an account without one.
+    /// The contact's email address, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contact: Option<String>,
 }
@@ -98,63 +97,61 @@ impl fmt::Display for AccountKey {
 /// An order that a CA has accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// What it is for.
+    /// The environment in which the order was placed.
     pub environment: Environment,
-    /// Who placed it.
+    /// The account that placed the order.
     pub account: AccountKey,
-    /// Where the CA has it.
+    /// The URL of the order at the CA.
     pub url: String,
-    /// The key that the certificate will be for: PEM, sealed, hex.
+    /// The private key for the certificate: PEM, encrypted and hex-encoded.
     pub key_sealed: String,
-    /// What the CA will ask a node for; absent when it knows the domain already.
+    /// The challenge to serve, or `None` if the CA has already validated the domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub challenge: Option<Challenge>,
-    /// The index at which the challenge came into the state.
+    /// The log index at which the challenge was stored.
     pub index: u64,
-    /// When it was placed.
+    /// The time at which the order was placed.
     pub at: Timestamp,
 }
 
-/// What any node answers at the challenge path of `token` (HTTP-01).
+/// An HTTP-01 challenge. Every node serves `answer` at the challenge path for `token`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     pub token: String,
     pub answer: String,
 }
 
-/// A certificate of a production CA.
+/// A certificate issued by a production CA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    /// PEM, the leaf first.
+    /// The PEM chain, leaf first.
     pub chain: String,
-    /// PEM, sealed, hex.
+    /// The private key: PEM, encrypted and hex-encoded.
     pub key_sealed: String,
-    /// Of the leaf; lower-case hex.
+    /// The leaf's serial number in lower-case hex.
     pub serial: String,
-    /// Of the leaf.
+    /// The start of the leaf's validity period.
     pub not_before: Timestamp,
-    /// Of the leaf.
+    /// The end of the leaf's validity period.
     pub not_after: Timestamp,
-    /// Who ordered it.
+    /// The account that ordered the certificate.
     pub account: AccountKey,
 }
 
-/// The last failure, and when the next attempt may start.
+/// The latest failure of an order, and the time of the next attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertFailure {
-    /// Where.
     pub stage: Stage,
-    /// Of what.
     pub environment: Environment,
-    /// In the CA's words, or in ours.
+    /// The error message from the CA or from JACO.
     pub reason: String,
-    /// The CA said that too much was asked of it.
+    /// True if the CA rejected the request because of a rate limit.
     pub rate_limited: bool,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     pub attempts: u32,
-    /// When it happened.
+    /// The time of the failure.
     pub at: Timestamp,
-    /// Not before this.
+    /// The earliest time of the next attempt.
     pub next_attempt_at: Timestamp,
 }
 
@@ -162,22 +159,22 @@ pub struct CertFailure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
-    /// The domain does not lead here; no order was placed.
+    /// The domain does not resolve to this cluster, so no order was placed.
     Preflight,
-    /// The CA took no account or no order.
+    /// The CA rejected the account or the order.
     Order,
-    /// Not every node has the challenge.
+    /// The challenge did not reach every node.
     Challenge,
-    /// The CA did not get the answer that it wanted.
+    /// The CA could not validate the challenge.
     Validation,
-    /// The CA did not issue.
+    /// The CA did not issue a certificate.
     Issue,
-    /// What it issued does not fit the domain.
+    /// The issued certificate is not valid for the domain.
     Check,
 }
 
 impl Stage {
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Preflight => "preflight",
@@ -196,22 +193,22 @@ impl fmt::Display for Stage {
     }
 }
 
-/// When a CA wants a certificate to be renewed (ACME renewal information).
+/// The ACME renewal information for a certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewal {
-    /// Its window; absent when it offers none.
+    /// The CA's suggested renewal window, if it provides one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<(Timestamp, Timestamp)>,
-    /// When it is to be asked again; absent before the first time.
+    /// The time of the next query, or `None` before the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ask_at: Option<Timestamp>,
 }
 
-/// One step of a certificate.
+/// A step in the life cycle of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CertStep {
-    /// A CA took an order.
+    /// The CA accepted an order.
     Ordered {
         environment: Environment,
         account: AccountKey,
@@ -219,38 +216,37 @@ pub enum CertStep {
         key_sealed: String,
         challenge: Option<Challenge>,
     },
-    /// The order brought a certificate that fits.
+    /// The CA issued a valid certificate.
     Issued {
         chain: String,
         serial: String,
         not_before: Timestamp,
         not_after: Timestamp,
     },
-    /// An attempt ended without one.
+    /// An attempt failed without a certificate.
     Failed {
         stage: Stage,
         environment: Environment,
         reason: String,
         rate_limited: bool,
-        /// The CA wants to hear nothing before.
+        /// The earliest retry time requested by the CA.
         retry_at: Option<Timestamp>,
     },
-    /// The CA was asked about renewal.
+    /// The CA was queried for renewal information.
     Renewal(Renewal),
-    /// What was served is not valid any more.
+    /// The served certificate has expired.
     Expired,
 }
 
 /// Credentials of an account at a CA.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// As the CA's client keeps them, sealed, hex.
+    /// The ACME client's serialized credentials, encrypted and hex-encoded.
     pub credentials_sealed: String,
-    /// When it was made.
     pub created_at: Timestamp,
 }
 
-/// A certificate's state (spec 03, States).
+/// The state of a certificate. See `docs/reference/states.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CertState {
@@ -262,23 +258,23 @@ pub enum CertState {
     Failed,
 }
 
-/// The name under which a domain's key is sealed.
+/// Returns the record name under which a domain's private key is encrypted.
 pub fn key_name(domain: &Domain) -> String {
     format!("certificate-key {domain}")
 }
 
-/// The name under which an account's credentials are sealed.
+/// Returns the record name under which an account's credentials are encrypted.
 pub fn account_name(account: &AccountKey) -> String {
     format!("acme-account {account}")
 }
 
-/// How long nothing is tried after so many failures in a row.
+/// Returns the delay before the next attempt after `failures` consecutive failures.
 pub fn backoff(failures: u32) -> Duration {
     BACKOFF.delay(failures)
 }
 
 impl Certificate {
-    /// A domain that nothing was done for yet.
+    /// Creates the record for a domain that has no certificate or order yet.
     pub fn wanted(domain: Domain, deployment: DeploymentName) -> Self {
         Self {
             domain,
@@ -295,12 +291,12 @@ impl Certificate {
         }
     }
 
-    /// The newest certificate that was issued, expired or not.
+    /// Returns the newest issued certificate, even if it has expired.
     pub fn newest(&self) -> Option<&Arc<Issued>> {
         self.served.as_ref().or(self.expired.as_ref())
     }
 
-    /// Its one state.
+    /// Returns the state to show to operators.
     pub fn state(&self) -> CertState {
         let environment = self.order.as_ref().map(|order| order.environment);
         match (&self.served, environment, &self.failure) {
@@ -314,7 +310,8 @@ impl Certificate {
         }
     }
 
-    /// The service that is asked, or whose certificate is served; unknown before the first.
+    /// Returns the environment of the pending order or served certificate, or `None` before the
+    /// first attempt.
     pub fn environment(&self) -> Option<Environment> {
         let order = self.order.as_ref().map(|order| order.environment);
         let served = self.served.as_ref().map(|_| Environment::Prod);
@@ -325,7 +322,7 @@ impl Certificate {
 }
 
 impl CertState {
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",

@@ -1,4 +1,5 @@
-//! Commands: the only way to change the state. Plain data that includes time and random values.
+//! Commands, the only way to change the state. They are plain data and carry any times and random
+//! values that they need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,7 +12,7 @@ use super::addresses::Pool;
 use super::backup::schedule::BackupStep;
 use super::certs::{AccountKey, CertStep};
 use super::failed_run::LastLine;
-use super::incidents::{ReceiverKind, Told, Topic};
+use super::incidents::{NotifiedState, ReceiverKind, Topic};
 use super::keys::KeyStep;
 use super::mesh_pool::MeshPool;
 use super::node::{NodeCondition, NodeReport};
@@ -33,37 +34,33 @@ use crate::manifest::spec::{DeploymentSpec, FileKind, Resources};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-/// What the leader appends to the log.
+/// A command as the leader appends it to the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The leader's clock.
+    /// The time on the leader's clock.
     pub at: Timestamp,
-    /// On whose behalf, as audit events name it: for a token, the name that the token has in the
-    /// state.
+    /// The identity recorded in audit events. For a token, this is its name in the state.
     pub identity: Identity,
-    /// Who proposed it; absent in entries of versions that did not record it.
+    /// The proposer, or `None` in entries from versions that did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<Author>,
-    /// The change.
     pub command: Command,
 }
 
-/// A proposal with its place in the log.
+/// A proposal and its position in the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Index in the log.
     pub index: u64,
-    /// What was proposed.
     pub proposal: Proposal,
 }
 
-/// One change of the replicated state.
+/// A change to the replicated state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// First entry of a cluster.
+    /// Creates the cluster. This is always the first entry.
     ClusterInit(Box<ClusterInit>),
-    /// A new leader presents itself, once per term.
+    /// Announces a new leader, once per term.
     Lead {
         node: NodeName,
         term: u64,
@@ -71,155 +68,157 @@ pub enum Command {
         mesh_pool: MeshPool,
         audit_retention: usize,
     },
-    /// Makes a single-use join token.
+    /// Issues a single-use join token.
     JoinTokenIssue {
         hash: String,
         node: Option<NodeName>,
         sans: Vec<String>,
         ttl: Duration,
     },
-    /// Makes a network that deployments may join.
+    /// Creates a shared network that deployments can join.
     NetworkCreate { name: String },
-    /// Removes one that no deployment uses.
+    /// Removes an unused shared network.
     NetworkRemove { name: String },
     /// Admits a node whose certificate was just signed.
     NodeJoin { token_hash: String, node: NewNode },
-    /// A node's report about itself.
+    /// Stores a node's report about itself.
     NodeReport {
         node: NodeName,
         report: Box<NodeReport>,
     },
-    /// What a node and its replicas used lately.
+    /// Stores the recent resource usage of a node and its replicas.
     NodeUsage {
         node: NodeName,
         used: Resources,
-        /// How often the node says so.
+        /// The node's reporting interval.
         interval: Duration,
         replicas: Vec<MeasuredUsage>,
-        /// What its ingress served since it last said so.
+        /// The traffic that its ingress served since the last report.
         #[serde(default)]
         traffic: Traffic,
     },
-    /// Somebody changed a node's packet filter, and the node repaired it.
+    /// Records that a node repaired its firewall rules after an external change.
     IsolationRepaired { node: NodeName, diff: Vec<String> },
-    /// The leader's view of a node has changed.
+    /// Records a change in a node's reachability, as seen by the leader.
     NodeCondition {
         node: NodeName,
         condition: NodeCondition,
     },
-    /// At `index` a node had removed everything that it should not run.
+    /// Records that a node had removed all stale containers as of `index`.
     Swept { node: NodeName, index: u64 },
     /// Starts or cancels the drain of a node.
     NodeDrain { node: NodeName, drain: bool },
-    /// Gives a node labels, or takes them back.
+    /// Sets and removes labels of a node.
     NodeLabel {
         node: NodeName,
         set: BTreeMap<String, String>,
         remove: BTreeSet<String>,
     },
-    /// Takes a node out of the membership.
+    /// Removes a node from the cluster.
     NodeRemove {
         node: NodeName,
         force: bool,
-        /// Strangers may have all that it could read.
+        /// True if everything that the node could read may have leaked.
         #[serde(default, skip_serializing_if = "is_false")]
         is_compromised: bool,
     },
-    /// Lets a caller copy the whole state.
+    /// Authorizes a caller to copy the entire state.
     BackupBegun,
-    /// Notes that the copy was taken to its end.
+    /// Records that a backup was downloaded completely.
     BackupTaken,
-    /// Both at once: what versions wrote that knew neither.
+    /// `BackupBegun` and `BackupTaken` in one command, as written by older versions.
     Backup,
-    /// Changes the schedule of backups, or says what came of it.
+    /// Changes the backup schedule or records the result of a backup.
     Backups(BackupStep),
-    /// Wants keys of the cluster replaced.
+    /// Requests rotation of the cluster's keys.
     RotateKeys { ca: bool, state_key: bool },
-    /// Replaces keys of the cluster, step by step.
+    /// Performs one step of a key rotation.
     KeyStep(KeyStep),
-    /// Makes an operator token.
+    /// Issues an operator token.
     TokenIssue {
         hash: String,
         name: Identity,
         #[serde(flatten)]
         rights: Rights,
-        /// How long it can be used; for ever when absent.
+        /// The token's lifetime, or `None` if it never expires.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         ttl: Option<Duration>,
     },
-    /// Revokes the active token of this name.
+    /// Revokes the active token with this name.
     TokenRevoke { name: Identity, force: bool },
-    /// Makes a revision current. `privileged` says that the caller may run privileged services; it
-    /// counts in entries without an author only.
+    /// Creates a revision and sets it as current. `privileged` allows privileged services, and is
+    /// used only in entries without an author.
     Apply {
         bundle: Arc<Bundle>,
         spec: Arc<DeploymentSpec>,
         privileged: bool,
     },
-    /// Records that somebody was shown the secrets of a deployment.
+    /// Records that a caller viewed the secrets of a deployment.
     ShowSecrets { deployment: DeploymentName },
-    /// Sets a secret or config of the cluster, whose bytes a majority of the members has.
+    /// Sets a cluster secret or config. A majority of the members must already have its blob.
     FileSet {
         kind: FileKind,
         name: String,
         hash: String,
         size: u64,
     },
-    /// Removes one that no deployment uses.
+    /// Removes an unused cluster secret or config.
     FileRemove { kind: FileKind, name: String },
-    /// Sets the credential that images of a registry are pulled with.
+    /// Sets the credentials for pulling images from a registry.
     RegistryLogin {
         registry: RegistryName,
         username: String,
-        /// Sealed with the state key; hex.
+        /// Encrypted with the state key and hex-encoded.
         password_sealed: String,
     },
-    /// Removes it.
+    /// Removes the credentials for a registry.
     RegistryLogout { registry: RegistryName },
-    /// Sets who is told of incidents, and where.
+    /// Adds or updates a receiver of incident notifications.
     ReceiverSet {
         name: ReceiverName,
         kind: ReceiverKind,
-        /// Sealed with the state key; hex.
+        /// Encrypted with the state key and hex-encoded.
         address_sealed: String,
     },
-    /// Removes one.
+    /// Removes a receiver of incident notifications.
     ReceiverRemove { name: ReceiverName },
-    /// What has begun and what is over, as the leader sees it.
+    /// Records the incidents that the leader has opened and resolved.
     Incidents {
-        begun: Vec<Begun>,
-        /// By number.
+        /// The newly opened incidents.
+        begun: Vec<OpenedIncident>,
+        /// The numbers of the resolved incidents.
         over: BTreeSet<u64>,
     },
-    /// What a receiver was told of which incidents, or why it did not take it.
+    /// Records which incidents a receiver was notified of, or why delivery failed.
     Notified {
         receiver: ReceiverName,
-        /// When the address was set that the message went to.
+        /// The receiver's `updated_at` when the message was sent.
         of: Timestamp,
-        told: BTreeMap<u64, Told>,
+        /// The state that the message reported for each incident, by number.
+        told: BTreeMap<u64, NotifiedState>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         refusal: Option<String>,
     },
-    /// Lets a caller copy, fill or remove a whole volume.
+    /// Authorizes a caller to back up, restore or remove a volume.
     Volume {
         #[serde(flatten)]
         id: VolumeId,
         access: VolumeAccess,
     },
-    /// Says whether a node has a volume, after it was filled or removed.
+    /// Records whether a node holds a volume, after a restore or removal.
     VolumeHeld {
         #[serde(flatten)]
         id: VolumeId,
         is_held: bool,
     },
-    /// Lets a caller run commands in a container, or connect to one of its ports.
+    /// Authorizes a caller to run commands in a container or connect to one of its ports.
     Exec {
         deployment: DeploymentName,
         replica: ReplicaId,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         port: Option<u16>,
     },
-    /// Starts a one-off container of a service, to which a caller is attached through a node.
+    /// Starts a one-off container of a service. The caller is attached through `attendant`.
     OneOff {
         deployment: DeploymentName,
         service: ServiceName,
@@ -227,45 +226,45 @@ pub enum Command {
         wanted: OneOffRequest,
         attendant: NodeName,
     },
-    /// Begins a run of a service that has a schedule now.
+    /// Starts a run of a scheduled service immediately.
     RunNow {
         deployment: DeploymentName,
         service: ServiceName,
     },
-    /// Nobody is attached to it any more.
+    /// Ends a one-off container whose caller has detached.
     OneOffEnd {
         deployment: DeploymentName,
         replica: ReplicaId,
     },
-    /// Records failed logins on a node, and where they came from.
+    /// Records failed logins on a node and their source address.
     LoginFailed {
         node: NodeName,
-        /// Absent for many addresses together.
+        /// `None` for the shared counter of untracked addresses.
         address: Option<IpAddr>,
         count: u32,
     },
-    /// Stops everything of a deployment and forgets it.
+    /// Stops all replicas of a deployment and removes it.
     Delete { deployment: DeploymentName },
-    /// Makes an older revision current again, as a new one; the previous one when `to` is absent.
+    /// Restores an earlier revision as a new one. `to` defaults to the previous revision.
     Rollback {
         deployment: DeploymentName,
         to: Option<u64>,
     },
-    /// Changes a replica count, as a new revision.
+    /// Creates a revision with a different replica count.
     Scale {
         deployment: DeploymentName,
         service: ServiceName,
         replicas: u32,
     },
-    /// Replaces the replicas of one service, or of all, one after the other.
+    /// Starts a rolling restart of one service, or of all services.
     Restart {
         deployment: DeploymentName,
         service: Option<ServiceName>,
     },
-    /// The scheduler's decisions based on the state at index `after`, in one entry. Those whose
-    /// basis has changed since are void.
+    /// Applies the scheduler's plan for the state at index `after`. Steps whose basis has changed
+    /// since then are ignored.
     Schedule { after: u64, steps: Vec<Step> },
-    /// A node serves the routes and names of the state at `index`.
+    /// Records that a node serves the routes and DNS names of the state at `index`.
     Published {
         node: NodeName,
         index: u64,
@@ -273,33 +272,33 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         in_use: BTreeSet<ReplicaId>,
     },
-    /// What was done for a domain's certificate, decided when `after` steps had been taken.
+    /// Applies a step of a domain's certificate that was planned at step count `after`.
     Certificate {
         domain: Domain,
         after: u64,
         step: CertStep,
     },
-    /// An operator wants a domain's certificate ordered now.
+    /// Requests immediate renewal of a domain's certificate.
     CertificateRenew { domain: Domain },
-    /// A certificate authority made an account.
+    /// Stores a newly registered ACME account.
     AcmeAccount {
         account: AccountKey,
         credentials_sealed: String,
     },
-    /// A certificate authority does not know these credentials any more.
+    /// Removes an ACME account that the CA no longer recognizes.
     AcmeAccountGone {
         account: AccountKey,
         credentials_sealed: String,
     },
-    /// Executes `command` once, however often it is sent with the same id. A caller that does not
-    /// know whether its write happened can repeat it.
+    /// Executes `command` only once per id, so that a caller can retry a write whose outcome is
+    /// unknown.
     Once {
         id: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trace: Option<TraceParent>,
         command: Box<Command>,
     },
-    /// What a node saw of its replicas.
+    /// Stores a node's observations of its replicas.
     Observe {
         node: NodeName,
         observations: Vec<Observed>,
@@ -310,13 +309,13 @@ pub enum Command {
     ImagePrune,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // as serde calls it
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
 fn is_false(value: &bool) -> bool {
     !value
 }
 
 impl Command {
-    /// The change itself, without the id that it came with.
+    /// Returns the command without its [`Command::Once`] wrapper.
     pub fn plain(&self) -> &Self {
         match self {
             Self::Once { command, .. } => command.plain(),
@@ -330,8 +329,8 @@ impl Command {
         matches!(self, Self::ImagePush { .. } | Self::ImagePrune)
     }
 
-    /// Whether this only lets the caller do something, and records it.
-    pub(crate) fn only_admits(&self) -> bool {
+    /// Returns true if the command only authorizes and audits an action of the caller.
+    pub(crate) fn only_grants_access(&self) -> bool {
         matches!(
             self,
             Self::Backup
@@ -345,8 +344,9 @@ impl Command {
         )
     }
 
-    /// Whether plans made before this are void: a plan depends on all replicas and all nodes.
-    pub(crate) fn moves_ground(&self) -> bool {
+    /// Returns true if the command invalidates earlier plans, which depend on all replicas and
+    /// nodes.
+    pub(crate) fn invalidates_plans(&self) -> bool {
         matches!(
             self.plain(),
             Self::Schedule { .. }
@@ -360,7 +360,7 @@ impl Command {
     }
 }
 
-/// What `cluster init` brings.
+/// The parameters of `jaco cluster init`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterInit {
     pub id: ClusterId,
@@ -374,7 +374,7 @@ pub struct ClusterInit {
     pub token_hash: String,
 }
 
-/// A node as it enters.
+/// A node that is joining the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NewNode {
     pub name: NodeName,
@@ -386,23 +386,26 @@ pub struct NewNode {
     pub key_hash: String,
 }
 
-/// An incident as it begins.
+/// A newly opened incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Begun {
+pub struct OpenedIncident {
     pub topic: Topic,
     pub problem: String,
     pub advice: String,
-    /// When the leader first saw it.
+    /// The time at which the leader first saw the problem.
     pub at: Timestamp,
 }
 
-/// One observation of one replica.
+/// The former name of [`OpenedIncident`].
+pub use OpenedIncident as Begun;
+
+/// An observation of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observed {
     pub deployment: DeploymentName,
     pub replica: ReplicaId,
     pub observation: Observation,
-    /// The end of its container's log, if that has just failed or is removed before it served.
+    /// The last log lines of a container that has just failed, or is removed before it served.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<LastLine>,
 }

@@ -10,7 +10,7 @@ use super::failed_run::FailedRun;
 use super::one_off::OneOff;
 pub(crate) use super::replica::{AWAITED_VOLUME, SILENT_PORTS};
 pub use super::replica::{
-    Cause, FORGIVEN_AFTER, Observation, Phase, Replacement, Replica, ReplicaState, Restarts,
+    Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
 };
 use super::rollout::Rollout;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
@@ -20,102 +20,106 @@ use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-/// How the cause of a revision begins that goes back to another.
+/// The former name of [`RESET_FAILURES_AFTER`].
+pub use RESET_FAILURES_AFTER as FORGIVEN_AFTER;
+
+/// The prefix of the cause of a rollback revision.
 pub(super) const ROLLBACK: &str = "rollback to ";
 
-/// How many revisions are kept for `history` and `rollback` (spec 09).
+/// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
 
-/// One deployment.
+/// The replicated state of a deployment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// Its name.
     pub name: DeploymentName,
-    /// The revision that should run.
+    /// The number of the revision that should run.
     pub current: u64,
-    /// The newest [`KEPT_REVISIONS`], and any older one that a replica still runs.
+    /// The newest [`KEPT_REVISIONS`] revisions, plus any older ones that a replica still runs.
     pub revisions: OrdMap<u64, Arc<Revision>>,
-    /// Set by `delete`; the record goes when the last replica is gone.
+    /// Set by `jaco delete`. The record is removed after the last replica.
     pub deleting: bool,
-    /// The last replica number used, per service. For a global service, whose replicas have no
-    /// number, the last generation of the ones that are gone. Never decreases.
+    /// The last replica number used by each service. Replicas of a global service have no number,
+    /// so this holds the highest generation of its removed replicas. Never decreases.
     pub counters: BTreeMap<ServiceName, u64>,
-    /// The newest revision that has run completely: a failed rollout returns to it.
+    /// The last healthy revision: the newest whose replicas all ran. A failed rollout returns to
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ran_whole: Option<u64>,
     /// The latest rollout of each service whose spec changed.
     pub rollouts: BTreeMap<ServiceName, Rollout>,
-    /// When each service was last held at its floor.
+    /// The time at which each service was last held at its minimum replica count.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub held: BTreeMap<ServiceName, Timestamp>,
-    /// One-off containers, by the service names that they are placed under.
+    /// One-off containers, by the synthetic service name under which they are placed.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub one_offs: OrdMap<ServiceName, Arc<OneOff>>,
-    /// The number of the latest one.
+    /// The number of the latest one-off container.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub last_one_off: u64,
-    /// The services that have a schedule, and until when their runs were begun.
+    /// For each scheduled service, the time up to which its runs have been started.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scheduled: BTreeMap<ServiceName, Timestamp>,
-    /// Index of the newest entry, other than a plan, that changed it: plans based on an older state
-    /// are void.
+    /// The plan basis: the index of the last entry, other than a plan, that changed this
+    /// deployment. Plans based on an older state are stale.
     #[serde(default)]
     pub ground: u64,
-    /// The latest containers that failed, with the end of their logs.
+    /// The most recently failed containers, with their last log lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_runs: Vec<Arc<FailedRun>>,
-    /// Replicas that should exist, including those on their way out.
+    /// All replicas, including those that are draining or stopping.
     pub replicas: OrdMap<ReplicaId, Arc<Replica>>,
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref)] // as serde calls it
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
 fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// One applied pair of manifests.
+/// An applied version of a deployment's manifests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Revision {
-    /// Counts from 1 within the deployment.
+    /// The revision number, starting at 1 in each deployment.
     pub number: u64,
-    /// When it was applied.
+    /// The time at which the revision was applied.
     pub at: Timestamp,
-    /// By whom.
+    /// The identity that applied it.
     pub identity: Identity,
-    /// What the command was: `apply`, `rollback to 3`, `scale web=5`, `restart web`.
+    /// The command that created it, such as `apply`, `rollback to 3`, `scale web=5` or `restart
+    /// web`.
     pub cause: String,
     /// The resolved manifests as they were sent.
     pub bundle: Arc<Bundle>,
-    /// What they mean, with later scaling applied.
+    /// The parsed manifests, with any later scaling applied.
     pub spec: Arc<DeploymentSpec>,
-    /// The rights of whoever applied it.
+    /// The rights of the caller that applied it.
     #[serde(default)]
     pub granted: Granted,
-    /// The call that made it, in a distributed trace.
+    /// The trace context of the API call that created it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceParent>,
 }
 
 impl Deployment {
-    /// The revision that should run.
+    /// Returns the current revision.
     pub fn revision(&self) -> &Arc<Revision> {
         self.revisions
             .get(&self.current)
             .expect("the current revision is never pruned")
     }
 
-    /// What should run now.
+    /// Returns the spec of the current revision.
     pub fn spec(&self) -> &Arc<DeploymentSpec> {
         &self.revision().spec
     }
 
-    /// The manifests that a replica was made from.
+    /// Returns the spec of the revision that a replica was created from.
     pub fn spec_of(&self, replica: &Replica) -> &Arc<DeploymentSpec> {
         let own = self.revisions.get(&replica.revision);
         &own.unwrap_or_else(|| self.revision()).spec
     }
 
-    /// What a replica's container is, by the revision that it was made from.
+    /// Returns the service spec that a replica was created from.
     pub fn service_of(&self, replica: &Replica) -> Option<&ServiceSpec> {
         if let Some(one_off) = self.one_offs.get(&replica.service) {
             return Some(&one_off.spec);
@@ -127,8 +131,8 @@ impl Deployment {
             .get(&replica.service)
     }
 
-    /// Returns the revisions that can run without another command of a caller: the current one,
-    /// those of replicas, and those that a failed rollout would return to.
+    /// Returns the revisions that can run without further user action: the current one, those of
+    /// existing replicas, and those that a failed rollout would return to.
     pub(crate) fn active_revisions(&self) -> impl Iterator<Item = &Arc<Revision>> {
         let mut numbers = BTreeSet::from([self.current]);
         numbers.extend(self.replicas.values().map(|replica| replica.revision));
@@ -139,7 +143,7 @@ impl Deployment {
             .filter_map(|number| self.revisions.get(&number))
     }
 
-    /// What the next replica of a service is, and the revision that it is made from.
+    /// Returns the spec and revision number for the next replica of a service.
     pub fn next(&self, service: &ServiceName) -> Option<(&ServiceSpec, u64)> {
         match self.one_offs.get(service) {
             Some(one_off) => Some((&one_off.spec, one_off.revision)),
@@ -147,7 +151,7 @@ impl Deployment {
         }
     }
 
-    /// The revision before the current one, if it is kept.
+    /// Returns the revision before the current one, if it is still kept.
     pub fn previous(&self) -> Option<u64> {
         self.revisions
             .keys()
@@ -156,19 +160,19 @@ impl Deployment {
             .find(|number| *number < self.current)
     }
 
-    /// Whether the cluster went back from a revision by itself.
+    /// Returns true if `revision` was rolled back automatically.
     pub fn has_failed(&self, revision: u64) -> bool {
         let next = self.revisions.get(&(revision + 1));
         let is_rollback = |next: &Arc<Revision>| next.cause.starts_with(ROLLBACK);
         next.is_some_and(|next| next.identity == Identity::system() && is_rollback(next))
     }
 
-    /// True when the current revision is a rollback.
+    /// Returns true if the current revision is a rollback.
     pub fn is_rolled_back(&self) -> bool {
         self.revision().cause.starts_with(ROLLBACK)
     }
 
-    /// Follows the schedules of a new revision. One that is new, or another, counts from now on.
+    /// Updates `scheduled` for a new revision. A new or changed schedule starts at `now`.
     pub(super) fn reschedule(&mut self, spec: &DeploymentSpec, now: Timestamp) {
         let old = self.revisions.get(&(self.current - 1));
         let scheduled = spec.services.iter().filter_map(|(name, service)| {
@@ -181,25 +185,25 @@ impl Deployment {
         self.scheduled = scheduled.collect();
     }
 
-    /// The runs that the schedule of a service has begun, and what is left of those that ended.
+    /// Returns the scheduled runs of a service, including finished ones that are still kept.
     pub fn runs_of<'a>(
         &'a self,
         service: &'a ServiceName,
     ) -> impl Iterator<Item = &'a Arc<OneOff>> {
-        // Their names begin with that of the service and the mark that no other name has.
+        // Their keys start with the service name and a reserved separator, so they are adjacent.
         let own = self.one_offs.range(service.one_off(0)..);
         let own = own.take_while(|(name, _)| name.base() == *service);
         own.map(|(_, one_off)| one_off)
             .filter(|one_off| one_off.attendant.is_none())
     }
 
-    /// Whether the log of a service has what a replica writes.
+    /// Returns true if the output of `replica` belongs in the logs of `service`.
     pub fn has_log_of(&self, service: &ServiceName, replica: &Replica) -> bool {
         let is_run = || self.runs_of(service).any(|run| run.replica == replica.id);
         replica.service == *service || is_run()
     }
 
-    /// The replicas of one service.
+    /// Returns the replicas of a service.
     pub fn replicas_of<'a>(
         &'a self,
         service: &'a ServiceName,
@@ -211,7 +215,7 @@ impl Deployment {
 }
 
 impl Revision {
-    /// Returns the trace of the apply, for as long as new containers count as its result.
+    /// Returns the trace of the apply if it is recent enough to attribute new containers to it.
     pub(crate) fn recent_trace(&self, now: Timestamp) -> Option<&TraceParent> {
         const TRACED_FOR: std::time::Duration = std::time::Duration::from_secs(3600);
         self.trace

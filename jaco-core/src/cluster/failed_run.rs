@@ -1,5 +1,5 @@
-//! The last lines of containers that failed. They are read before a rollback or a restart removes
-//! the container with its log.
+//! The last log lines of failed containers, saved before a rollback or restart removes the
+//! container and its log.
 
 use std::collections::VecDeque;
 
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::time::Timestamp;
 
-/// Lines that are kept of each run.
+/// Maximum number of lines kept per run.
 pub const KEPT_LINES: u32 = 20;
-/// Bytes that are kept of each run.
+/// Maximum number of bytes kept per run.
 const KEPT_BYTES: usize = 4096;
 
 /// A container that failed, and the last lines of its log.
@@ -19,16 +19,16 @@ pub struct FailedRun {
     pub replica: ReplicaId,
     pub service: ServiceName,
     pub node: NodeName,
-    /// The revision that its container was made from.
+    /// The revision that the container was created from.
     pub revision: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_id: Option<String>,
-    /// When it was reported.
+    /// The time at which the failure was reported.
     pub at: Timestamp,
     pub lines: Vec<LastLine>,
 }
 
-/// One line of a log.
+/// A line of a container's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -38,7 +38,7 @@ pub struct LastLine {
     pub text: String,
 }
 
-/// The newest lines that fit the limits. A long line loses its beginning.
+/// Returns the newest lines that fit the limits. A line that is too long is cut at the start.
 pub fn last_lines(lines: impl IntoIterator<Item = LastLine>) -> Vec<LastLine> {
     let mut kept: VecDeque<LastLine> = VecDeque::new();
     for line in lines {
@@ -54,7 +54,7 @@ pub fn last_lines(lines: impl IntoIterator<Item = LastLine>) -> Vec<LastLine> {
         let start = line.text.len().saturating_sub(room);
         let start = (start..=line.text.len()).find(|at| line.text.is_char_boundary(*at));
         line.text.drain(..start.unwrap_or_default());
-        // An empty line takes room as well.
+        // Count an empty line as one byte.
         room = room.saturating_sub(line.text.len().max(1));
         newest.push(line);
         if is_cut {
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_lines_are_kept_within_the_limits() {
+    fn newest_lines_are_kept_within_limits() {
         let many = (0..100).map(|number| line(&number.to_string()));
         let kept = last_lines(many);
         assert_eq!(kept.len(), KEPT_LINES as usize);

@@ -1,4 +1,4 @@
-//! The cluster's own secrets and configs, which compose files use as `external` (spec 02).
+//! Cluster secrets and configs, which compose files refer to as `external`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use crate::manifest::spec::{
 };
 use crate::time::Timestamp;
 
-/// Versions that are told of each; their bytes are kept as long as a revision names them.
+/// Number of versions listed per file. A version's blob is kept as long as a revision uses it.
 pub const KEPT_VERSIONS: usize = 10;
 
-/// All of them, by [`key`].
+/// All cluster secrets and configs, by [`key`].
 pub type ClusterFiles = OrdMap<String, ClusterFile>;
 
-/// One secret or config, the newest version last.
+/// A cluster secret or config. Its versions are ordered from oldest to newest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterFile {
     pub kind: FileKind,
@@ -28,40 +28,44 @@ pub struct ClusterFile {
     pub versions: Vec<FileVersion>,
 }
 
-/// What it was at one time.
+/// A version of a cluster secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileVersion {
-    /// Counts from 1.
+    /// The version number, starting at 1.
     pub version: u64,
-    /// Hex SHA-256 of the bytes, which are kept apart from the state.
+    /// The hex SHA-256 of the blob, which is stored outside the state.
     pub hash: String,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
     pub at: Timestamp,
     pub by: Identity,
 }
 
 impl ClusterFile {
-    /// The version that new revisions use.
+    /// Returns the version that new revisions use.
     pub fn newest(&self) -> Option<&FileVersion> {
         self.versions.last()
     }
 }
 
-/// The word for one of these.
-pub fn word(kind: FileKind) -> &'static str {
+/// Returns `"secret"` or `"config"`, for messages and keys.
+pub fn kind_name(kind: FileKind) -> &'static str {
     match kind {
         FileKind::Secret => "secret",
         FileKind::Config | FileKind::Bind => "config",
     }
 }
 
-/// The key of a secret or config among all of them: both may have the same name.
+/// The former name of [`kind_name`].
+pub use kind_name as word;
+
+/// Returns the map key of a file. It includes the kind, since a secret and a config can share a
+/// name.
 pub fn key(kind: FileKind, name: &str) -> String {
-    format!("{}/{name}", word(kind))
+    format!("{}/{name}", kind_name(kind))
 }
 
-/// The secrets and configs of the cluster that a deployment uses, as `(kind, name)`.
+/// Returns the cluster secrets and configs that a deployment uses, as `(kind, name)`.
 pub fn used(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str)> {
     let services = spec.services.values();
     let trees = services.flat_map(|service| file_trees(&service.container));
@@ -71,16 +75,17 @@ pub fn used(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str)> {
     })
 }
 
-/// The deployment with the newest version of each secret and config of the cluster that it uses.
+/// Binds a deployment to the newest version of each cluster secret and config that it uses.
 ///
 /// # Errors
-/// `validation_failed`, which names those that do not exist.
+///
+/// `validation_failed`, listing those that do not exist.
 pub fn bind(
     files: &ClusterFiles,
     spec: &Arc<DeploymentSpec>,
 ) -> Result<Arc<DeploymentSpec>, Error> {
     let missing = used(spec).filter(|(kind, name)| !files.contains_key(&key(*kind, name)));
-    let missing: BTreeSet<_> = missing.map(|(k, n)| (word(k), n)).collect();
+    let missing: BTreeSet<_> = missing.map(|(k, n)| (kind_name(k), n)).collect();
     if let Some((word, name)) = missing.first() {
         let names: Vec<String> = missing
             .iter()
@@ -138,7 +143,7 @@ fn bind_service(
         for file in &mut tree.files {
             if let Some(version) = newest(file) {
                 former.insert(std::mem::replace(&mut file.content, version.hash.clone()));
-                contents.insert(version.hash.clone(), Content::apart(version.size));
+                contents.insert(version.hash.clone(), Content::detached(version.size));
                 hashes.push(version.hash.as_str());
             }
         }

@@ -1,6 +1,6 @@
-//! Incidents, and the receivers that are told of them.
+//! Incidents and the receivers that are notified of them.
 //!
-//! All of it is in the state, so that a new leader neither repeats a message nor forgets one.
+//! The delivery state is replicated, so a new leader neither repeats nor drops a message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,113 +14,121 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName, ReceiverName};
 use crate::time::Timestamp;
 
-/// Receivers of a cluster.
+/// Maximum number of receivers in a cluster.
 pub const MAX_RECEIVERS: usize = 20;
-/// Incidents that are kept although they are over, for receivers that do not answer.
+/// Maximum number of resolved incidents kept for receivers that are unreachable.
 const KEPT_INCIDENTS: usize = 200;
-/// Messages that a receiver gets one right after the other.
+/// Number of messages that a receiver can get in a burst.
 const BURST: u32 = 5;
-/// After those, it gets one this often.
-const PACE: Duration = Duration::from_secs(5 * 60);
+/// Minimum interval between messages after a burst.
+const MESSAGE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), MAX_RETRY_AFTER);
-/// The longest wait.
+/// Maximum delay before a failed delivery is retried.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
-/// Bytes of a receiver's name.
+/// Maximum length of a receiver's name, in bytes.
 const MAX_NAME: usize = 40;
-/// Bytes of an address.
+/// Maximum length of a receiver's address, in bytes.
 const MAX_ADDRESS: usize = 2_048;
 
-/// Who is told, and what of.
+/// The receivers and incidents of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Notifications {
     pub receivers: OrdMap<ReceiverName, Receiver>,
-    /// Those that go on, and those that some receiver does not know to be over. By number.
+    /// Open incidents, and resolved ones that some receiver has not been notified of, by number.
     pub incidents: OrdMap<u64, Incident>,
-    /// The number of the latest one.
+    /// The number of the latest incident.
     pub last_incident: u64,
 }
 
-/// Where messages go.
+/// A destination for incident notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
     pub kind: ReceiverKind,
-    /// Whoever knows it can write there. Sealed with the state key under [`record`]; hex.
+    /// The address, encrypted with the state key under [`record`] and hex-encoded. It is a secret
+    /// because it is all that is needed to post there.
     pub address_sealed: String,
     pub added_at: Timestamp,
-    /// When its address was last set.
+    /// The time at which the address was last set.
     pub updated_at: Timestamp,
     pub by: Identity,
-    /// When it was last told of an incident.
+    /// The time of the last successful notification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told_at: Option<Timestamp>,
-    /// When it will have had no more than one message every `PACE`.
+    /// Rate limiter state: the time at which the full burst of messages is available again.
     #[serde(default)]
     pub paced_until: Timestamp,
-    /// Set while it takes no messages.
+    /// The latest delivery failure, cleared by a successful delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<SendFailure>,
 }
 
-/// What form a receiver takes messages in.
+/// The message format of a receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReceiverKind {
-    /// The JSON of `docs/operations/notifications.md`.
+    /// A JSON webhook, as described in `docs/operations/notifications.md`.
     Webhook,
-    /// An incoming webhook of Slack, or of a chat that takes the same.
+    /// A Slack-compatible incoming webhook.
     Slack,
-    /// Mail addresses, and the server that takes mail for them.
+    /// Email recipients and an SMTP server.
     Email,
 }
 
-/// Why a receiver did not take the last message.
+/// A failure to deliver a message to a receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SendFailure {
     pub reason: String,
-    /// In a row.
+    /// The number of consecutive failures.
     pub attempts: u32,
     pub next_attempt_at: Timestamp,
 }
 
-/// A problem that has lasted for a while.
+/// A problem that has persisted long enough to notify receivers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     pub topic: Topic,
-    /// As `jaco doctor` said it when it began.
+    /// The description from `jaco doctor` when the incident was opened.
     pub problem: String,
     pub advice: String,
+    /// The time at which the problem started.
     pub began_at: Timestamp,
+    /// The time at which the incident was resolved, or `None` while it is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub over_at: Option<Timestamp>,
-    /// What each receiver knows of it.
+    /// The state that each receiver was last notified of.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub told: BTreeMap<ReceiverName, Told>,
+    pub told: BTreeMap<ReceiverName, NotifiedState>,
 }
 
-/// How much of an incident was told.
+/// The state of an incident that a receiver is notified of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Told {
+pub enum NotifiedState {
+    /// The incident is open.
     Begun,
+    /// The incident is resolved.
     Over,
 }
 
-/// What a problem is about. It stays the same while the words for the problem change.
+/// The former name of [`NotifiedState`].
+pub use NotifiedState as Told;
+
+/// The identity of a problem, which stays the same when its description changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Topic {
     pub kind: ProblemKind,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
-    /// The deployment, service, domain, address, disk or receiver, where there can be several.
+    /// The affected deployment, service, domain, address, disk or receiver, if the kind needs one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub subject: String,
-    /// When the rollout began that failed: the next one that fails is another incident.
+    /// The start time of the failed rollout, so that each failed rollout is a separate incident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Timestamp>,
 }
 
-/// What can be wrong.
+/// The kinds of problem that JACO detects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
@@ -144,8 +152,9 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// Whether somebody is told. The others are for whoever works on the cluster anyway.
-    pub fn is_told(self) -> bool {
+    /// Returns true if receivers are notified of this kind. The others appear only in `jaco
+    /// doctor`.
+    pub fn is_notifiable(self) -> bool {
         !matches!(
             self,
             Self::NoLeader | Self::MixedVersions | Self::SlowMesh | Self::HostLimit
@@ -154,7 +163,7 @@ impl ProblemKind {
 }
 
 impl Topic {
-    /// Something of the cluster as a whole.
+    /// Creates a topic for a cluster-wide problem.
     pub fn of(kind: ProblemKind, subject: &str) -> Self {
         Self {
             kind,
@@ -164,7 +173,7 @@ impl Topic {
         }
     }
 
-    /// Something of one node.
+    /// Creates a topic for a problem on one node.
     pub fn on(node: &NodeName, kind: ProblemKind, subject: &str) -> Self {
         Self {
             node: Some(node.clone()),
@@ -174,10 +183,10 @@ impl Topic {
 }
 
 impl ReceiverKind {
-    /// Every kind.
+    /// All kinds of receiver.
     pub const ALL: [Self; 3] = [Self::Webhook, Self::Slack, Self::Email];
 
-    /// The lower-case name.
+    /// Returns the name in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Webhook => "webhook",
@@ -186,46 +195,46 @@ impl ReceiverKind {
         }
     }
 
-    /// The kind of this name.
+    /// Parses the name of a kind.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.as_str() == name)
     }
 }
 
 impl Notifications {
-    /// True for a cluster that tells nobody.
+    /// Returns true if no receivers are configured and no incident has been recorded.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// What a receiver does not know yet, by the incidents' numbers.
-    pub fn owed<'a>(
+    /// Returns the incident updates that a receiver has not been notified of, with their numbers.
+    pub fn undelivered<'a>(
         &'a self,
         name: &'a ReceiverName,
-    ) -> impl Iterator<Item = (u64, &'a Incident, Told)> {
+    ) -> impl Iterator<Item = (u64, &'a Incident, NotifiedState)> {
         let receiver = self.receivers.get(name);
         let incidents = receiver.into_iter().flat_map(move |receiver| {
             let incidents = self.incidents.iter();
             incidents.map(move |(number, incident)| (*number, incident, receiver))
         });
         incidents.filter_map(|(number, incident, receiver)| {
-            let news = match incident.over_at {
+            let update = match incident.over_at {
                 Some(over_at) if over_at <= receiver.added_at => return None,
-                Some(_) => Told::Over,
-                None => Told::Begun,
+                Some(_) => NotifiedState::Over,
+                None => NotifiedState::Begun,
             };
             let topic = &incident.topic;
             let is_own =
                 topic.kind == ProblemKind::ReceiverFailing && topic.subject == name.as_str();
-            let is_known = incident.told.get(name) == Some(&news);
-            (!is_own && !is_known).then_some((number, incident, news))
+            let is_known = incident.told.get(name) == Some(&update);
+            (!is_own && !is_known).then_some((number, incident, update))
         })
     }
 
-    /// Forgets what nobody has to be told any more.
+    /// Removes resolved incidents that every receiver has been notified of.
     pub(super) fn prune(&mut self) {
         let receivers = self.receivers.keys();
-        let owed = receivers.flat_map(|name| self.owed(name));
+        let owed = receivers.flat_map(|name| self.undelivered(name));
         let owed: BTreeSet<u64> = owed.map(|(number, ..)| number).collect();
         let mut room = KEPT_INCIDENTS;
         let is_kept = |(number, incident): &(&u64, &Incident)| match incident.over_at {
@@ -243,11 +252,11 @@ impl Notifications {
 }
 
 impl Receiver {
-    /// Whether it may get a message now. A time further ahead than any wait is from a clock that
-    /// was wrong.
+    /// Returns true if a message can be sent now. Waits longer than the maximum were computed with
+    /// a wrong clock and are ignored.
     pub fn is_ready(&self, now: Timestamp) -> bool {
         let paced = self.paced_until.since(now);
-        let is_paced = paced > PACE * (BURST - 1) && paced <= PACE * BURST;
+        let is_paced = paced > MESSAGE_INTERVAL * (BURST - 1) && paced <= MESSAGE_INTERVAL * BURST;
         let wait = self
             .failure
             .as_ref()
@@ -256,15 +265,15 @@ impl Receiver {
         !is_paced && !is_waiting
     }
 
-    /// Notes that it took a message, or why not.
-    pub(super) fn note(&mut self, refusal: Option<&str>, now: Timestamp) {
+    /// Records a successful delivery, or the reason why it failed.
+    pub(super) fn record_delivery(&mut self, refusal: Option<&str>, now: Timestamp) {
         let Some(reason) = refusal else {
-            let begins = if self.paced_until.since(now) <= PACE * BURST {
+            let begins = if self.paced_until.since(now) <= MESSAGE_INTERVAL * BURST {
                 self.paced_until.max(now)
             } else {
                 now
             };
-            self.paced_until = begins + PACE;
+            self.paced_until = begins + MESSAGE_INTERVAL;
             self.told_at = Some(now);
             self.failure = None;
             return;
@@ -278,14 +287,15 @@ impl Receiver {
     }
 }
 
-/// The name that a receiver's address is sealed under.
+/// Returns the record name under which a receiver's address is encrypted.
 pub fn record(receiver: &ReceiverName) -> String {
     format!("receiver {receiver}")
 }
 
-/// Refuses what can be no receiver.
+/// Validates the name and address of a receiver.
 ///
 /// # Errors
+///
 /// `validation_failed`.
 pub fn check_receiver(name: &ReceiverName, kind: ReceiverKind, address: &str) -> Result<(), Error> {
     let refused = |field: &str, message: String| {
@@ -295,7 +305,7 @@ pub fn check_receiver(name: &ReceiverName, kind: ReceiverKind, address: &str) ->
     let text = name.as_str();
     if text.is_empty() || text.len() > MAX_NAME || !text.chars().all(is_plain) {
         let message = format!(
-            "a receiver's name has 1 to {MAX_NAME} lower-case letters, digits and hyphens, not \
+            "receiver name must be 1 to {MAX_NAME} lower-case letters, digits and hyphens, got \
              {text:?}"
         );
         return refused("name", message);
@@ -313,8 +323,8 @@ pub fn check_receiver(name: &ReceiverName, kind: ReceiverKind, address: &str) ->
     };
     let is_clean = address.chars().all(|c| c.is_ascii_graphic());
     if !is_url || !is_clean || address.len() > MAX_ADDRESS {
-        // The text itself may be the secret with a typing mistake.
-        let message = format!("the address is not a URL such as {form}");
+        // Do not echo the address: even a mistyped one may contain the secret.
+        let message = format!("address must be a URL such as {form}");
         return refused("address", message);
     }
     Ok(())
@@ -325,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_address_is_refused_and_not_repeated() {
+    fn invalid_address_is_rejected_without_echoing_it() {
         let check = |name: &str, address: &str| {
             check_receiver(&ReceiverName::new(name), ReceiverKind::Webhook, address)
         };
@@ -351,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receiver_gets_a_few_messages_at_once_and_then_one_at_a_time() {
+    fn receiver_gets_a_burst_then_is_rate_limited() {
         let mut receiver = Receiver {
             kind: ReceiverKind::Webhook,
             address_sealed: String::new(),
@@ -368,7 +378,7 @@ mod tests {
         for passed in 0..3_600 {
             let now = begun + second * passed;
             if receiver.is_ready(now) {
-                receiver.note(None, now);
+                receiver.record_delivery(None, now);
                 sent += 1;
             }
         }
@@ -377,14 +387,14 @@ mod tests {
             BURST + 11,
             "one every five minutes after the first ones"
         );
-        // The clock was an hour ahead, and is right now.
+        // The clock was an hour ahead and has been corrected.
         assert!(receiver.is_ready(begun));
 
         let mut attempts = 0;
         for passed in 0..86_400 {
             let now = begun + second * passed;
             if receiver.is_ready(now) {
-                receiver.note(Some("it is silent"), now);
+                receiver.record_delivery(Some("no response"), now);
                 attempts += 1;
             }
         }

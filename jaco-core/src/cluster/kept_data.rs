@@ -1,11 +1,11 @@
-//! Services with data: those that wait for their nodes and cannot run twice.
+//! Detects stateful services, whose replicas wait for their node and cannot run twice.
 
 use super::state::ClusterState;
 use super::volumes::unnamed;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::ServiceSpec;
 
-/// True for a service whose replicas keep data on their nodes, as declared by its manifests or by
+/// Returns true if the service's replicas keep data on their nodes, according to its manifests or
 /// its image.
 pub fn keeps_data(
     state: &ClusterState,

@@ -1,15 +1,17 @@
-//! Receivers that are reached by mail: what their address says.
+//! Parses the addresses of email receivers.
 
 use crate::ports::mailer::Mail;
 
-/// Whether messages to this address are mails.
+/// Returns true if `address` is an SMTP URL.
 pub fn is_mail(address: &str) -> bool {
     address.starts_with("smtps://") || address.starts_with("smtp://")
 }
 
-/// The mail to an address like `smtps://<user>:<password>@<host>/?from=<mail address>&to=<mail
-/// address>`, where `to` may occur more than once; `None` for any other. The first line of the text
-/// becomes the subject.
+/// Builds an email for an address of the form
+/// `smtps://<user>:<password>@<host>/?from=<address>&to=<address>`, in which `to` can be repeated.
+/// Returns `None` if the address is malformed.
+///
+/// The first line of `text` becomes the subject.
 pub fn mail(address: &str, text: &str) -> Option<Mail> {
     let (server, query) = address.split_once('?')?;
     let (_, host) = server.split_once("://")?;
@@ -27,9 +29,9 @@ pub fn mail(address: &str, text: &str) -> Option<Mail> {
         }
     }
     let (subject, text) = text.split_once('\n').unwrap_or((text, text));
-    let is_whole = is_mail(address) && !host.is_empty() && !host.contains('/') && !to.is_empty();
-    from.filter(|_| is_whole).map(|from| Mail {
-        // Without a password there is nothing to protect, and some servers of a host have no TLS.
+    let is_complete = is_mail(address) && !host.is_empty() && !host.contains('/') && !to.is_empty();
+    from.filter(|_| is_complete).map(|from| Mail {
+        // Require TLS only to protect a password, since some local mail servers do not support it.
         needs_tls: server.contains('@'),
         server: server.to_owned().into(),
         from,
@@ -44,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_names_server_sender_and_recipients() {
+    fn address_yields_server_sender_and_recipients() {
         let address = "smtps://jaco:p%40ss@mail.example:465/?from=jaco@a.example&to=ops@a.example";
         let sent = mail(address, "Cluster shop: 2 changes\n\none\ntwo").unwrap();
         assert_eq!(&*sent.server, "smtps://jaco:p%40ss@mail.example:465/");

@@ -1,7 +1,7 @@
-//! Keeps the raft group equal to the members in the state; leader only (spec 04).
+//! Reconciles the raft group with the members in the state. Runs on the leader only.
 //!
-//! Invariants (`tests/members_props.rs`): at most one change of the group at a time; a removed
-//! node leaves the group only after it could learn of it.
+//! Invariants (`tests/members_props.rs`): at most one membership change runs at a time; a removed
+//! node leaves the group only after it has had a chance to learn of its removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::id::{MemberId, NodeName};
 use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
 
-/// A follower that lacks no more entries than this counts as caught up.
+/// Maximum lag, in log entries, at which a follower counts as caught up.
 const CAUGHT_UP_LAG: u64 = 16;
 
-/// One thing for the leader to do.
+/// A membership action for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipAction {
     AddLearner {
@@ -25,7 +25,7 @@ pub enum MembershipAction {
         node: NodeName,
         address: String,
     },
-    /// Make exactly these members the voters, and drop the `removed` from the raft group.
+    /// Set the voters to exactly these members, and drop `removed` from the raft group.
     ChangeVoters {
         voters: BTreeSet<MemberId>,
         promoted: Vec<NodeName>,
@@ -40,12 +40,12 @@ pub enum MembershipAction {
 /// The former name of [`MembershipAction`].
 pub use MembershipAction as Action;
 
-/// Since when each follower has been caught up. Kept by the leader, lost with leadership.
+/// The time since which each follower has been caught up. Kept in the leader's memory only.
 #[derive(Clone, Debug, Default)]
 pub struct CaughtUp(BTreeMap<MemberId, Timestamp>);
 
 impl CaughtUp {
-    /// Takes in the present lags.
+    /// Updates the record from the followers' current lag.
     pub fn update(&mut self, status: &ConsensusStatus, now: Timestamp) {
         self.0.retain(|id, _| {
             status
@@ -67,7 +67,7 @@ impl CaughtUp {
     }
 }
 
-/// The next things to do; empty when group and state agree.
+/// Returns the next membership actions, or none if the raft group matches the state.
 pub fn plan(
     state: &ClusterState,
     status: &ConsensusStatus,
@@ -101,9 +101,10 @@ fn is_silent(status: &ConsensusStatus, id: MemberId, limit: Duration) -> bool {
     follower.is_some_and(|follower| follower.silent_for > limit)
 }
 
-/// Whether a node was removed while it was cut off: most of the other members that it knows refuse
-/// its certificate as revoked. The word of one, which may be in the wrong hands, is not enough to
-/// make it delete its copy of the state.
+/// Returns true if a node should conclude that it was removed while partitioned, because most other
+/// members reject its certificate as revoked.
+///
+/// A single member could be compromised, so it cannot make the node delete its state.
 pub fn was_removed(others: usize, refused_by: usize) -> bool {
     refused_by * 2 > others
 }
@@ -118,7 +119,8 @@ fn conditions(
         None => None,
         Some(follower) if follower.silent_for > limit => Some(NodeCondition::Unreachable),
         Some(follower) if follower.silent_for < limit / 2 => Some(NodeCondition::Reachable),
-        // Between the two nothing changes, so that a slow node does not flap.
+        // Hysteresis: keep the current condition between the two limits, so a slow node does not
+        // flap.
         Some(_) => None,
     };
     let changed = state.nodes.values().filter_map(|node| {
@@ -131,7 +133,7 @@ fn conditions(
     changed.collect()
 }
 
-/// Drops members that the state no longer has, once they know it or cannot be reached.
+/// Removes members that are no longer in the state, once they are caught up or unreachable.
 fn removal(
     status: &ConsensusStatus,
     members: &[MemberStanding],
@@ -159,7 +161,7 @@ fn removal(
     })
 }
 
-/// Changes the voters if the voter policy would choose others.
+/// Returns a voter change if the voter policy prefers a different set.
 fn voter_change(status: &ConsensusStatus, members: &[MemberStanding]) -> Option<MembershipAction> {
     let voters = voters::next_voters(status.me, members)?;
     let promoted = members
@@ -174,7 +176,7 @@ fn voter_change(status: &ConsensusStatus, members: &[MemberStanding]) -> Option<
     })
 }
 
-/// The members of the state as the voter policy sees them.
+/// Returns the members of the state as input for the voter policy.
 fn members(
     state: &ClusterState,
     status: &ConsensusStatus,

@@ -1,4 +1,4 @@
-//! Mesh addresses: one /32 per node, from a pool of their own (spec 07, Mesh).
+//! Mesh addresses: one /32 per node, from a dedicated pool.
 //!
 //! Invariant (`tests/mesh_props.rs`): no two members share a mesh address.
 
@@ -17,41 +17,41 @@ pub struct MeshPool {
 }
 
 impl MeshPool {
-    /// Reads `a.b.c.d/n` with n from 16 to 28 and no host bits set.
+    /// Parses `a.b.c.d/n`, where `n` is between 16 and 28 and no host bits are set.
     pub fn parse(text: &str) -> Option<Self> {
         let (base, prefix) = text.split_once('/')?;
         let (base, prefix): (Ipv4Addr, u8) = (base.parse().ok()?, prefix.parse().ok()?);
         let pool = Self { base, prefix };
-        let sound = (16..=28).contains(&prefix) && base.to_bits() & (pool.size() - 1) == 0;
-        sound.then_some(pool)
+        let is_valid = (16..=28).contains(&prefix) && base.to_bits() & (pool.size() - 1) == 0;
+        is_valid.then_some(pool)
     }
 
-    /// Its first address.
+    /// Returns the network address.
     pub fn base(self) -> Ipv4Addr {
         self.base
     }
 
-    /// The length of its prefix.
+    /// Returns the prefix length.
     pub fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// True for each of its addresses.
+    /// Returns true if `address` is in the pool.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         address.to_bits() & !(self.size() - 1) == self.base.to_bits()
     }
 
-    /// True when no address is in both.
-    pub fn is_apart_from(self, pool: Pool) -> bool {
+    /// Returns true if this pool does not overlap `pool`.
+    pub fn is_disjoint_from(self, pool: Pool) -> bool {
         !pool.contains(self.base)
     }
 
-    /// Addresses in the pool, its first and last included.
+    /// Returns the number of addresses, including the network and broadcast addresses.
     fn size(self) -> u32 {
         1 << (32 - u32::from(self.prefix))
     }
 
-    /// The addresses that nodes may have, from the one that a member's number suggests on.
+    /// Returns all host addresses, starting at an offset derived from `member` and wrapping around.
     pub(super) fn hosts(self, member: MemberId) -> impl Iterator<Item = Ipv4Addr> {
         let (base, count) = (self.base.to_bits(), self.size() - 2);
         // The remainder is less than 2^16, so it fits.
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_networks_of_a_fitting_size_are_pools() {
+    fn pool_must_be_aligned_and_sized_16_to_28() {
         for text in ["10.245.0.0/24", "10.245.0.0/16", "10.245.0.16/28"] {
             assert_eq!(MeshPool::parse(text).unwrap().to_string(), text);
         }
@@ -89,11 +89,11 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_inside_the_containers_pool_is_seen() {
+    fn overlap_with_container_pool_is_detected() {
         let containers = Pool::parse("10.244.0.0/16").unwrap();
         let inside = MeshPool::parse("10.244.7.0/24").unwrap();
-        let beside = MeshPool::parse("10.245.0.0/24").unwrap();
-        assert!(!inside.is_apart_from(containers));
-        assert!(beside.is_apart_from(containers));
+        let adjacent = MeshPool::parse("10.245.0.0/24").unwrap();
+        assert!(!inside.is_disjoint_from(containers));
+        assert!(adjacent.is_disjoint_from(containers));
     }
 }

@@ -1,4 +1,4 @@
-//! The replicated state and the only function that changes it (spec 04).
+//! The replicated state, and the only function that changes it. See `docs/concepts/cluster.md`.
 
 pub mod addresses;
 pub mod admission;

@@ -14,101 +14,100 @@ use crate::manifest::host_access::Allowed;
 use crate::manifest::spec::Resources;
 use crate::time::Timestamp;
 
-/// One member.
+/// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Unique in the cluster.
+    /// The hostname, which is unique in the cluster.
     pub name: NodeName,
-    /// Its raft number.
+    /// The node's raft id.
     pub member: MemberId,
-    /// `host:port` of its API.
+    /// The `host:port` of the node's API.
     pub api_address: String,
-    /// `host:port` of its raft listener.
+    /// The `host:port` of the node's raft listener.
     pub cluster_address: String,
-    /// Its /32 on the mesh, the source of what the node itself sends to replicas elsewhere.
+    /// The node's /32 on the mesh, used as the source address for traffic to remote replicas.
     pub mesh_address: Ipv4Addr,
-    /// Serial of its certificate, lower-case hex.
+    /// The serial number of the node's certificate, in lower-case hex.
     pub serial: String,
-    /// Hex SHA-256 of its certificate's public key, by which others know it; empty until a node
-    /// of a version that did not say has reported it.
+    /// The hex SHA-256 of the node's public key, which identifies it to peers. For a node that
+    /// joined with an older version, this is empty until its next report.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key_hash: String,
-    /// What it reports of itself; absent until its first report.
+    /// The node's latest report about itself, or `None` before the first.
     pub report: Option<NodeReport>,
-    /// Labels that an operator set; they override those of its configuration.
+    /// Labels set by an operator. They override the labels in the node's configuration.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Whether the leader hears from it.
+    /// The node's reachability, as seen by the leader.
     pub condition: NodeCondition,
-    /// When the leader noticed that it does not answer.
+    /// The time at which the leader marked the node unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable_since: Option<Timestamp>,
-    /// Set while the node is drained.
+    /// Set while the node is being drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
-    /// What it uses; absent until it said so.
+    /// The node's resource usage, or `None` before its first usage report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<NodeUsage>,
-    /// What its ingress served, as reported together with `usage`.
+    /// The traffic that its ingress served, reported together with `usage`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<Traffic>,
-    /// When a replica was last moved here to even out the load.
+    /// The time at which rebalancing last moved a replica to this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub received_at: Option<Timestamp>,
-    /// The index at which it came back. Cleared when it reports that it has removed everything that
-    /// it should no longer run.
+    /// The log index at which the node joined or returned. Cleared once it reports that it has
+    /// removed all stale containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<u64>,
-    /// The newest index whose routes and names it serves.
+    /// The newest log index whose routes and DNS names the node serves.
     pub published: u64,
-    /// The draining replicas that clients used through it when it last reported `published`.
+    /// The draining replicas that clients were using through this node as of `published`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub in_use: BTreeSet<ReplicaId>,
-    /// When it became a member.
     pub joined_at: Timestamp,
 }
 
-/// The drain that an operator asked for (spec 05, Drain of a node).
+/// The progress of a node drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
-    /// When it began, or when the last replica left.
+    /// The time at which the drain started or a replica last left the node.
     pub progressed_at: Timestamp,
-    /// True once no replica left for too long; nothing more is stopped then.
+    /// True if the drain made no progress for too long. No more replicas are stopped after that.
     pub timed_out: bool,
 }
 
-/// What a node reports about itself, at startup and after every change.
+/// A node's report about itself, sent at startup and after every change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Absent while the engine does not answer.
+    /// `None` while Docker is unreachable.
     pub engine: Option<Engine>,
-    /// From `node_labels` of its configuration.
+    /// The `node_labels` from the node's configuration.
     pub labels: BTreeMap<String, String>,
-    /// The daemon's version.
+    /// The version of the daemon.
     pub version: String,
-    /// Absent while the node has no mesh interface.
+    /// `None` while the node has no mesh interface.
     pub mesh: Option<MeshEnd>,
-    /// Whether its packet filter keeps containers apart.
+    /// The state of the firewall rules that isolate containers.
     pub isolation: Isolation,
-    /// Hex SHA-256 of its certificate's public key.
+    /// The hex SHA-256 of the node's public key.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key_hash: String,
-    /// What it has of the cluster's keys.
+    /// The cluster keys that the node has.
     #[serde(default)]
     pub keys: HeldKeys,
-    /// What it lets every workload have of the host.
+    /// The host access that the node allows for every workload.
     #[serde(default)]
     pub workloads: Allowed,
-    /// The addresses of its host, those of containers and of the mesh excepted.
+    /// The host's addresses, excluding container and mesh addresses.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub addresses: BTreeSet<IpAddr>,
-    /// Where it shows what is measured; absent when nowhere.
+    /// The port of the metrics endpoint, if it is enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics_port: Option<u16>,
-    /// The listeners of its ingress that cannot open, by address, with the reason.
+    /// Ingress listeners that failed to open, as a map from address to reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub closed: BTreeMap<String, String>,
-    /// What is wrong with its host, by name: the problem, `; `, and what to do.
+    /// Problems with the host, by name. Each value has the form `<problem>; <advice>`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub host: BTreeMap<String, String>,
     /// The last upgrade, if it failed.
@@ -116,26 +115,27 @@ pub struct NodeReport {
     pub failed_upgrade: Option<FailedUpgrade>,
 }
 
-/// An upgrade that left a node with the version that it had.
+/// A failed upgrade, after which the node kept its previous version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedUpgrade {
-    /// The version that the node should have got.
+    /// The target version of the upgrade.
     pub version: String,
     pub reason: String,
-    /// Tells it from an earlier try of the same version.
+    /// The time of the failure, which distinguishes attempts with the same version.
     pub at: Timestamp,
 }
 
-/// What a node knows of its packet filter (spec 07, Isolation).
+/// The state of a node's isolation rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Isolation {
-    /// Not loaded yet.
+    /// The rules have not been loaded yet.
     #[default]
     Pending,
-    /// Loaded, read back and found equal.
+    /// The rules were loaded, read back and found to match.
     Verified,
-    /// It cannot be loaded, or what was read back differs: no container is placed here.
+    /// The rules failed to load or did not match when read back. No container is placed on the
+    /// node.
     Unavailable { code: ErrorCode, reason: String },
 }
 
@@ -150,18 +150,18 @@ impl NodeReport {
     }
 }
 
-/// A node's end of the mesh (spec 07).
+/// A node's WireGuard endpoint in the mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshEnd {
-    /// Its WireGuard public key; the private one never leaves the node.
+    /// The WireGuard public key. The private key never leaves the node.
     pub public_key: MeshKey,
-    /// The UDP port that it listens on.
+    /// The UDP port on which the node listens.
     pub port: u16,
-    /// What encrypts.
+    /// The WireGuard implementation in use.
     pub backend: MeshBackend,
 }
 
-/// Where WireGuard runs.
+/// A WireGuard implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MeshBackend {
@@ -169,31 +169,31 @@ pub enum MeshBackend {
     Userspace,
 }
 
-/// A container engine.
+/// The version and capacity of a node's Docker engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Engine {
-    /// E.g. `20.10.24`.
+    /// The engine version, such as `20.10.24`.
     pub version: String,
-    /// Negotiated API version, e.g. `1.41`.
+    /// The negotiated API version, such as `1.41`.
     pub api_version: String,
-    /// As images say it: `amd64`, `arm64`, …
+    /// The architecture as named in images, such as `amd64` or `arm64`.
     pub arch: String,
-    /// What the host has.
+    /// The host's total CPU and memory.
     pub capacity: Resources,
 }
 
-/// Whether the leader hears from a node.
+/// The reachability of a node, as seen by the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeCondition {
-    /// Heard from.
+    /// The node responds to the leader.
     #[default]
     Reachable,
-    /// Not heard from for `node_unreachable_after`.
+    /// The node has not responded for `node_unreachable_after`.
     Unreachable,
 }
 
-/// A node's state as users see it (spec 03, States).
+/// The status of a node as shown to users. See `docs/reference/states.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeStatus {
@@ -207,7 +207,7 @@ pub enum NodeStatus {
 }
 
 impl Node {
-    /// The one state that users see; the worst cause wins.
+    /// Returns the status to show to users. The most severe condition takes precedence.
     pub fn status(&self) -> NodeStatus {
         match (&self.condition, &self.report) {
             (NodeCondition::Unreachable, _) => NodeStatus::Unreachable,
@@ -223,56 +223,56 @@ impl Node {
         }
     }
 
-    /// True for a node that is heard from and has reported.
+    /// Returns true if the node is reachable and has sent a report.
     pub fn is_live(&self) -> bool {
         self.condition == NodeCondition::Reachable && self.report.is_some()
     }
 
-    /// Its labels: those of its configuration, and the operator's before them.
+    /// Returns the configured labels, overridden by those that an operator set.
     pub fn labels(&self) -> BTreeMap<String, String> {
         let mut labels = self.configured_labels().cloned().unwrap_or_default();
         labels.extend(self.labels.clone());
         labels
     }
 
-    /// One of its labels.
+    /// Returns the value of one label.
     pub fn label(&self, key: &str) -> Option<&str> {
         let configured = || self.configured_labels()?.get(key);
         self.labels.get(key).or_else(configured).map(String::as_str)
     }
 
-    /// The labels of its configuration; absent until it reported.
+    /// Returns the labels from the node's configuration, or `None` before its first report.
     pub fn configured_labels(&self) -> Option<&BTreeMap<String, String>> {
         self.report.as_ref().map(|report| &report.labels)
     }
 
-    /// What its packet filter was last reported to be.
+    /// Returns the last reported state of the node's isolation rules.
     pub fn isolation(&self) -> &Isolation {
         self.report
             .as_ref()
             .map_or(&Isolation::Pending, |report| &report.isolation)
     }
 
-    /// Its engine, when it answers.
+    /// Returns the node's engine, if Docker is reachable.
     pub fn engine(&self) -> Option<&Engine> {
         self.report.as_ref()?.engine.as_ref()
     }
 
-    /// Its average usage in the scarcer dimension, in thousandths of its capacity. None without an
-    /// engine or a recent report.
+    /// Returns the average usage of the scarcer resource, in thousandths of its capacity. Returns
+    /// `None` without an engine or a recent report.
     pub fn pressure(&self, now: Timestamp) -> Option<(u64, Dimension)> {
         let usage = self.usage.filter(|usage| usage.counts(now))?;
         Some(share(usage.average, self.engine()?.capacity))
     }
 
-    /// The host part of its API address.
+    /// Returns the host part of the API address.
     pub fn host(&self) -> &str {
         self.api_address
             .rsplit_once(':')
             .map_or(self.api_address.as_str(), |(host, _)| host)
     }
 
-    /// The TCP ports of its API, its raft and its metrics.
+    /// Returns the TCP ports of the node's API, raft and metrics listeners.
     pub fn ports(&self) -> BTreeSet<u16> {
         let port = |address: &String| address.rsplit_once(':')?.1.parse().ok();
         let own = [&self.api_address, &self.cluster_address];
@@ -280,7 +280,7 @@ impl Node {
         own.into_iter().filter_map(port).chain(metrics).collect()
     }
 
-    /// The addresses of its host, as far as they are known without asking for a name.
+    /// Returns the host's addresses that are known without a DNS lookup.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         let reported = self.report.iter().flat_map(|report| &report.addresses);
         let host = self.host().trim_matches(['[', ']']).parse().ok();

@@ -1,36 +1,37 @@
-//! One-off containers: one of a service, beside its replicas, for as long as somebody is attached
-//! to it (spec 09, `run`), or because its schedule says so.
+//! One-off containers, which run next to the replicas of a service: either while a client is
+//! attached (`jaco run`) or on a schedule.
 //!
-//! Each has a service name of its own, so that nothing routes to it, counts it or replaces it.
+//! Each has its own synthetic service name, so it is never routed to, counted or replaced.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Healthcheck, Placement, ServiceKind, ServiceSpec};
 
-/// How many of a deployment may run at once, those of schedules and the others counted apart.
+/// Maximum number of concurrent one-off containers per deployment. Scheduled and attached ones are
+/// counted separately.
 pub const MAX_ONE_OFFS: usize = 32;
 
-/// One of them.
+/// A one-off container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OneOff {
-    /// The number in its id; each is used once.
+    /// The number in its id, which is never reused.
     pub number: u64,
-    /// Names its container.
+    /// The replica id, which also names the container.
     pub replica: ReplicaId,
-    /// The revision that it is made from.
+    /// The revision that it was created from.
     pub revision: u64,
-    /// What its container is.
+    /// The spec of its container.
     pub spec: ServiceSpec,
-    /// The size of its terminal at the start.
+    /// The initial size of its terminal, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminal: Option<TerminalSize>,
-    /// The node whose daemon somebody is attached through; absent for the run of a schedule.
+    /// The node through which the client is attached, or `None` for a scheduled run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attendant: Option<NodeName>,
-    /// It is placed only once.
+    /// True once it has been placed. It is never placed a second time.
     pub is_placed: bool,
-    /// Nobody needs it any more.
+    /// True once it is no longer needed and should be removed.
     pub is_over: bool,
 }
 
@@ -41,33 +42,33 @@ pub struct TerminalSize {
     pub columns: u16,
 }
 
-/// What somebody wants to run.
+/// A caller's overrides for a one-off container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OneOffRequest {
-    /// That of the service when empty.
+    /// The command to run. If empty, the service's command is used.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
-    /// Name or number; that of the service when absent.
+    /// A user name or id. Defaults to the service's user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Gives it a terminal.
+    /// The size of the terminal to allocate, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminal: Option<TerminalSize>,
 }
 
 impl ServiceName {
-    /// The name under which a one-off container of this service is placed. Names in manifests
-    /// cannot have this mark.
+    /// Returns the service name under which a one-off container is placed. It contains `@`, which
+    /// names in manifests cannot.
     pub fn one_off(&self, number: u64) -> Self {
         Self::new(format!("{self}@{number}"))
     }
 
-    /// Whether it is that of a one-off container.
+    /// Returns true if this is the name of a one-off container.
     pub fn is_one_off(&self) -> bool {
         self.as_str().contains('@')
     }
 
-    /// The service as the manifests name it.
+    /// Returns the name of the service as written in the manifests.
     pub fn base(&self) -> Self {
         match self.as_str().split_once('@') {
             Some((base, _)) => Self::new(base),
@@ -77,8 +78,10 @@ impl ServiceName {
 }
 
 impl OneOffRequest {
-    /// A service's container without what belongs to its replicas: it runs once, publishes and
-    /// answers to nothing, and does not wait for others, since it may be there to mend them.
+    /// Derives the spec of a one-off container from that of its service.
+    ///
+    /// The container runs once and has no published ports or aliases. It ignores `depends_on`,
+    /// since its purpose may be to repair those services.
     pub fn spec(&self, service: &ServiceSpec) -> ServiceSpec {
         let mut spec = service.clone();
         spec.schedule = None;

@@ -1,5 +1,7 @@
-//! What a caller's command is refused for before it is written. `apply` cannot refuse it: an entry
-//! that one version has taken has to mean the same in the next one.
+//! Checks on a caller's command before it is written to the log.
+//!
+//! These rules cannot be added to `apply`, because an entry that one version accepted must have the
+//! same effect in the next.
 
 mod deployments;
 mod host;
@@ -16,17 +18,18 @@ use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 pub use deployments::{MAX_CLUSTER_PORTS, check_revision, may_publish_ports};
 
-/// Failed logins may fill one in this many places of the audit log.
+/// Failed logins can fill at most one in this many entries of the audit log.
 const LOGIN_SHARE_DIVISOR: usize = 10;
 /// The time between two `login_failed` events once that share is used up.
 const LOGIN_INTERVAL_BEYOND_SHARE: Duration = Duration::from_secs(86_400);
 
-/// Checks a command as the caller's node sees the cluster.
+/// Checks a command against the state on the caller's node.
 ///
 /// # Errors
-/// `node_hosts_pinned_replicas` for a node that would take the latest copy of a volume along;
-/// `validation_failed` for the removal of something that does not exist, and for failed logins
-/// beyond their share of the audit log; the errors of [`check_revision`].
+///
+/// `node_hosts_pinned_replicas` when removing a node that holds the latest copy of a volume;
+/// `validation_failed` when removing something that does not exist, or when failed logins exceed
+/// their share of the audit log; and the errors of [`check_revision`].
 pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result<(), Error> {
     if is_repeated(state, command) {
         return Ok(());
@@ -35,7 +38,7 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
         return check_login_share(state);
     }
     deployments::check(state, &caller.rights, command.plain())?;
-    // Who may not write the command learns that from `apply`, and nothing here.
+    // Leave unauthorized callers for `apply` to reject, so that these errors leak nothing.
     if !caller.rights.has(Role::Admin, None) {
         return Ok(());
     }
@@ -48,7 +51,7 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
             force: false,
             is_compromised: false,
         } => check_volumes(state, node),
-        // Logging out twice does no harm; believing to be logged out would.
+        // A repeated logout is harmless, but a logout that silently misses the login is not.
         Command::RegistryLogout { registry } if !state.registries.contains_key(registry) => {
             let logins = state.registries.keys();
             let others = logins.filter(|login| login.host() == registry.host());
@@ -59,23 +62,24 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
                 let others = others.join(", ");
                 unknown(
                     "registry",
-                    format!("the login is for {others}, not for {registry}"),
+                    format!("the stored login is for {others}, not for {registry}"),
                 )
             }
         }
         Command::ReceiverRemove { name } if !state.notifications.receivers.contains_key(name) => {
-            let message = format!("no receiver \"{name}\"; `jaco notify list` shows them");
+            let message = format!("no receiver \"{name}\"; see `jaco notify list`");
             unknown("name", message)
         }
         _ => Ok(()),
     }
 }
 
-/// Checks the rules for deployments again on the leader: the caller's node may have a stale state
-/// or an older version.
+/// Repeats the deployment checks on the leader, since the caller's node may have stale state or an
+/// older version.
 ///
 /// # Errors
-/// Those of [`check_revision`].
+///
+/// The same errors as [`check_revision`].
 pub fn check_on_leader(
     state: &ClusterState,
     author: &Author,
@@ -121,8 +125,7 @@ fn check_login_share(state: &ClusterState) -> Result<(), Error> {
     Err(Error::new(ErrorCode::ValidationFailed, message))
 }
 
-/// `apply` looks after the replicas that are there. The data of a service that is scaled to 0 or
-/// deleted has only this.
+/// Protects the data of deleted or scaled-down services. `apply` only checks existing replicas.
 fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
     let all = state.volumes.iter();
     let all = all.flat_map(|(deployment, volumes)| volumes.iter().map(move |it| (deployment, it)));

@@ -1,39 +1,41 @@
-//! Lets one member continue alone when the majority is lost for good (spec 04, Failure).
+//! Recovery of a single member after the majority is permanently lost. See
+//! `docs/operations/recovery.md`.
 //!
-//! Invariant (`tests/recover_props.rs`): the survivor is the one member left, the lost ones cannot
-//! come back under their certificates, and every deployment is at the revision at which it was.
+//! Invariant (`tests/recover_props.rs`): the survivor is the only member, the lost members cannot
+//! return with their certificates, and every deployment keeps its revision.
 
 use super::command::Command;
 use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{MemberId, NodeName};
 
-/// What an operator is shown before the survivor continues alone.
+/// The summary that an operator confirms before the survivor continues alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
-    /// The cluster's name.
+    /// The name of the cluster.
     pub cluster: String,
-    /// The survivor.
+    /// The name of the surviving node.
     pub node: NodeName,
-    /// The newest index that it has.
+    /// The last log index that the survivor has applied.
     pub last_index: u64,
-    /// The members that are given up, with the `host:port` of their API.
+    /// The members to remove, with the `host:port` of their APIs.
     pub lost: Vec<(NodeName, String)>,
 }
 
 impl Recovery {
-    /// What is given up when `member` goes on alone with this state.
+    /// Describes what is lost if `member` continues alone from this state.
     ///
     /// # Errors
-    /// `cluster_uninitialized` for a state without a cluster, `node_not_found` for a stranger to
-    /// it, `validation_failed` when no other member is left.
+    ///
+    /// `cluster_uninitialized` if the state has no cluster, `node_not_found` if `member` is not in
+    /// it, `validation_failed` if there is no other member.
     pub fn of(state: &ClusterState, member: MemberId) -> Result<Self, Error> {
         let cluster = state.cluster.as_ref().ok_or_else(|| {
             let message = "this node is not part of a cluster yet";
             Error::new(ErrorCode::ClusterUninitialized, message)
         })?;
         let survivor = state.member(member).ok_or_else(|| {
-            let message = "this node is no member of the cluster in its own copy of the state";
+            let message = "this node is not a member of the cluster in its own copy of the state";
             Error::new(ErrorCode::NodeNotFound, message).with("members", state.member_names())
         })?;
         let others = state.nodes.values();
@@ -53,21 +55,22 @@ impl Recovery {
         })
     }
 
-    /// Takes the confirmation: the newest index, as it was shown.
+    /// Checks the operator's confirmation, which must repeat the last index.
     ///
     /// # Errors
-    /// `validation_failed` for anything else.
+    ///
+    /// `validation_failed` for any other answer.
     pub fn confirm(&self, answer: &str) -> Result<(), Error> {
         if answer.trim().parse() == Ok(self.last_index) {
             return Ok(());
         }
-        let message = "not confirmed: the answer is not the index that was shown";
+        let message = "not confirmed: the answer does not match the index shown";
         Err(Error::new(ErrorCode::ValidationFailed, message)
             .with("field", "confirmation")
             .with("expected", self.last_index))
     }
 
-    /// The commands that leave the survivor alone.
+    /// Returns the commands that remove all other members.
     pub fn commands(&self) -> Vec<Command> {
         let remove = |(node, _): &(NodeName, String)| Command::NodeRemove {
             node: node.clone(),

@@ -11,129 +11,127 @@ use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName, S
 use crate::manifest::spec::{Resources, ServiceSpec};
 use crate::time::Timestamp;
 
-/// Running for this long forgives earlier failures (spec 05).
-pub const FORGIVEN_AFTER: Duration = Duration::from_secs(10);
+/// Run time after which a replica's count of consecutive failures is reset.
+pub const RESET_FAILURES_AFTER: Duration = Duration::from_secs(10);
 
-/// One replica: where it should run, and what its node last said of it.
+/// A replica: its placement, and the state that its node last reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Names the container.
+    /// The replica id, which also names the container.
     pub id: ReplicaId,
-    /// Its deployment.
     pub deployment: DeploymentName,
-    /// Its service.
     pub service: ServiceName,
-    /// The number in its id; 0 for a global replica.
+    /// The number in its id, or 0 for a replica of a global service.
     pub number: u64,
-    /// The one node that runs it.
+    /// The node that runs it.
     pub node: NodeName,
-    /// A revision whose spec for the service has this replica's hash.
+    /// A revision in which the service has this replica's spec hash.
     pub revision: u64,
-    /// What its container must be.
+    /// The hash of the spec that its container must match.
     pub spec_hash: SpecHash,
-    /// Counts replacements of its container in place.
+    /// Incremented each time its container is replaced in place.
     pub generation: u64,
-    /// One address per network.
+    /// Its address in each network.
     pub addresses: BTreeMap<NetworkName, Ipv4Addr>,
-    /// What it takes from its node.
+    /// The resources reserved for it on its node.
     pub reserved: Resources,
-    /// What should happen to it.
+    /// Its desired life cycle phase.
     pub phase: Phase,
-    /// Set once a replica on another node is to replace it.
+    /// The node on which a replacement should be placed, once it is chosen for a move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub move_to: Option<NodeName>,
-    /// The node that this replica was moved away from because it failed only there.
+    /// The node that this replica was relocated from because it failed only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fled_from: Option<NodeName>,
-    /// What it used lately, weighted like its node's average.
+    /// Its recent resource usage, averaged like that of its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Resources>,
-    /// When it was last told why it stays on a node under pressure, by reason.
+    /// For each reason, the time of the last audit event about skipping its move.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub skips: BTreeMap<Skip, Timestamp>,
-    /// When it was placed.
     pub placed_at: Timestamp,
-    /// Restarts in place.
+    /// Counters of in-place restarts.
     pub restarts: Restarts,
-    /// What its node last reported.
+    /// The latest observation from its node.
     pub observed: Observation,
-    /// Since when that is so, by the leader's clock: the clocks of nodes differ.
+    /// The time of the last observed state change. Uses the leader's clock, since node clocks
+    /// differ.
     #[serde(default)]
     pub seen_at: Timestamp,
 }
 
-/// What should happen to a replica.
+/// The desired life cycle phase of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// It should run.
+    /// The replica should run.
     Active,
-    /// It still runs, but should receive no new traffic. It is stopped once every live node has
-    /// published a state as new as `index` (spec 05, Drain barrier).
+    /// The replica still runs but receives no new traffic. It is stopped once every live node has
+    /// published a state at least as new as `index` (the drain barrier).
     Draining { index: u64, since: Timestamp },
-    /// It should be stopped and its container removed; then it is forgotten.
+    /// The container should be stopped and removed, after which the record is dropped.
     Stopping,
 }
 
-/// Consecutive failed runs (spec 05, Health and restarts).
+/// The restart counters of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restarts {
-    /// Failures since it was last running for ten seconds.
+    /// Failures since the replica last ran for ten seconds.
     pub consecutive: u32,
-    /// In all.
+    /// The total number of restarts.
     pub total: u32,
-    /// The last one.
+    /// The time of the last restart.
     pub last_at: Option<Timestamp>,
 }
 
-/// What a node saw of a replica.
+/// A node's observation of a replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observation {
-    /// Which generation was seen; an older one says nothing about the present container.
+    /// The observed generation. An observation of an older one does not apply to the current
+    /// container.
     pub generation: u64,
-    /// The state.
     pub state: ReplicaState,
-    /// The engine's id of the container.
+    /// The Docker id of the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_id: Option<String>,
-    /// When the container started.
+    /// The time at which the container started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,
-    /// When it entered `state`.
+    /// The time at which it entered `state`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// Why it is in this state.
+    /// The reason why it is in this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
-    /// The paths of its unnamed volumes that outlive its container.
+    /// The mount paths of its anonymous volumes that outlive the container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
-    /// The state of its replacement's image on its node. Absent when no replacement is due, and in
-    /// reports of older versions.
+    /// The state of its replacement's image on this node. `None` if no replacement is due, and in
+    /// reports from older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
 }
 
-/// The image of a replacement, on the node of the replica that it replaces.
+/// The state of a replacement's image on the node of the replica that it replaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replacement {
     /// The spec hash of the replacement.
     pub spec_hash: SpecHash,
-    /// The node has the image.
+    /// True if the node has the image.
     pub is_here: bool,
-    /// Why the last pull failed.
+    /// The reason why the last pull failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Cause>,
 }
 
 impl Observation {
-    /// True when its start waits for a volume that is being filled.
+    /// Returns true if the replica is waiting for a volume to be restored.
     pub fn awaits_volume(&self) -> bool {
         let cause = self.cause.as_ref();
         cause.is_some_and(|cause| cause.details.contains_key(AWAITED_VOLUME))
     }
 
-    /// The routed and published ports that nothing listens on, as far as is known.
+    /// Returns the routed and published ports that are known to have no listener.
     pub fn silent_ports(&self) -> BTreeSet<u16> {
         let cause = self.cause.as_ref();
         let cause = cause.filter(|cause| cause.code == Some(ErrorCode::PortNotListening));
@@ -143,13 +141,13 @@ impl Observation {
     }
 }
 
-/// The detail that names a volume which is being filled.
+/// The key of the detail that names a volume being restored.
 pub(crate) const AWAITED_VOLUME: &str = "awaited_volume";
 
-/// The detail of `port_not_listening` that names the ports.
+/// The key of the `port_not_listening` detail that lists the ports.
 pub(crate) const SILENT_PORTS: &str = "ports";
 
-/// A status detail: `{code, message, details}` of spec 03, with an optional code.
+/// The reason for a state, in the same shape as an error but with an optional code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -159,7 +157,7 @@ pub struct Cause {
     pub details: BTreeMap<String, String>,
 }
 
-/// A replica's observed state (spec 03, States).
+/// The observed state of a replica. See `docs/reference/states.md`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -179,7 +177,7 @@ pub enum ReplicaState {
 }
 
 impl ReplicaState {
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             ReplicaState::Pending => "pending",
@@ -196,30 +194,30 @@ impl ReplicaState {
     }
 }
 
-/// Why a replica stays on a node under pressure.
+/// The reason why a replica is not moved off a node under pressure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Skip {
-    /// Its data is there.
+    /// Its data is on the node.
     Stateful,
-    /// Its service says where it runs.
+    /// Its service's placement ties it to the node.
     Bound,
-    /// It was placed or moved a moment ago.
+    /// It was placed or moved recently.
     PlacedRecently,
-    /// Nobody knows yet what it uses.
+    /// Its resource usage has not been measured yet.
     NotMeasured,
-    /// Its move would not help.
+    /// Moving it would not relieve enough pressure.
     LittleRelief,
-    /// No other node may take it.
+    /// No other node is eligible.
     NoTarget,
-    /// Every node that may take it would be too full.
+    /// Every eligible node would be overloaded.
     TargetsFull,
-    /// Every node that may take it has just been given another one.
+    /// Every eligible node has recently received another replica.
     TargetsBusy,
 }
 
 impl Skip {
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Skip::Stateful => "stateful",
@@ -235,7 +233,7 @@ impl Skip {
 }
 
 impl Replica {
-    /// Its state as users and routing see it: an old generation's report does not count.
+    /// Returns the state used for display and routing. Reports about older generations are ignored.
     pub fn state(&self) -> ReplicaState {
         match self.phase {
             Phase::Draining { .. } => ReplicaState::Draining,
@@ -247,56 +245,56 @@ impl Replica {
         }
     }
 
-    /// True when its node has said that nothing of it is left.
+    /// Returns true if the node has reported that the container is removed.
     pub fn is_stopped(&self) -> bool {
         self.phase == Phase::Stopping && self.observed.state == ReplicaState::Stopped
     }
 
-    /// True when its node has said that it is done.
+    /// Returns true if the node has reported that the replica completed.
     pub fn has_completed(&self) -> bool {
         self.phase == Phase::Active && self.state() == ReplicaState::Completed
     }
 
-    /// True when its process has ended and nobody will start it again.
+    /// Returns true for a one-off container whose process has exited. It is never restarted.
     pub fn has_ended(&self) -> bool {
         let state = self.state();
         self.service.is_one_off() && matches!(state, ReplicaState::Completed | ReplicaState::Failed)
     }
 
-    /// True when its work is complete, whatever happens to its container and its node later. Never
-    /// true for a service that always runs, even if the service was a job before.
+    /// Returns true if the replica's work is complete, regardless of what later happens to its
+    /// container or node. Always false for a long-running service, even if it used to be a job.
     pub fn is_done(&self, service: &ServiceSpec) -> bool {
         service.may_complete() && self.has_completed()
     }
 
-    /// True when ingress and DNS may name it.
+    /// Returns true if the replica should receive traffic from the ingress and appear in DNS.
     pub fn is_serving(&self) -> bool {
         self.phase == Phase::Active && self.state() == ReplicaState::Running
     }
 
-    /// True when its container does what it should, as far as its node knows.
-    pub fn is_well(&self) -> bool {
+    /// Returns true if the current container is running or completed, with no reported problem.
+    pub fn is_healthy(&self) -> bool {
         let seen = &self.observed;
         seen.generation == self.generation
             && matches!(seen.state, ReplicaState::Running | ReplicaState::Completed)
             && seen.cause.is_none()
     }
 
-    /// Failed runs in a row before the present one. A run of [`FORGIVEN_AFTER`] starts the
-    /// count anew.
+    /// Returns the number of consecutive failures before the current run. A run that lasts
+    /// [`RESET_FAILURES_AFTER`] resets the count.
     pub fn failures(&self) -> u32 {
         let ran_for = match (self.observed.started_at, self.observed.since) {
             (Some(started), Some(since)) => since.since(started),
             _ => Duration::ZERO,
         };
-        if ran_for >= FORGIVEN_AFTER {
+        if ran_for >= RESET_FAILURES_AFTER {
             0
         } else {
             self.restarts.consecutive
         }
     }
 
-    /// Its address on its first network, in key order; what ingress dials.
+    /// Returns its address on the first network in key order, which is the one the ingress dials.
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.addresses.values().next().copied()
     }

@@ -1,5 +1,4 @@
-//! Rollouts: one per service whose spec changed, in the state so that a new leader goes on
-//! with it (spec 05, Rolling updates).
+//! Rollouts, one per changed service. They are replicated so that a new leader can resume them.
 
 use std::collections::BTreeSet;
 
@@ -11,25 +10,24 @@ use crate::time::Timestamp;
 /// The update of one service from one spec to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The newest revision before it that once ran whole, where a rollback leads; zero for none.
+    /// The last healthy revision before the rollout, to which a rollback returns, or zero if none.
     pub from: u64,
-    /// How it stands.
     pub status: RolloutStatus,
-    /// When it began. Replicas that were placed since belong to it.
+    /// The start time. Replicas placed since then belong to the rollout.
     pub started_at: Timestamp,
-    /// True when it replaces what was placed before it began, changed or not.
+    /// True if all replicas placed before the start are replaced, even if unchanged.
     pub restarts: bool,
-    /// True when it takes back one that failed; it is not taken back itself.
+    /// True if this rollout reverts a failed one. It is never rolled back itself.
     pub is_rollback: bool,
-    /// Ports that nothing listened on before it began either: they hold up no step.
+    /// Ports that already had no listener before the rollout. They do not block any step.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent_ports: BTreeSet<u16>,
-    /// Why it is paused, or why the one before it was taken back.
+    /// The reason why the rollout is paused, or why the previous one was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
 }
 
-/// A rollout's state (spec 03, States).
+/// The status of a rollout. See `docs/reference/states.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutStatus {
@@ -41,12 +39,12 @@ pub enum RolloutStatus {
 }
 
 impl Rollout {
-    /// True while steps are taken.
+    /// Returns true while the rollout is in progress.
     pub fn is_moving(&self) -> bool {
         self.status == RolloutStatus::InProgress
     }
 
-    /// True for a replica that is to be replaced although its spec is the present one.
+    /// Returns true if a restart must replace `replica` even though its spec is current.
     pub fn renews(&self, replica: &Replica) -> bool {
         self.restarts && self.is_moving() && replica.placed_at < self.started_at
     }

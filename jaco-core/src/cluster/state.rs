@@ -1,8 +1,8 @@
-//! `ClusterState`: everything that raft replicates, as one value that is cheap to clone.
+//! [`ClusterState`]: everything that raft replicates, as one value that is cheap to clone.
 //!
-//! Maps are persistent (`imbl`), so that a clone shares structure: readers hold a snapshot for
-//! as long as they like and a change costs the path to it. All iterate in key order; equal
-//! logs therefore give byte-identical snapshots (`tests/cluster_props.rs`).
+//! The maps are persistent (`imbl`), so clones share structure: readers can hold a snapshot
+//! indefinitely, and a change copies only the path to it. All maps iterate in key order, so equal
+//! logs produce byte-identical snapshots (`tests/cluster_props.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -34,126 +34,129 @@ use crate::id::{
 use crate::images::registries::RegistryCredentials;
 use crate::time::Timestamp;
 
-/// The version of this structure's meaning; a node that does not know it refuses to start.
+/// The version of the state format. A node refuses to start with a format that it does not support.
 pub const STATE_FORMAT: u32 = 1;
 
-/// Clocks of members may differ by this much without consequences.
-const AHEAD: Duration = Duration::from_secs(5);
+/// Maximum tolerated clock skew between members.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(5);
 
 /// The replicated state of one cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// [`STATE_FORMAT`] of the writer.
+    /// The [`STATE_FORMAT`] of the version that wrote the state.
     pub format: u32,
     /// Index of the last applied entry.
     pub index: u64,
-    /// The latest time in this leader's entries. A new leader can set it back.
+    /// The latest timestamp in the current leader's entries. A new leader can set it back.
     pub clock: Timestamp,
-    /// Absent before `cluster init`.
+    /// `None` before `jaco cluster init`.
     pub cluster: Option<Cluster>,
-    /// Members by hostname.
+    /// The members, by hostname.
     pub nodes: OrdMap<NodeName, Arc<Node>>,
-    /// The next member number to give out.
+    /// The next member id to assign.
     pub next_member: MemberId,
-    /// Serials of certificates that no peer accepts any more, as lower-case hex.
+    /// Serial numbers of revoked member certificates, in lower-case hex.
     pub revoked_serials: OrdMap<String, Timestamp>,
-    /// Hashes of the public keys of members that were removed.
+    /// Hashes of the public keys of removed members.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub removed_keys: OrdMap<String, Timestamp>,
     /// Join tokens by the hex SHA-256 of their secret.
     pub join_tokens: OrdMap<String, JoinToken>,
-    /// What became of the latest writes that callers gave an id, by that id.
+    /// The outcomes of recent writes, by write id, for deduplicating retries.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub written: OrdMap<String, Written>,
+    pub written: OrdMap<String, CompletedWrite>,
     /// Operator tokens by the hex SHA-256 of their secret.
     pub tokens: OrdMap<String, OperatorToken>,
     /// Deployments with their revisions and replicas.
     pub deployments: OrdMap<DeploymentName, Arc<Deployment>>,
-    /// When the state was last backed up.
+    /// The time of the last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backed_up_at: Option<Timestamp>,
-    /// Where and when it backs itself up.
+    /// The schedule of automatic backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_schedule: Option<BackupSchedule>,
-    /// When it was restored from a backup, if it was: what tells it from the former one.
+    /// The time at which the cluster was restored from a backup, which distinguishes it from the
+    /// original.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Timestamp>,
-    /// The cluster's own secrets and configs.
+    /// Cluster secrets and configs.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub files: ClusterFiles,
     /// Credentials for private registries.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub registries: RegistryCredentials,
-    /// Incidents, and who is told of them.
+    /// Incidents and their receivers.
     #[serde(default, skip_serializing_if = "Notifications::is_default")]
     pub notifications: Notifications,
-    /// Where the data of deployments is, those included that were deleted.
+    /// The nodes that hold the volumes of each deployment, including deleted deployments.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub volumes: OrdMap<DeploymentName, VolumeNodes>,
     /// The /24 of each (deployment, network), with the addresses in use.
     pub subnets: OrdMap<Scope, Subnet>,
-    /// Released /24s whose addresses still rest.
+    /// Released /24s whose addresses are still cooling down.
     pub resting_subnets: OrdMap<Ipv4Addr, BTreeMap<u8, Timestamp>>,
-    /// Certificates by domain, and the way to each.
+    /// Certificates and pending orders, by domain.
     #[serde(default)]
     pub certs: OrdMap<Domain, Arc<Certificate>>,
-    /// Accounts at certificate authorities, by the text of their key.
+    /// ACME accounts, by formatted account key.
     #[serde(default)]
     pub acme_accounts: OrdMap<String, Account>,
-    /// The newest term in which a leader presented itself.
+    /// The latest term in which a leader announced itself.
     #[serde(default)]
     pub led_term: u64,
-    /// Index of the newest plan, change of a node or new leader: plans made on a state before it
-    /// are void.
+    /// The plan basis: the index of the latest plan, node change or leader change. Plans based on
+    /// an older state are stale.
     #[serde(default)]
     pub ground: u64,
-    /// The newest events; older ones leave from the front.
+    /// The most recent audit events, oldest first.
     pub audit: Vector<Event>,
-    /// How many events are kept.
+    /// Maximum number of audit events to keep.
     pub audit_retention: usize,
 }
 
 /// The cluster's identity, CA and address pools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Made once, never changed.
+    /// Generated at initialization and never changed.
     pub id: ClusterId,
-    /// For people.
+    /// A human-readable name.
     pub name: String,
-    /// The CA's certificate, PEM.
+    /// The CA's PEM certificate.
     pub ca_cert: String,
-    /// The CA's private key, sealed with the state key; hex.
+    /// The CA's private key, encrypted with the state key and hex-encoded.
     pub ca_key_sealed: String,
-    /// Where new /24s come from.
+    /// The pool from which container subnets are allocated.
     pub ipam_pool: Pool,
-    /// Where new mesh addresses come from.
+    /// The pool from which mesh addresses are allocated.
     pub mesh_pool: MeshPool,
-    /// When it was initialized.
     pub created_at: Timestamp,
-    /// What became of CA and state key since.
+    /// The rotation state of the CA and the state key.
     #[serde(default, skip_serializing_if = "Keys::is_default")]
     pub keys: Keys,
 }
 
-/// A write that was carried out.
+/// A completed write, kept for deduplicating retries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Written {
-    /// By whom.
+pub struct CompletedWrite {
+    /// The identity that made the write.
     pub by: Identity,
-    /// Where in the log.
+    /// The log index of the write.
     pub index: u64,
-    /// What it gave.
     pub outcome: Outcome,
 }
+
+/// The former name of [`CompletedWrite`].
+pub use CompletedWrite as Written;
 
 /// The owner of a certificate that the cluster's CA has signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateStatus {
-    /// A present member's.
+    /// The certificate belongs to a current member.
     Member(NodeName),
-    /// That of a member that was removed.
+    /// The certificate belongs to a removed member.
     Removed,
-    /// Nobody's that this copy of the state knows: a member that joined a moment ago, or a forgery.
+    /// The owner is not in this copy of the state: it has only just joined, or the certificate is
+    /// forged.
     Unknown,
 }
 
@@ -192,9 +195,10 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// The deployment, or `deployment_not_found`.
+    /// Looks up a deployment by name.
     ///
     /// # Errors
+    ///
     /// `deployment_not_found`.
     pub fn deployment(&self, name: &DeploymentName) -> Result<&Arc<Deployment>, Error> {
         self.deployments.get(name).ok_or_else(|| {
@@ -205,9 +209,10 @@ impl ClusterState {
         })
     }
 
-    /// The node, or `node_not_found`.
+    /// Looks up a node by name.
     ///
     /// # Errors
+    ///
     /// `node_not_found`.
     pub fn node(&self, name: &NodeName) -> Result<&Arc<Node>, Error> {
         self.nodes.get(name).ok_or_else(|| {
@@ -219,22 +224,23 @@ impl ClusterState {
         })
     }
 
-    /// The member hostnames, comma separated, for messages.
+    /// Returns the members' hostnames as a comma-separated list for messages.
     pub fn member_names(&self) -> String {
         let names: Vec<&str> = self.nodes.keys().map(NodeName::as_str).collect();
         names.join(", ")
     }
 
-    /// Every replica of every deployment.
+    /// Returns all replicas of all deployments.
     pub fn replicas(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.deployments
             .values()
             .flat_map(|deployment| deployment.replicas.values())
     }
 
-    /// Finds a replica by its id, whatever its deployment.
+    /// Finds a replica by id in any deployment.
     ///
     /// # Errors
+    ///
     /// `replica_not_found`.
     pub fn replica(&self, id: &ReplicaId) -> Result<&Arc<Replica>, Error> {
         self.deployments
@@ -243,7 +249,7 @@ impl ClusterState {
             .ok_or_else(|| Error::new(ErrorCode::ReplicaNotFound, format!("no replica \"{id}\"")))
     }
 
-    /// How many more replicas a network of a deployment can take at `now`.
+    /// Returns the number of addresses available at `now` in a deployment's network.
     pub fn free_addresses(
         &self,
         deployment: &DeploymentName,
@@ -256,50 +262,52 @@ impl ClusterState {
             .map_or(0, |subnet| subnet.free(now))
     }
 
-    /// Whether the state's clock is ahead of its leader's, which was wrong earlier. The leader then
-    /// presents itself again to correct it (spec 04, Failure).
+    /// Returns true if the state's clock is ahead of the leader's, because a clock was wrong
+    /// earlier. The leader then announces itself again to reset it.
     pub fn is_ahead_of(&self, now: Timestamp) -> bool {
-        self.clock.since(now) > AHEAD
+        self.clock.since(now) > MAX_CLOCK_SKEW
     }
 
-    /// True when nothing that runs on a node can be seen or changed.
+    /// Returns true if a node's containers can be neither observed nor changed.
     pub fn is_lost(&self, node: &NodeName) -> bool {
         use NodeStatus::{DockerUnreachable, Unreachable};
         let status = self.nodes.get(node).map(|node| node.status());
         matches!(status, None | Some(Unreachable | DockerUnreachable))
     }
 
-    /// The member with this number.
+    /// Looks up a node by member id.
     pub fn member(&self, id: MemberId) -> Option<&Arc<Node>> {
         self.nodes.values().find(|node| node.member == id)
     }
 
-    /// Whose a certificate of the cluster's CA is, by the hash of its public key and its serial.
-    /// The serial counts only for a member whose key is not known yet.
-    pub fn standing(&self, key_hash: &str, serial: &str) -> CertificateStatus {
+    /// Identifies the owner of a certificate signed by the cluster's CA. The serial number is
+    /// matched only for members whose key hash is not known yet.
+    pub fn certificate_status(&self, key_hash: &str, serial: &str) -> CertificateStatus {
         if self.revoked_serials.contains_key(serial) || self.removed_keys.contains_key(key_hash) {
             return CertificateStatus::Removed;
         }
-        let is_it = |node: &&Arc<Node>| match node.key_hash.as_str() {
+        let is_owner = |node: &&Arc<Node>| match node.key_hash.as_str() {
             "" => node.serial == serial,
             known => known == key_hash,
         };
-        match self.nodes.values().find(is_it) {
+        match self.nodes.values().find(is_owner) {
             Some(node) => CertificateStatus::Member(node.name.clone()),
             None => CertificateStatus::Unknown,
         }
     }
 
-    /// Whether connections with this key are refused. Unknown keys are accepted if the CA has
-    /// signed them, unless the CA's own key may have leaked.
+    /// Returns true if connections with this key must be rejected. Unknown keys signed by the CA
+    /// are accepted, unless the CA's own key may have leaked.
     pub fn refuses(&self, key_hash: &str, serial: &str) -> bool {
         let keys = self.cluster.as_ref().map(|cluster| &cluster.keys);
         let is_leaked = keys.is_some_and(|keys| {
             let mut former = keys.former_cas.iter();
-            keys.new_ca.as_ref().is_some_and(|wish| wish.is_leaked)
+            keys.new_ca
+                .as_ref()
+                .is_some_and(|request| request.is_leaked)
                 || former.any(|ca| ca.is_leaked && ca.is_trusted)
         });
-        match self.standing(key_hash, serial) {
+        match self.certificate_status(key_hash, serial) {
             CertificateStatus::Member(_) => false,
             CertificateStatus::Removed => true,
             CertificateStatus::Unknown => is_leaked,
@@ -307,15 +315,16 @@ impl ClusterState {
     }
 
     /// Finds the bearer token with this hash (hex SHA-256 of its secret). Uses the later of `now`
-    /// and the state's clock, so that a node whose clock is slow does not accept an expired token.
+    /// and the state's clock, so that a node with a slow clock does not accept an expired token.
     ///
     /// # Errors
-    /// `token_invalid` for an unknown one, `token_revoked` for one that was revoked or expired.
+    ///
+    /// `token_invalid` if the token is unknown, `token_revoked` if it was revoked or has expired.
     pub fn authenticate(&self, hash: &str, now: Timestamp) -> Result<&OperatorToken, Error> {
         let token = self.tokens.get(hash).ok_or_else(|| {
             Error::new(
                 ErrorCode::TokenInvalid,
-                "this cluster does not know this token",
+                "this token is not valid for this cluster",
             )
         })?;
         if token.is_active(now.max(self.clock)) {
@@ -328,32 +337,32 @@ impl ClusterState {
         Err(Error::new(ErrorCode::TokenRevoked, message).with("name", &token.identity))
     }
 
-    /// What a caller with these rights may see of the state: its deployments, and what belongs to
-    /// them.
-    pub fn seen_with(self: &Arc<Self>, rights: &Rights) -> Arc<Self> {
+    /// Returns the part of the state that a caller with these rights can see: its deployments and
+    /// everything that belongs to them.
+    pub fn visible_to(self: &Arc<Self>, rights: &Rights) -> Arc<Self> {
         if rights.deployments.is_none() {
             return Arc::clone(self);
         }
         let mut seen = Self::clone(self);
-        seen.deployments = part(&seen.deployments, |name| rights.covers(name));
+        seen.deployments = filter_keys(&seen.deployments, |name| rights.covers(name));
         let used = seen
             .deployments
             .values()
             .flat_map(|it| files::used(it.spec()));
         let used: BTreeSet<String> = used.map(|(kind, name)| files::key(kind, name)).collect();
-        seen.files = part(&seen.files, |key| used.contains(key));
+        seen.files = filter_keys(&seen.files, |key| used.contains(key));
         seen.registries = OrdMap::new();
         seen.notifications = Notifications::default();
         seen.backup_schedule = None;
-        seen.volumes = part(&seen.volumes, |name| rights.covers(name));
+        seen.volumes = filter_keys(&seen.volumes, |name| rights.covers(name));
         let is_seen = |scope: &Scope| scope.network.is_shared() || rights.covers(&scope.deployment);
-        seen.subnets = part(&seen.subnets, is_seen);
+        seen.subnets = filter_keys(&seen.subnets, is_seen);
         let domains = seen.deployments.values().flat_map(|deployment| {
             let routes = deployment.spec().routes.iter();
             routes.map(|route| route.domain.clone())
         });
         let domains: BTreeSet<Domain> = domains.collect();
-        seen.certs = part(&seen.certs, |domain| domains.contains(domain));
+        seen.certs = filter_keys(&seen.certs, |domain| domains.contains(domain));
         let is_theirs = |event: &Event| {
             let named = event.payload.get("deployment");
             named.is_some_and(|name| rights.covers(&DeploymentName::new(name)))
@@ -363,8 +372,8 @@ impl ClusterState {
     }
 }
 
-/// The entries whose keys are wanted.
-fn part<K: Ord + Clone, V: Clone>(
+/// Returns the entries whose keys satisfy `is_wanted`.
+fn filter_keys<K: Ord + Clone, V: Clone>(
     map: &OrdMap<K, V>,
     is_wanted: impl Fn(&K) -> bool,
 ) -> OrdMap<K, V> {

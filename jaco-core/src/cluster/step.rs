@@ -1,4 +1,4 @@
-//! Steps: what the scheduler decides, several in one command.
+//! The steps of a scheduler plan, committed together in one command.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,35 +8,35 @@ use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::Resources;
 use crate::time::Timestamp;
 
-/// One decision of the scheduler. Each names what it is based on, so that a stale one does nothing.
+/// A decision of the scheduler. Each step identifies its basis, so that a stale one is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// Make a new replica of the service's present spec on a node.
+    /// Create a replica from the service's current spec on a node.
     Place {
         deployment: DeploymentName,
         service: ServiceName,
         revision: u64,
         node: NodeName,
-        /// The volumes that it will have there, by the engine's names.
+        /// The Docker names of the volumes that it will use there.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         volumes: Vec<String>,
     },
-    /// Replace a replica by one on another node, to even out the load.
+    /// Replace a replica with one on another node, to balance the load.
     Move {
         deployment: DeploymentName,
         replica: ReplicaId,
         to: NodeName,
-        /// What made it so, when it was pressure.
+        /// The measurements behind the move, if it was caused by pressure.
         load: Option<Load>,
     },
-    /// Tell why a replica stays on a node under pressure.
+    /// Record why a replica stays on a node under pressure.
     Skip {
         deployment: DeploymentName,
         replica: ReplicaId,
         reason: Skip,
     },
-    /// Stop a replica that its node alone has failed, and make another one on a node instead.
+    /// Stop a replica that fails only on its node, and create a replacement on another node.
     Relocate {
         deployment: DeploymentName,
         replica: ReplicaId,
@@ -58,12 +58,12 @@ pub enum Step {
         replica: ReplicaId,
         generation: u64,
     },
-    /// Drop the record of a replica whose container is gone, or whose node is.
+    /// Drop the record of a replica whose container was removed or whose node is lost.
     Forget {
         deployment: DeploymentName,
         replica: ReplicaId,
     },
-    /// End or hold the rollout of a service that began at `started_at`.
+    /// End or pause the service's rollout that started at `started_at`.
     EndRollout {
         deployment: DeploymentName,
         service: ServiceName,
@@ -71,30 +71,30 @@ pub enum Step {
         status: RolloutStatus,
         cause: Option<Cause>,
     },
-    /// After a failed rollout, return all services to the last revision that worked.
+    /// After a failed rollout, return all services to the last healthy revision.
     RollBack {
         deployment: DeploymentName,
         service: ServiceName,
         started_at: Timestamp,
         cause: Cause,
     },
-    /// Begin a run of a service that is due, or correct the record of when that was last so.
+    /// Start a scheduled run that is due, or only correct the recorded time of the last run.
     Run {
         deployment: DeploymentName,
         service: ServiceName,
-        /// Up to this moment its schedule is taken care of.
+        /// The time up to which the schedule has been processed.
         until: Timestamp,
         begins: bool,
     },
-    /// Give up emptying a node: no replica left for too long.
+    /// Abandon a node's drain because it has made no progress for too long.
     DrainTimeout { node: NodeName },
-    /// Hold a service of which too little would run (spec 05, Rolling updates).
+    /// Hold a service that would drop below its minimum replica count.
     Hold {
         deployment: DeploymentName,
         service: ServiceName,
-        /// How many would still run.
+        /// The number of replicas that would still run.
         running: usize,
-        /// How many must.
+        /// The minimum number that must run.
         floor: usize,
     },
     /// Drop a deleted deployment that has no replica left.
@@ -102,7 +102,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// Whose step it is; none for one of a node.
+    /// Returns the deployment that the step applies to, or `None` for a step on a node.
     pub fn deployment(&self) -> Option<&DeploymentName> {
         match self {
             Self::Place { deployment, .. }
@@ -123,14 +123,14 @@ impl Step {
     }
 }
 
-/// The figures behind a move under pressure: shares of the nodes' capacity, in thousandths.
+/// The measurements behind a move under pressure, in thousandths of each node's capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
     pub source: u64,
     pub target: u64,
-    /// What the source gets rid of, in its scarcer dimension.
+    /// The reduction of the source's pressure, in its scarcer resource.
     pub relief: u64,
-    /// The target once it has the replica.
+    /// The target's pressure after the move.
     pub target_after: u64,
     pub footprint: Resources,
 }

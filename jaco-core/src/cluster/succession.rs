@@ -1,5 +1,5 @@
-//! Renamed services: a new service that gets the volume, the published port or the route of a
-//! removed one replaces its replicas as an update would.
+//! Detects renamed services. A new service that takes over the volume, published port or route of a
+//! removed one replaces its replicas like an update.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use super::deployment::{Deployment, Replica};
 use crate::id::{Domain, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Protocol, ServiceKind, ServiceSpec};
 
-/// Resources that one service has at a time, the most important first.
+/// A resource that belongs to one service at a time, in descending order of importance.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Holding<'a> {
-    /// A volume by its engine's name, or a host path.
+    /// A Docker volume name or a host path.
     Data(&'a str),
     Port(u16, Protocol),
     Route(&'a Domain, &'a str),
@@ -24,9 +24,9 @@ pub fn successor<'a>(deployment: &'a Deployment, replica: &Replica) -> Option<&'
         return Some(name);
     }
     let old = &deployment.revisions.get(&replica.revision)?.spec;
-    let leaving = lasting(old).find(|(name, _)| **name == replica.service)?;
+    let leaving = long_running(old).find(|(name, _)| **name == replica.service)?;
     let before: BTreeSet<_> = holdings(old, leaving).collect();
-    let added = lasting(spec).filter(|(name, _)| !old.services.contains_key(*name));
+    let added = long_running(spec).filter(|(name, _)| !old.services.contains_key(*name));
     let shared = added.flat_map(|service| {
         let kept = holdings(spec, service).filter(|holding| before.contains(holding));
         kept.map(move |holding| (holding, service.0))
@@ -34,16 +34,16 @@ pub fn successor<'a>(deployment: &'a Deployment, replica: &Replica) -> Option<&'
     shared.min().map(|(_, name)| name)
 }
 
-/// True for a service that is new and gets a route or a published port of an old one.
+/// Returns true if the service is new and takes over a route or published port of an old one.
 pub(super) fn takes_traffic(
     old: &DeploymentSpec,
     new: &DeploymentSpec,
     name: &ServiceName,
 ) -> bool {
-    let Some(added) = lasting(new).find(|(it, _)| *it == name) else {
+    let Some(added) = long_running(new).find(|(it, _)| *it == name) else {
         return false;
     };
-    let before: BTreeSet<_> = lasting(old).flat_map(|it| holdings(old, it)).collect();
+    let before: BTreeSet<_> = long_running(old).flat_map(|it| holdings(old, it)).collect();
     let is_traffic = |holding: &Holding<'_>| !matches!(holding, Holding::Data(_));
     !old.services.contains_key(name)
         && holdings(new, added).any(|holding| is_traffic(&holding) && before.contains(&holding))
@@ -51,8 +51,8 @@ pub(super) fn takes_traffic(
 
 type NamedService<'a> = (&'a ServiceName, &'a ServiceSpec);
 
-/// The services that run all the time: a job takes over from none.
-fn lasting(spec: &DeploymentSpec) -> impl Iterator<Item = NamedService<'_>> {
+/// Returns the long-running services. Jobs never succeed another service.
+fn long_running(spec: &DeploymentSpec) -> impl Iterator<Item = NamedService<'_>> {
     let services = spec.services.iter();
     services.filter(|(_, service)| service.kind == ServiceKind::Service)
 }

@@ -1,4 +1,4 @@
-//! Operator tokens and join tokens (spec 10). Only hashes of secrets are kept.
+//! Operator tokens and join tokens. Only the hashes of their secrets are stored.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use crate::access::{Rights, Role};
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::time::Timestamp;
 
-/// A bearer token of one person or program. Kept after revocation, so that its holder is told
-/// `token_revoked` and not `token_invalid`.
+/// A bearer token for a person or program. It is kept after revocation, so that its holder gets
+/// `token_revoked` instead of `token_invalid`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredToken")]
 pub struct OperatorToken {
@@ -18,25 +18,25 @@ pub struct OperatorToken {
     pub rights: Rights,
     pub issued_at: Timestamp,
     pub revoked_at: Option<Timestamp>,
-    /// When it ends by itself.
+    /// The expiry time, if the token has a TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
 }
 
 impl OperatorToken {
-    /// Whether it counts at a moment.
+    /// Returns true if the token is neither revoked nor expired at `now`.
     pub fn is_active(&self, now: Timestamp) -> bool {
         self.revoked_at.is_none() && self.expires_at.is_none_or(|end| now < end)
     }
 
-    /// When it ceased to count, if it has.
+    /// Returns the time at which the token was revoked or expired, if it was.
     pub fn ended_at(&self, now: Timestamp) -> Option<Timestamp> {
         self.revoked_at
             .or(self.expires_at.filter(|end| *end <= now))
     }
 }
 
-/// A token as written by this version, or by one that knew no roles.
+/// The stored form of a token, which may come from a version without roles.
 #[derive(Deserialize)]
 struct StoredToken {
     identity: Identity,
@@ -52,7 +52,8 @@ struct StoredToken {
 
 impl From<StoredToken> for OperatorToken {
     fn from(stored: StoredToken) -> Self {
-        // Without a role the first token ran the cluster, and every other one deployed.
+        // Before roles existed, the bootstrap token administered the cluster and all others
+        // deployed.
         let is_first = stored.identity.as_str() == BOOTSTRAP;
         let former = if is_first { Role::Admin } else { Role::Deploy };
         Self {
@@ -70,16 +71,16 @@ impl From<StoredToken> for OperatorToken {
     }
 }
 
-/// Whose the token is that `cluster init` makes.
+/// The name of the token that `jaco cluster init` creates.
 pub const BOOTSTRAP: &str = "bootstrap";
 
 /// A single-use permission to join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// Only this host may use it, when set.
+    /// If set, only this host can use the token.
     pub node: Option<NodeName>,
-    /// Names and addresses for the certificate besides the hostname. If empty, the address that the
-    /// joining host connects from.
+    /// Additional names and addresses for the certificate. If empty, the address that the host
+    /// connects from is used.
     pub sans: Vec<String>,
     pub issued_at: Timestamp,
     pub expires_at: Timestamp,
@@ -87,20 +88,20 @@ pub struct JoinToken {
     pub used: Option<(NodeName, Timestamp)>,
 }
 
-/// What a join token carries in hex: the hash of the CA's public key, then the secret.
+/// The contents of a join token: the hash of the CA's public key, followed by the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinCredential {
-    /// Hex SHA-256 of the CA's public key: trust comes before the secret.
+    /// The hex SHA-256 of the CA's public key. The joiner verifies it before sending the secret.
     pub ca_hash: String,
-    /// Hex, 32 bytes. Only its hash is stored.
+    /// The secret, as 32 bytes in hex. Only its hash is stored.
     pub secret: String,
 }
 
-/// Hex characters of 32 bytes.
+/// The length of 32 bytes in hex.
 const HALF_LENGTH: usize = 64;
 
 impl JoinCredential {
-    /// Reads a token as printed; `None` for anything else.
+    /// Parses a token as printed by [`JoinCredential::reveal`].
     pub fn parse(token: &str) -> Option<Self> {
         let token = token.trim();
         let is_hex = token.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -114,7 +115,7 @@ impl JoinCredential {
         })
     }
 
-    /// The token as it is printed, once.
+    /// Returns the token as text, including the secret.
     pub fn reveal(&self) -> String {
         format!("{}{}", self.ca_hash, self.secret)
     }

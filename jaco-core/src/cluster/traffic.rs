@@ -1,47 +1,48 @@
-//! How a node's ingress served visitors lately: responses per route, and how long they took.
+//! Recent traffic of a node's ingress: response counts and latencies per route.
 //!
-//! Durations are kept as counts in buckets, so that those of several nodes can be added up before
-//! a percentile is read from them. Only integers, so that every copy of the state is the same.
+//! Latencies are kept as histograms, so that those of several nodes can be summed before a
+//! percentile is computed. All values are integers, so every copy of the state is identical.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Upper ends of the buckets of durations, in microseconds; one more bucket has no end.
+/// Upper bounds of the latency buckets, in microseconds. One additional bucket is unbounded.
 pub const BUCKET_ENDS: [u64; 15] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 10_000_000, 60_000_000,
 ];
 
-/// Number of buckets.
+/// The number of latency buckets, including the unbounded one.
 pub const BUCKETS: usize = BUCKET_ENDS.len() + 1;
 
-/// The responses of one route.
+/// Response statistics for one route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Responses {
-    /// How many took how long: one count for each bucket.
+    /// The number of responses in each latency bucket.
     pub durations: [u64; BUCKETS],
-    /// How many had a status of 500 or above.
+    /// The number of responses with status 500 or above.
     pub errors: u64,
 }
 
-/// The responses of one node in a span of time.
+/// Response statistics for one node over an interval.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
-    /// How long was counted.
+    /// The length of the interval.
     pub span: Duration,
-    /// By domain and path. Routes without visitors are left out.
+    /// Statistics by domain and path. Routes without traffic are omitted.
     pub routes: BTreeMap<String, Responses>,
 }
 
 impl Responses {
-    /// All of them.
+    /// Returns the total number of responses.
     pub fn count(&self) -> u64 {
         self.durations.iter().copied().fold(0, u64::saturating_add)
     }
 
-    /// Those that came after `earlier` was read. Counts that went down have begun anew.
+    /// Returns the responses since the reading `earlier`. A decreased counter is treated as a
+    /// reset.
     pub fn since(&self, earlier: &Self) -> Self {
         let pairs = || self.durations.iter().zip(&earlier.durations);
         if self.errors < earlier.errors || pairs().any(|(now, before)| now < before) {
@@ -55,7 +56,7 @@ impl Responses {
         rest
     }
 
-    /// Adds those of another node.
+    /// Adds the responses of another node.
     pub fn add(&mut self, other: &Self) {
         for (count, more) in self.durations.iter_mut().zip(&other.durations) {
             *count = count.saturating_add(*more);
@@ -63,11 +64,11 @@ impl Responses {
         self.errors = self.errors.saturating_add(other.errors);
     }
 
-    /// The duration, in microseconds, that `percent` of the responses did not exceed, as exactly as
-    /// the buckets tell. None without responses.
+    /// Estimates the latency, in microseconds, that `percent` of the responses did not exceed.
+    /// Returns `None` if there are no responses.
     pub fn percentile(&self, percent: u64) -> Option<u64> {
         let count = u128::from(self.count());
-        // The rank of the response that is looked for, from 1.
+        // The 1-based rank of the response at this percentile.
         let rank = (count * u128::from(percent))
             .div_ceil(100)
             .clamp(1, count.max(1));

@@ -1,6 +1,5 @@
-//! How much of a node is in use: the average that the leader keeps, and the resulting pressure
-//! (spec 05, Rebalancing under pressure). Only integers, so that every copy of the state gets the
-//! same result.
+//! Resource usage of nodes: the moving average and the resulting pressure. All values are integers,
+//! so every copy of the state computes the same result.
 
 use std::time::Duration;
 
@@ -10,29 +9,29 @@ use crate::id::{DeploymentName, ReplicaId};
 use crate::manifest::spec::Resources;
 use crate::time::Timestamp;
 
-/// How far back the average reaches.
+/// The time constant of the moving average.
 const WINDOW: Duration = Duration::from_secs(300);
 
-/// A sample that is older than so many intervals does not count.
+/// Number of reporting intervals after which a sample is stale.
 const STALE_AFTER: u32 = 3;
 
-/// A node above this share of what it has, in thousandths, is under pressure.
+/// The usage, in thousandths of capacity, above which a node is under pressure.
 pub const TRIGGER: u64 = 850;
 
-/// What a node uses.
+/// The resource usage of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUsage {
-    /// Weighted towards now, over five minutes.
+    /// The exponential moving average over five minutes.
     pub average: Resources,
-    /// When it was last reported.
+    /// The time of the last report.
     pub at: Timestamp,
-    /// How often the node reports.
+    /// The node's reporting interval.
     pub interval: Duration,
-    /// Reports in a row that left the average above [`TRIGGER`].
+    /// The number of consecutive reports with an average above [`TRIGGER`].
     pub over: u32,
 }
 
-/// What one replica used lately.
+/// The recent resource usage of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeasuredUsage {
     pub deployment: DeploymentName,
@@ -51,14 +50,14 @@ pub enum Dimension {
 }
 
 impl NodeUsage {
-    /// True when it was reported lately.
+    /// Returns true if the report is recent enough to use.
     pub fn counts(&self, now: Timestamp) -> bool {
         now <= self.at + self.interval * STALE_AFTER
     }
 }
 
-/// The average after one more sample that covers `passed`: a first-order step, so that a sample
-/// weighs the more the longer it took.
+/// Updates an exponential moving average with a sample, weighted by the time `passed` that it
+/// covers.
 pub(super) fn blend(average: Resources, sample: Resources, passed: Duration) -> Resources {
     let (window, passed) = (WINDOW.as_millis(), passed.as_millis());
     let step = |old: u64, new: u64| {
@@ -71,8 +70,8 @@ pub(super) fn blend(average: Resources, sample: Resources, passed: Duration) -> 
     }
 }
 
-/// The share of `capacity` that `used` is, in thousandths, and the dimension where it is largest.
-/// What a node does not have is not scarce there.
+/// Returns `used` as a share of `capacity`, in thousandths, for the resource where it is highest. A
+/// resource with zero capacity counts as unused.
 pub fn share(used: Resources, capacity: Resources) -> (u64, Dimension) {
     let of = |used: u64, all: u64| {
         let share = (u128::from(used) * 1_000).checked_div(u128::from(all));

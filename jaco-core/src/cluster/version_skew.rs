@@ -1,4 +1,4 @@
-//! Decides which proposals of a newer member an older leader refuses during an upgrade.
+//! Decides which proposals from a newer member an older leader rejects during an upgrade.
 //!
 //! [`Command::is_optional_record`] lists the audit records that are skipped instead.
 
@@ -8,9 +8,9 @@ use super::command::Command;
 use crate::access::{Author, entry};
 use crate::error::Error;
 
-/// Returns true if a leader must support all of this author's command, or refuse it.
+/// Returns true if a leader must reject this author's commands unless it fully supports them.
 ///
-/// An operator's command must not take effect in part. A member's report may lose new fields, and
+/// An operator's command must not take effect in part. A member's report can lose new fields, and
 /// the member retries a report that the leader cannot decode.
 pub fn needs_full_support(author: &Author) -> bool {
     !matches!(author, Author::Member(_))
@@ -58,7 +58,7 @@ mod tests {
     use crate::id::{DeploymentName, NodeName};
 
     #[test]
-    fn a_command_that_would_lose_a_field_is_noticed() {
+    fn dropped_field_is_detected() {
         let read = json!({"image": "web", "ports": [{"from": 80}], "new_default": 0});
         let same = json!({"image": "web", "ports": [{"from": 80}]});
         let newer = json!({"image": "web", "ports": [{"from": 80, "to": 90}]});
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_field_is_refused_unless_a_member_sent_it() {
+    fn unknown_field_is_rejected_unless_sent_by_member() {
         let command = Command::Delete {
             deployment: DeploymentName::new("shop"),
         };

@@ -1,4 +1,4 @@
-//! Which nodes have the volumes of deployments, and what operators do with them.
+//! The location of deployments' volumes, and the operations that operators can run on them.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,13 @@ use super::audit::EventType;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
 
-/// The nodes that have the volumes of one deployment, by the engine's name of the volume, each with
-/// the index of the entry in which it was last put to use there. An unnamed volume has its
-/// [`unnamed_key`] instead, since each replica has one of its own.
+/// The nodes that hold a deployment's volumes, by Docker volume name. Each node maps to the log
+/// index at which the volume was last used there.
+///
+/// Anonymous volumes are keyed by [`unnamed_key`] instead, since each replica has its own.
 pub type VolumeNodes = BTreeMap<String, BTreeMap<NodeName, u64>>;
 
-/// What an operator does with a whole volume.
+/// An operation on an entire volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeAccess {
@@ -23,7 +24,7 @@ pub enum VolumeAccess {
 }
 
 impl VolumeAccess {
-    /// The event that records it.
+    /// Returns the type of the audit event that records the operation.
     pub fn event(self) -> EventType {
         match self {
             VolumeAccess::Backup => EventType::VolumeBackup,
@@ -33,16 +34,16 @@ impl VolumeAccess {
     }
 }
 
-/// One volume on one node, as the log names it.
+/// Identifies one volume on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeId {
     pub deployment: DeploymentName,
-    /// The engine's name for it.
+    /// The Docker name of the volume.
     pub volume: String,
     pub node: NodeName,
 }
 
-/// The engine's names of the managed volumes that a service mounts.
+/// Returns the Docker names of the managed volumes that a service mounts.
 pub fn of_service<'a>(
     spec: &'a DeploymentSpec,
     service: &'a ServiceSpec,
@@ -56,12 +57,13 @@ pub fn of_service<'a>(
     managed.map(|volume| volume.engine_name.as_str())
 }
 
-/// The key of an unnamed volume: `db:/var/lib/db`. No engine has a volume of such a name.
+/// Returns the key of an anonymous volume, such as `db:/var/lib/db`. It cannot collide with a
+/// Docker volume name.
 pub fn unnamed_key(service: &ServiceName, path: &str) -> String {
     format!("{service}:{path}")
 }
 
-/// The keys of the unnamed volumes that some nodes have for a service, and that it wants to keep.
+/// Returns the keys of a service's existing anonymous volumes that are not disposable.
 pub fn unnamed<'a>(
     volumes: &'a VolumeNodes,
     name: &ServiceName,

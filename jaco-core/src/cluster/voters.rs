@@ -1,31 +1,31 @@
-//! Which members vote: a pure function of who is there (spec 04, Voter set).
+//! The voter policy: a pure function from the members to the set of voters.
 //!
-//! Invariants (`tests/voters_props.rs`): one step at a time; the leader is never demoted; the
-//! set never has two voters; repeating the step ends at the table's count.
+//! Invariants (`tests/voters_props.rs`): the set changes one step at a time; the leader is never
+//! demoted; there are never exactly two voters; repeated steps converge on [`target`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::id::{MemberId, NodeName};
 
-/// How long a nonvoter must have been caught up before it is promoted (`PromoteAfter`).
+/// Minimum time that a learner must be caught up before it is promoted.
 pub const PROMOTE_AFTER: Duration = Duration::from_secs(3);
 
-/// What the leader knows of one member.
+/// The leader's view of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStanding {
     pub id: MemberId,
     pub name: NodeName,
     pub voter: bool,
     pub reachable: bool,
-    /// For how long its log has been as long as the leader's.
+    /// The time for which its log has been caught up with the leader's.
     pub caught_up_for: Duration,
 }
 
 /// The former name of [`MemberStanding`].
 pub use MemberStanding as Member;
 
-/// How many voters a cluster of this many members has.
+/// Returns the desired number of voters for a cluster of this size.
 pub fn target(members: usize) -> usize {
     match members {
         0 => 0,
@@ -36,11 +36,11 @@ pub fn target(members: usize) -> usize {
     }
 }
 
-/// The next voter set, or `None` when the present one stays.
+/// Returns the next voter set, or `None` to keep the current one.
 ///
-/// Promotes the first caught-up and reachable nonvoters by name; demotes the last voter by
-/// name, never the leader; replaces a dead voter by a live nonvoter first. From one voter the
-/// step to three is taken at once, when two candidates are ready.
+/// An unreachable voter is replaced with a reachable learner first. Otherwise, caught-up learners
+/// are promoted in name order and voters are demoted in reverse name order, except the leader. The
+/// step from one voter to three is taken at once, when two candidates are ready.
 pub fn next_voters(leader: MemberId, members: &[MemberStanding]) -> Option<BTreeSet<MemberId>> {
     let by_name: BTreeMap<&NodeName, &MemberStanding> =
         members.iter().map(|m| (&m.name, m)).collect();
@@ -62,7 +62,7 @@ pub fn next_voters(leader: MemberId, members: &[MemberStanding]) -> Option<BTree
         return None;
     }
     if voters.len() < target {
-        // A set of even size tolerates no more losses than the odd one below it.
+        // An even number of voters tolerates no more failures than the odd number below it.
         let wanted = if voters.len() % 2 == 1 { 2 } else { 1 };
         let promoted: Vec<MemberId> = candidates.map(|m| m.id).take(wanted).collect();
         next.extend(&promoted);
@@ -70,15 +70,15 @@ pub fn next_voters(leader: MemberId, members: &[MemberStanding]) -> Option<BTree
     }
     if voters.len() > target {
         let surplus = if voters.len() % 2 == 1 { 2 } else { 1 };
-        let demoted = demotions(leader, &voters, surplus);
+        let demoted = voters_to_demote(leader, &voters, surplus);
         next.retain(|id| !demoted.contains(id));
         return Some(next);
     }
     None
 }
 
-/// The voters once those that left the cluster are no longer among the members: an odd number,
-/// so that the loss of one of three does not leave two.
+/// Returns the voters once removed nodes have left. The count is always odd, so removing one of
+/// three does not leave two.
 pub fn after_removal(leader: MemberId, members: &[MemberStanding]) -> BTreeSet<MemberId> {
     let by_name: BTreeMap<&NodeName, &MemberStanding> =
         members.iter().map(|m| (&m.name, m)).collect();
@@ -89,21 +89,26 @@ pub fn after_removal(leader: MemberId, members: &[MemberStanding]) -> BTreeSet<M
         return next;
     }
     let ready = |m: &&&MemberStanding| m.reachable && m.caught_up_for >= PROMOTE_AFTER;
-    let heir = others.iter().find(ready);
+    let candidate = others.iter().find(ready);
     if next.is_empty() {
         let anyone = others.iter().find(|m| m.reachable).or(others.first());
-        next.extend(heir.or(anyone).map(|m| m.id));
-    } else if let (Some(heir), true) = (heir, next.len() < target(members.len())) {
-        next.insert(heir.id);
+        next.extend(candidate.or(anyone).map(|m| m.id));
+    } else if let (Some(candidate), true) = (candidate, next.len() < target(members.len())) {
+        next.insert(candidate.id);
     } else {
-        let demoted = demotions(leader, &voters, 1);
+        let demoted = voters_to_demote(leader, &voters, 1);
         next.retain(|id| !demoted.contains(id));
     }
     next
 }
 
-/// Dead voters go first, then the last by name; never the leader.
-fn demotions(leader: MemberId, voters: &[&MemberStanding], count: usize) -> BTreeSet<MemberId> {
+/// Picks `count` voters to demote: unreachable ones first, then in reverse name order. Never picks
+/// the leader.
+fn voters_to_demote(
+    leader: MemberId,
+    voters: &[&MemberStanding],
+    count: usize,
+) -> BTreeSet<MemberId> {
     let dead = voters.iter().rev().filter(|m| !m.reachable);
     let live = voters.iter().rev().filter(|m| m.reachable);
     dead.chain(live)

@@ -1,4 +1,4 @@
-//! Consensus messages from a key that the CA has signed and this copy of the state does not list.
+//! Handles consensus messages from a key that the CA has signed but the local state does not list.
 //!
 //! The sender may be a leader that joined while this member was offline. It may also be a removed
 //! node, which had the CA's key and can sign a new certificate for itself.
@@ -9,11 +9,11 @@ use crate::id::MemberId;
 /// The response to an unknown key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnknownKey {
-    /// Refuse its messages without asking other members.
+    /// Reject its messages without asking other members.
     Refuse,
     /// Accept its consensus messages.
     Accept,
-    /// Refuse its messages until a member at one of these addresses vouches for it.
+    /// Reject its messages until a member at one of these addresses vouches for it.
     Ask(Vec<String>),
 }
 
@@ -23,7 +23,7 @@ pub fn unknown_key(state: &ClusterState, me: MemberId, hears_leader: bool) -> Un
         return UnknownKey::Refuse;
     }
     // Until a node is removed, only members have the CA's key. A node that has not replayed the log
-    // up to its own join lists members that may be long gone.
+    // up to its own join may list members that were removed long ago.
     if state.revoked_serials.is_empty() || me >= state.next_member {
         return UnknownKey::Accept;
     }
@@ -34,7 +34,7 @@ pub fn unknown_key(state: &ClusterState, me: MemberId, hears_leader: bool) -> Un
 /// Returns true if a member with this state vouches for a certificate.
 pub fn vouches(state: &ClusterState, key_hash: &str, serial: &str) -> bool {
     matches!(
-        state.standing(key_hash, serial),
+        state.certificate_status(key_hash, serial),
         CertificateStatus::Member(_)
     )
 }

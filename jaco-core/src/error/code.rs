@@ -1,57 +1,57 @@
-//! Error codes: fieldless and closed, so that every mapping from them is an exhaustive match.
+//! Error codes. The set is closed and has no fields, so every mapping is an exhaustive match.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The gRPC status that a code travels under (spec 03, third column).
+/// The gRPC status with which an error code is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RpcStatus {
-    /// The request is wrong whatever the state.
+    /// The request is invalid regardless of the state.
     InvalidArgument,
-    /// The request is right but not in this state.
+    /// The request is valid, but not in the current state.
     FailedPrecondition,
-    /// The named thing exists already.
+    /// The named object already exists.
     AlreadyExists,
-    /// The named thing does not exist.
+    /// The named object does not exist.
     NotFound,
-    /// Try again soon.
+    /// The failure is transient, and the request can be retried.
     Unavailable,
-    /// Who the caller is could not be shown.
+    /// The caller could not be authenticated.
     Unauthenticated,
-    /// The caller may not do this.
+    /// The caller lacks the required right.
     PermissionDenied,
-    /// It took too long.
+    /// The operation timed out.
     DeadlineExceeded,
-    /// A pool is used up.
+    /// An address pool is exhausted.
     ResourceExhausted,
-    /// A bug, or a code that is only ever a status detail.
+    /// A bug, or a code that appears only in status details.
     Internal,
 }
 
 macro_rules! codes {
     ($($name:ident $text:literal $status:ident $hint:literal;)*) => {
-        /// One entry of the closed error set (spec 03). Each has a page in `docs/errors/`.
+        /// A stable error code. Each has a page in `docs/errors/`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[derive(Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         pub enum ErrorCode { $($name,)* }
 
         impl ErrorCode {
-            /// Every code, in the order of spec 03.
+            /// All codes, in declaration order.
             pub const ALL: &[ErrorCode] = &[$(ErrorCode::$name,)*];
 
-            /// The lower snake_case text of the code.
+            /// Returns the code in snake_case.
             pub fn as_str(self) -> &'static str {
                 match self { $(ErrorCode::$name => $text,)* }
             }
 
-            /// The gRPC status it travels under.
+            /// Returns the gRPC status with which the code is returned.
             pub fn rpc_status(self) -> RpcStatus {
                 match self { $(ErrorCode::$name => RpcStatus::$status,)* }
             }
 
-            /// Its page of `docs/errors`: what it means and how to clear it; Markdown.
+            /// Returns the code's Markdown page from `docs/errors`, with its causes and fixes.
             pub fn page(self) -> &'static str {
                 match self {
                     $(ErrorCode::$name => {
@@ -60,7 +60,7 @@ macro_rules! codes {
                 }
             }
 
-            /// What to do next, in one line.
+            /// Returns a one-line suggestion of what to do next.
             pub fn hint(self) -> &'static str {
                 match self { $(ErrorCode::$name => $hint,)* }
             }
@@ -76,25 +76,25 @@ codes! {
     NodeAlreadyMember "node_already_member" AlreadyExists
         "give this host another hostname, or `jaco node remove` the old member first";
     NoLeader "no_leader" Unavailable
-        "an election is in progress; try again in a moment";
+        "a leader election is in progress; try again shortly";
     QuorumLost "quorum_lost" Unavailable
-        "bring a majority of the voters back; reads and running containers go on meanwhile";
+        "restore a majority of the voters; reads and running containers are not affected";
     OutcomeUnknown "outcome_unknown" Unavailable
-        "`jaco history` and `jaco audit` show whether it happened; if not, repeat it";
+        "check `jaco history` and `jaco audit` to see whether it took effect; if not, retry";
     StorageFailed "storage_failed" Unavailable
         "free space on that disk or repair it; the node then rejoins by itself";
     TokenInvalid "token_invalid" Unauthenticated
-        "check JACO_TOKEN; `jaco token issue` on a node makes a new one";
+        "check JACO_TOKEN, or run `jaco token issue` on a node to create a new token";
     TokenRevoked "token_revoked" Unauthenticated
         "ask an operator for a new token: `jaco token issue --name <you>`";
     PermissionDenied "permission_denied" PermissionDenied
-        "ask an administrator for a token with that right, which `jaco token issue` makes";
+        "ask an administrator to issue a token with that right (`jaco token issue`)";
     JoinTokenInvalid "join_token_invalid" Unauthenticated
         "issue a new one on a member: `jaco node issue-join-token`";
     TlsUntrusted "tls_untrusted" Unauthenticated
         "check the address and the CA certificate: they do not match this peer";
     ValidationFailed "validation_failed" InvalidArgument
-        "correct that and try again; `--help` shows what a command takes";
+        "correct the input and try again; see `--help` for usage";
     UnknownService "unknown_service" InvalidArgument
         "use one of the declared services, or add it to the compose file";
     UnknownHost "unknown_host" InvalidArgument
@@ -110,7 +110,7 @@ codes! {
     LegacyComposeField "legacy_compose_field" InvalidArgument
         "replace the key with its modern equivalent";
     EnvFileUnresolved "env_file_unresolved" InvalidArgument
-        "update `jaco` to the version of the daemon; it then reads env files itself";
+        "update `jaco` to the version of the daemon; it reads env files on the client";
     ReplicasExceedPinnedHosts "replicas_exceed_pinned_hosts" InvalidArgument
         "lower `replicas`, or list more hosts";
     InsufficientCapacity "insufficient_capacity" Internal
@@ -128,11 +128,11 @@ codes! {
     RouteNotFound "route_not_found" NotFound
         "`jaco get routes` lists the domains";
     NodeHostsPinnedReplicas "node_hosts_pinned_replicas" FailedPrecondition
-        "move or delete what is listed, or repeat with --force to lose it";
+        "move or delete the listed items, or pass --force and lose them";
     DrainTimeout "drain_timeout" DeadlineExceeded
         "run `jaco why <replica>` to see why a listed replica cannot move";
     ImagePullFailed "image_pull_failed" Internal
-        "check the image name and the registry; a new apply tries again at once";
+        "check the image name and the registry; applying again retries immediately";
     PortNotListening "port_not_listening" Internal
         "make the container listen on the routed port on 0.0.0.0";
     ContainerExited "container_exited" Internal
@@ -140,7 +140,7 @@ codes! {
     RestartExhausted "restart_exhausted" Internal
         "find the cause with `jaco logs`, fix it, then apply again";
     DockerError "docker_error" Internal
-        "check Docker there: `docker info`, `df -h`, `journalctl -u docker`";
+        "check Docker on that node: `docker info`, `df -h`, `journalctl -u docker`";
     ExternalVolumeMissing "external_volume_missing" Internal
         "create it on the node: `docker volume create <name>`";
     VolumeNotOwned "volume_not_owned" Internal
@@ -150,7 +150,7 @@ codes! {
     IsolationUnavailable "isolation_unavailable" FailedPrecondition
         "install nftables and give jacod CAP_NET_ADMIN, then restart it";
     IsolationSelfTestFailed "isolation_self_test_failed" Internal
-        "something else changes table `inet jaco`: find it with `nft monitor`";
+        "another program modifies table `inet jaco`; find it with `nft monitor`";
     SubnetPoolExhausted "subnet_pool_exhausted" ResourceExhausted
         "delete a deployment or a network, or set another ipam_pool";
     ConfigInvalid "config_invalid" Internal
@@ -158,25 +158,26 @@ codes! {
     BackupInvalid "backup_invalid" InvalidArgument
         "use an intact archive of this or an older major version, and its state key";
     UpgradeVerificationFailed "upgrade_verification_failed" Internal
-        "nothing was changed; fetch the release again from its source";
+        "nothing was changed; download the release again";
     UpgradeFailed "upgrade_failed" Internal
-        "the previous version is in place; `journalctl -u jaco` has the daemon's last words";
+        "the previous version was restored; see `journalctl -u jaco` for why the new one failed";
     Internal "internal" Internal
         "this is a bug; please report it with the details";
 }
 
 impl ErrorCode {
-    /// True when the same request may succeed later without any change to it.
+    /// Returns true if the same request may succeed later.
     pub fn is_retryable(self) -> bool {
         matches!(self.rpc_status(), RpcStatus::Unavailable)
     }
 
-    /// The exit code of the command line (spec 09): 3 without a leader or quorum, else 1.
+    /// Returns the CLI's exit code: 3 for a retryable error, such as no leader or quorum, otherwise
+    /// 1.
     pub fn exit_code(self) -> u8 {
         if self.is_retryable() { 3 } else { 1 }
     }
 
-    /// Finds a code by its text.
+    /// Parses a code from its snake_case name.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.as_str() == text)
     }
@@ -193,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_of_a_code_is_its_serde_name() {
+    fn code_text_matches_serde_name() {
         for code in ErrorCode::ALL {
             let json = serde_json::to_string(code).unwrap();
             assert_eq!(json, format!("{:?}", code.as_str()));

@@ -1,4 +1,4 @@
-//! The closed error set of spec 03: one code, one message, typed details, one hint.
+//! Errors: a code from a closed set, a message, details and a hint. See `docs/errors/index.md`.
 
 mod code;
 mod report;

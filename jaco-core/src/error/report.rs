@@ -1,4 +1,4 @@
-//! An error, and a report of every violation in a set of files.
+//! The error type, and the report of all violations in a set of manifests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,21 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use super::ErrorCode;
 
-/// A refusal or failure: `{code, message, details}` of spec 03.
+/// A rejected request or a failure, serialized as `{code, message, details}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct Error {
-    /// Which of the closed set.
     pub code: ErrorCode,
-    /// One sentence; never repeats a source and never holds a secret.
+    /// A single sentence that never repeats its source error and never contains a secret.
     pub message: String,
-    /// Named facts, for programs.
+    /// Machine-readable details.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
 }
 
 impl Error {
-    /// An error without details.
+    /// Creates an error without details.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -30,14 +29,14 @@ impl Error {
         }
     }
 
-    /// Adds one detail.
+    /// Adds a key and value to the details.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl fmt::Display) -> Self {
         self.details.insert(key.to_owned(), value.to_string());
         self
     }
 
-    /// The error as JSON, with the hint of its code (spec 09).
+    /// Returns the error as JSON, including the hint for its code.
     pub fn document(&self) -> serde_json::Value {
         serde_json::json!({
             "code": self.code, "message": self.message,
@@ -45,14 +44,14 @@ impl Error {
         })
     }
 
-    /// A bug: something that the code holds to be impossible.
+    /// Creates the error for a violated invariant, which indicates a bug.
     pub fn internal(reason: impl fmt::Display) -> Self {
         Self::new(ErrorCode::Internal, "an internal error occurred").with("reason", reason)
     }
 }
 
-/// Where in a file something stands. Lines and columns count from 1, columns in characters;
-/// `start..end` are byte offsets.
+/// A location in a file. Lines and columns start at 1, and columns count characters. `start..end`
+/// are byte offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
     pub line: u32,
@@ -61,39 +60,37 @@ pub struct Span {
     pub end: u32,
 }
 
-/// One broken rule of a manifest.
+/// A validation error in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// Which of the closed set.
     pub code: ErrorCode,
-    /// One sentence.
+    /// The description, as a single sentence.
     pub message: String,
-    /// The file as the user named it.
+    /// The file name as the user specified it.
     pub file: String,
-    /// The key's path, e.g. `services.web.ports[0]`.
+    /// The path of the key, such as `services.web.ports[0]`.
     pub path: String,
-    /// Where; absent when the file itself is the problem.
+    /// The location, or `None` if the problem concerns the entire file.
     #[serde(default, flatten, skip_serializing_if = "Option::is_none")]
     pub span: Option<Span>,
-    /// Named facts, for programs.
+    /// Machine-readable details.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
 }
 
-/// Every violation found, in file order: bad input is told whole, never one error at a time.
+/// All violations found, in file order, so that users can fix them in one pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// The violations.
     pub violations: Vec<Violation>,
 }
 
 impl Report {
-    /// True when nothing is wrong.
+    /// Returns true if there are no violations.
     pub fn is_empty(&self) -> bool {
         self.violations.is_empty()
     }
 
-    /// The first violation as an [`Error`], with the number of the others in its details.
+    /// Converts the first violation to an [`Error`], with the number of others in its details.
     pub fn to_error(&self) -> Option<Error> {
         let first = self.violations.first()?;
         let mut error = Error::new(first.code, first.message.clone());

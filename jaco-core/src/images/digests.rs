@@ -1,6 +1,6 @@
-//! Which digest an apply pins each image of a deployment to (spec 06, Digests).
+//! Pins the images of a deployment to digests when it is applied. See `docs/concepts/images.md`.
 //!
-//! Invariants (`tests/digests_props.rs`): applying the same text again keeps digests and hashes,
+//! Invariants (`tests/digests_props.rs`): reapplying the same manifests keeps digests and hashes,
 //! even if the tags have moved, until a new lookup is requested; services that look up the same
 //! image get the same digest.
 
@@ -12,29 +12,29 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 
-/// What could be learned of an image by its name.
+/// The result of looking up an image by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DigestLookup {
-    /// The digest of its index, or why the registry gave none.
+    /// The digest of the image index, or the registry's error.
     pub registry: Result<String, String>,
-    /// What engines have under that name.
+    /// The image that each node has under that name.
     pub nodes: BTreeMap<NodeName, LocalImage>,
 }
 
 /// The former name of [`DigestLookup`].
 pub use DigestLookup as Answer;
 
-/// Whom to ask about an image.
+/// The place to look up an image's digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DigestSource {
-    /// The engines of the nodes: it is never pulled.
+    /// Only the nodes, because the image is never pulled.
     Nodes,
-    /// Its registry, then the nodes.
+    /// The registry first, then the nodes.
     Registry,
 }
 
-/// The images to ask about before `new` takes the place of `old`. `pull` asks for all of them.
-pub fn questions(
+/// Returns the images to look up before `new` replaces `old`. `pull` forces a lookup of all.
+pub fn images_to_look_up(
     old: Option<&Deployment>,
     new: &DeploymentSpec,
     pull: bool,
@@ -42,20 +42,23 @@ pub fn questions(
     let mut questions = BTreeMap::new();
     for (name, service) in &new.services {
         if choose(old, name, service, pull) == Choice::Ask {
-            let whom = match service.pull_policy {
+            let source = match service.pull_policy {
                 PullPolicy::Never => DigestSource::Nodes,
                 PullPolicy::Always | PullPolicy::Missing => DigestSource::Registry,
             };
             let image = service.container.image.clone();
-            let asked = questions.entry(image).or_insert(whom);
-            *asked = whom.max(*asked);
+            let asked = questions.entry(image).or_insert(source);
+            *asked = source.max(*asked);
         }
     }
     questions
 }
 
-/// Pins the images of `new` by what was answered to its [`questions`]. Returns what an operator
-/// should know of those that stay tags, or stay at what they were.
+/// The former name of [`images_to_look_up`].
+pub use images_to_look_up as questions;
+
+/// Pins the images of `new` using the results of its [`images_to_look_up`]. Returns notices for the
+/// operator about images that remain tags or keep their previous digest.
 pub fn pin(
     old: Option<&Deployment>,
     new: &mut DeploymentSpec,
@@ -67,13 +70,13 @@ pub fn pin(
         let (digest, notice) = match choose(old, name, service, pull) {
             Choice::Own => continue,
             Choice::Keep(Some(digest)) => (Some(digest), None),
-            Choice::Keep(None) => (None, Some("its containers run from the tag".to_owned())),
+            Choice::Keep(None) => (None, Some("containers use the tag".to_owned())),
             Choice::Ask => {
                 let image = &service.container.image;
                 let before = before(old, name, image);
                 match answers.get(image) {
-                    Some(answer) => settle(image, answer, before),
-                    None => (before, Some("nobody was asked".to_owned())),
+                    Some(answer) => choose_digest(image, answer, before),
+                    None => (before, Some("no registry was queried".to_owned())),
                 }
             }
         };
@@ -81,7 +84,7 @@ pub fn pin(
             let image = &service.container.image;
             let what = match &digest {
                 Some(digest) => format!("stays at {}", short(digest.as_str())),
-                None => "stays a tag, so nodes may run different images".to_owned(),
+                None => "is not pinned, so nodes may run different images".to_owned(),
             };
             notices.push(format!(
                 "services.{name}: {image} {what}: {reason}; `jaco apply --pull` looks it up again"
@@ -94,8 +97,7 @@ pub fn pin(
     notices
 }
 
-/// Returns an error for the first image of `new` that exists nowhere: neither its registry nor any
-/// node has it.
+/// Returns an error for the first image of `new` that neither its registry nor any node has.
 pub fn missing(
     old: Option<&Deployment>,
     new: &DeploymentSpec,
@@ -119,14 +121,14 @@ pub fn missing(
     })
 }
 
-/// The words of registries for a tag or a repository that they do not have.
+/// Error texts that registries use for an unknown tag or repository.
 const UNKNOWN_IMAGE: [&str; 2] = ["manifest unknown", "name unknown"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Choice {
-    /// The manifest names a digest itself.
+    /// The manifest already specifies a digest.
     Own,
-    /// As it was; without a digest, as the containers that run were made.
+    /// Keep the previous digest, or keep the tag if the running containers were created from it.
     Keep(Option<Digest>),
     Ask,
 }
@@ -147,8 +149,8 @@ fn choose(
     if let Some(digest) = before(old, name, image) {
         return Choice::Keep(Some(digest));
     }
-    // To pin what already runs as a tag would replace it for nothing. Containers of an earlier
-    // image may still run because this one could not be pulled.
+    // Pinning an image that already runs as a tag would replace its containers needlessly. Compare
+    // hashes, since containers of an earlier image may still run if this one failed to pull.
     let runs = old.is_some_and(|old| {
         let same = old.spec().services.get(name);
         let same = same.filter(|same| same.container.image == *image);
@@ -166,7 +168,8 @@ fn choose(
     }
 }
 
-/// What this image was pinned to for this service, or else for another one beside it.
+/// Returns the digest that `image` was pinned to for this service, or else for another service of
+/// the deployment.
 fn before(old: Option<&Deployment>, name: &ServiceName, image: &str) -> Option<Digest> {
     let services = &old?.spec().services;
     let same = |service: &&ServiceSpec| service.container.image == image;
@@ -179,8 +182,8 @@ fn before(old: Option<&Deployment>, name: &ServiceName, image: &str) -> Option<D
     }
 }
 
-/// The digest that an answer gives, and why it is not the registry's.
-fn settle(
+/// Chooses a digest from a lookup. Also returns a reason if the operator should be notified.
+fn choose_digest(
     image: &str,
     answer: &DigestLookup,
     before: Option<Digest>,
@@ -189,13 +192,15 @@ fn settle(
         Ok(digest) => return (Some(Digest::Index(digest.clone())), None),
         Err(reason) => reason,
     };
-    // Engines may have an older one than the registry gave then.
+    // Keep an earlier registry digest, since the nodes may have an older image.
     if matches!(before, Some(Digest::Index(_))) {
         return (before, Some(reason.clone()));
     }
     match of_nodes(image, &answer.nodes) {
         Some(digest) => (Some(digest), None),
-        None if answer.nodes.is_empty() => (before, Some(format!("no node has it, and {reason}"))),
+        None if answer.nodes.is_empty() => {
+            (before, Some(format!("not found on any node, and {reason}")))
+        }
         None => {
             let nodes = answer.nodes.iter();
             let nodes = nodes.map(|(node, image)| format!("{node} has {}", short(&image.id)));
@@ -205,10 +210,10 @@ fn settle(
     }
 }
 
-/// What all nodes mean that have an image of this name; none when they differ.
+/// Returns the digest that all nodes with this image agree on, or `None` if they differ.
 ///
-/// Engines with containerd's image store call every image by its index, loaded and built ones too.
-/// Only where the digest is not the id itself did a registry give it.
+/// With the containerd image store, Docker lists an index digest for every image, including loaded
+/// and built ones. A digest came from a registry only if it differs from the image id.
 fn of_nodes(image: &str, nodes: &BTreeMap<NodeName, LocalImage>) -> Option<Digest> {
     let mut known = nodes.values().map(|local| local.indexes(image));
     let mut common: BTreeSet<String> = known.next()?.into_iter().collect();

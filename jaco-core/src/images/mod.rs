@@ -1,6 +1,5 @@
-//! Images: what their names mean, which digest an apply pins each to (`digests`), which ones a node
-//! removes (`pruning`), what gives nodes one that no registry has (`push`), and the credentials for
-//! private registries (`registries`).
+//! Image references, digest pinning ([`digests`]), garbage collection ([`pruning`]), pushing images
+//! directly to nodes ([`push`]) and registry credentials ([`registries`]).
 
 pub mod digests;
 pub mod pruning;
@@ -11,25 +10,25 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What the tag of an image stood for when its service was applied: every node runs just that.
+/// The digest that an image's tag resolved to at apply time. Every node runs exactly this image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Digest {
-    /// Of the image's index in its registry: any node can fetch it.
+    /// The digest of the image index in its registry, from which any node can pull it.
     Index(String),
-    /// The id that engines give to an image which no registry is known to have.
+    /// The Docker id of an image that is not known to be in any registry.
     Loaded(String),
 }
 
 impl Digest {
-    /// `sha256:…`.
+    /// Returns the digest as `sha256:…`.
     pub fn as_str(&self) -> &str {
         match self {
             Digest::Index(digest) | Digest::Loaded(digest) => digest,
         }
     }
 
-    /// How an engine is asked for an image of this name with this digest.
+    /// Returns the reference by which Docker finds `image` at this digest.
     pub fn reference(&self, image: &str) -> String {
         match self {
             Digest::Index(digest) => format!("{image}@{digest}"),
@@ -38,24 +37,24 @@ impl Digest {
     }
 }
 
-/// The first characters of a digest: enough for people to tell images apart.
+/// Returns the first 12 hex digits of a digest, for display.
 pub fn short(digest: &str) -> &str {
     let hex = digest.split_once(':').map_or(digest, |(_, hex)| hex);
     hex.get(..12).unwrap_or(hex)
 }
 
-/// An image as its manifest names it, with what the name stood for.
+/// An image name from a manifest, with the digest that it resolved to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedImage {
-    /// As in the manifest.
+    /// The name as written in the manifest.
     #[serde(default)]
     pub image: String,
-    /// Absent while it is a mere tag.
+    /// The digest, or `None` if the image is not pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
 }
 
-/// `web:1@0123456789ab`, without the place that it comes from.
+/// Formats the image as `web:1@0123456789ab`, without its registry and namespace.
 impl fmt::Display for PinnedImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.image.rsplit('/').next().unwrap_or_default();
@@ -70,19 +69,19 @@ impl fmt::Display for PinnedImage {
     }
 }
 
-/// An image's name, in the short form in which engines list it.
+/// An image reference, normalized to the short form that Docker lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// `web`, `host:5000/team/web`.
+    /// The repository, such as `web` or `host:5000/team/web`.
     pub repository: String,
-    /// Absent when only a digest is named.
+    /// `None` if the reference has only a digest.
     pub tag: Option<String>,
-    /// `sha256:…`.
+    /// The digest, as `sha256:…`.
     pub digest: Option<String>,
 }
 
 impl Reference {
-    /// Reads a name as an engine does: without tag and digest it means `latest`.
+    /// Parses a reference as Docker does. Without a tag or digest, the tag defaults to `latest`.
     pub fn parse(text: &str) -> Self {
         let (name, digest) = match text.split_once('@') {
             Some((name, digest)) => (name, Some(digest.to_owned())),
@@ -108,24 +107,25 @@ impl Reference {
     }
 }
 
-/// An image that an engine has.
+/// An image in a node's Docker engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalImage {
-    /// `sha256:…`.
+    /// The image id, as `sha256:…`.
     pub id: String,
-    /// `<repository>:<tag>`, each.
+    /// The tags, each as `<repository>:<tag>`.
     pub tags: Vec<String>,
-    /// `<repository>@<digest>`, each: what it was pulled as, or its own id under each of its names.
+    /// The digests, each as `<repository>@<digest>`. An image that was not pulled may list its own
+    /// id under each of its names.
     pub digests: Vec<String>,
-    /// Bytes, with layers that other images have too.
+    /// The size in bytes, including layers shared with other images.
     pub size: u64,
-    /// The names of all containers that are made of it, in any state.
+    /// The names of all containers created from the image, in any state.
     pub used_by: Vec<String>,
 }
 
 impl LocalImage {
-    /// True when the engine means this image by that name.
-    pub fn is_called(&self, name: &str) -> bool {
+    /// Returns true if Docker resolves `name` to this image.
+    pub fn has_name(&self, name: &str) -> bool {
         if name == self.id {
             return true;
         }
@@ -141,7 +141,7 @@ impl LocalImage {
         }
     }
 
-    /// Its digests under the repository of that name.
+    /// Returns the image's digests in the repository of `name`.
     fn indexes(&self, name: &str) -> Vec<String> {
         let repository = Reference::parse(name).repository;
         let own = self.digests.iter().map(|name| Reference::parse(name));
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_engines_read_them() {
+    fn references_are_parsed_like_docker() {
         let read = |text| {
             let read = Reference::parse(text);
             let tag = read.tag.map(|tag| format!(":{tag}")).unwrap_or_default();
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_the_tag_and_a_short_digest() {
+    fn image_is_displayed_as_tag_and_short_digest() {
         let shown = |image: &str, digest: Option<&str>| {
             let (image, digest) = (image.to_owned(), digest.map(str::to_owned));
             PinnedImage { image, digest }.to_string()

@@ -1,8 +1,8 @@
-//! Which images a node removes: those that nothing names or uses any more, some time after their
-//! last use, or earlier if the disk is full (spec 11, Images).
+//! Decides which unused images a node removes: some time after their last use, or earlier if the
+//! disk is full. See `docs/concepts/images.md`.
 //!
-//! Invariants (`tests/tidy_props.rs`): images stay that the cluster did not pull, that a container
-//! uses or that a kept revision names.
+//! Invariant (`tests/image_pruning_props.rs`): an image is kept if the cluster did not pull it, a
+//! container uses it or a kept revision refers to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,36 +18,36 @@ use crate::ports::container_runtime::Disk;
 use crate::time::Timestamp;
 use crate::view::image::ImageRow;
 
-/// The last use of an image is known to this; so the record is not written at every look.
+/// Granularity of an image's last-use time, so that the record is not rewritten on every check.
 const USE_RESOLUTION: Duration = Duration::from_secs(3600);
 
-/// When images go (`jacod.yaml`, `images`).
+/// The pruning settings (`images` in `jacod.yaml`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PruneSettings {
-    /// How long after their last use.
+    /// Time to keep an image after its last use.
     pub keep: Duration,
-    /// From this share of the disk on they go earlier; in hundredths.
+    /// Disk usage, in percent, above which images are removed early.
     pub disk: u8,
 }
 
 /// The former name of [`PruneSettings`].
 pub use PruneSettings as Settings;
 
-/// The images that a node has fetched for the cluster, by id. Kept on its disk: an engine does not
-/// know who pulled what.
+/// The images that a node has pulled for the cluster, by id. Stored on the node's disk, because
+/// Docker does not track who pulled an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record(BTreeMap<String, PulledImage>);
 
-/// An image that the cluster brought.
+/// An image that the cluster pulled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct PulledImage {
     pulled_as: String,
-    /// Those that it came with; others were given to it by hand.
+    /// The names that the pull created. Any others were added manually.
     names: BTreeSet<String>,
     used_at: Timestamp,
 }
 
-/// An image that is to go, by taking these names from it.
+/// An image to remove by untagging these names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
     pub id: String,
@@ -55,8 +55,8 @@ pub struct Removal {
 }
 
 impl Record {
-    /// Notes what the pull of `name` has brought, by what the engine had before and has now. What
-    /// was there already was brought by somebody else.
+    /// Records the result of pulling `name`, by comparing the images before and after. An image
+    /// that already existed is not managed by the cluster.
     pub fn pulled(
         &mut self,
         name: &str,
@@ -64,7 +64,7 @@ impl Record {
         after: &[LocalImage],
         now: Timestamp,
     ) {
-        let Some(image) = after.iter().find(|image| image.is_called(name)) else {
+        let Some(image) = after.iter().find(|image| image.has_name(name)) else {
             return;
         };
         let earlier = before.iter().find(|earlier| earlier.id == image.id);
@@ -82,9 +82,9 @@ impl Record {
         fetched.used_at = now;
     }
 
-    /// Notes which images were in use when they were listed at `now`, and forgets those that were
-    /// gone; what was pulled meanwhile is not among them.
-    pub fn look(&mut self, images: &[LocalImage], wanted: &BTreeSet<String>, now: Timestamp) {
+    /// Records which images are in use at `now` and drops records of deleted images. Images pulled
+    /// since the listing are not affected.
+    pub fn observe(&mut self, images: &[LocalImage], wanted: &BTreeSet<String>, now: Timestamp) {
         self.0.retain(|id, fetched| {
             fetched.used_at >= now || images.iter().any(|image| image.id == *id)
         });
@@ -97,7 +97,7 @@ impl Record {
         }
     }
 
-    /// An image as people are shown it.
+    /// Converts an image to a row of `jaco image list`.
     pub fn row(&self, node: &NodeName, image: LocalImage) -> ImageRow {
         let fetched = self.0.get(&image.id);
         let own = || image.tags.iter().chain(&image.digests).next();
@@ -111,8 +111,8 @@ impl Record {
     }
 }
 
-/// The images that kept revisions name, of the deployments that run on a node; of the others, those
-/// that no registry could give it again.
+/// Returns the images to keep on a node: all images in kept revisions of deployments that run
+/// there, and those of other deployments that cannot be pulled again.
 pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
     let mut wanted = BTreeSet::new();
     for deployment in state.deployments.values() {
@@ -130,7 +130,7 @@ pub fn wanted(state: &ClusterState, node: &NodeName) -> BTreeSet<String> {
     wanted
 }
 
-/// The images that are to go now, the one that was used first at the front.
+/// Returns the images to remove now, least recently used first.
 pub fn plan(
     record: &Record,
     images: &[LocalImage],
@@ -149,11 +149,11 @@ pub fn plan(
     for (fetched, image) in ours {
         let mut taken = names(image);
         if !taken.is_subset(&fetched.names) {
-            // Somebody else has named it too.
+            // The image also has a name that the cluster did not create.
             continue;
         }
         if taken.is_empty() {
-            // Its tag has moved on.
+            // Its tag now points to another image, so remove it by id.
             taken.insert(image.id.clone());
         }
         if excess == 0 && now.since(fetched.used_at) < settings.keep {
@@ -169,7 +169,7 @@ pub fn plan(
 }
 
 fn is_used(image: &LocalImage, wanted: &BTreeSet<String>) -> bool {
-    !image.used_by.is_empty() || wanted.iter().any(|name| image.is_called(name))
+    !image.used_by.is_empty() || wanted.iter().any(|name| image.has_name(name))
 }
 
 fn names(image: &LocalImage) -> BTreeSet<String> {

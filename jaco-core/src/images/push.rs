@@ -1,4 +1,4 @@
-//! Giving nodes an image that no registry has (spec 09, `image push`).
+//! Pushes an image directly to nodes, without a registry (`jaco image push`).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,84 +13,86 @@ use crate::ports::container_runtime::Disk;
 use crate::time::Timestamp;
 use crate::view::image::{ImageList, PushOutcome};
 
-/// An image as the operator's engine has it.
+/// An image in the operator's local Docker engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushedImage {
-    /// Its name, with a tag.
+    /// The image name, including a tag.
     pub name: String,
-    /// `sha256:…`.
+    /// The image id, as `sha256:…`.
     pub id: String,
-    /// `amd64`, `arm64`, …
+    /// The architecture, such as `amd64` or `arm64`.
     pub arch: String,
-    /// The nodes that get it; all when empty.
+    /// The nodes to push to. Empty means all nodes.
     pub to: BTreeSet<NodeName>,
 }
 
-/// Bytes of the archive in one message, and so of a part.
+/// Maximum size of a chunk of the image archive, which is sent as one message.
 pub const PART_BYTES: usize = 2 << 20;
-/// Smaller parts are sent each time.
+/// Minimum size of a cached chunk. Smaller chunks are sent every time.
 pub const MIN_KEPT_BYTES: usize = 64 << 10;
-/// How long a node keeps a part after its last use.
-const KEPT: Duration = Duration::from_secs(7 * 86_400);
-/// Bytes of all parts that are kept while nothing is pushed.
+/// Time for which a node caches a chunk after its last use.
+const CACHE_TTL: Duration = Duration::from_secs(7 * 86_400);
+/// Maximum total size of cached chunks between pushes.
 const MAX_KEPT_BYTES: u64 = 4 << 30;
-/// What parts leave free of a disk: this many percent, or these bytes if that is less.
+/// Disk space that the cache must leave free: this percentage or `MIN_FREE_BYTES`, whichever is
+/// less.
 const MIN_FREE: u64 = 20;
 const MIN_FREE_BYTES: u64 = 2 * MAX_KEPT_BYTES;
 
-/// A part of an image's archive.
+/// A chunk of an image archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     Sent(Vec<u8>),
-    /// One that the node has from an earlier push, by its hash.
+    /// The hash of a chunk that the node has cached from an earlier push.
     Kept(String),
 }
 
-/// Whether a disk has room for what only saves time.
+/// Returns true if the disk has enough free space for caching chunks.
 pub fn has_room(disk: Disk) -> bool {
     let free = disk.size - disk.used.min(disk.size);
     free > (disk.size / 100 * MIN_FREE).min(MIN_FREE_BYTES)
 }
 
-/// Whether a node keeps a part for later pushes.
+/// Returns true if a chunk is large enough to cache for later pushes.
 pub fn is_kept(part: &[u8]) -> bool {
     part.len() >= MIN_KEPT_BYTES
 }
 
-/// The parts that a node removes: the oldest first.
+/// Returns the cached chunks to evict: expired ones, and the oldest beyond the size limit.
 pub fn stale(held: &BTreeMap<String, StoredContent>, now: Timestamp) -> Vec<String> {
     let mut newest_first: Vec<_> = held.iter().collect();
     newest_first.sort_by_key(|(hash, held)| (Reverse(held.since), *hash));
     let mut bytes = 0;
-    let goes = |(_, held): &(&String, &StoredContent)| {
+    let is_evicted = |(_, held): &(&String, &StoredContent)| {
         bytes += held.size;
-        bytes > MAX_KEPT_BYTES || now.since(held.since) >= KEPT
+        bytes > MAX_KEPT_BYTES || now.since(held.since) >= CACHE_TTL
     };
-    let stale = newest_first.into_iter().filter(goes);
+    let stale = newest_first.into_iter().filter(is_evicted);
     stale.map(|(hash, _)| hash.clone()).collect()
 }
 
-/// What becomes of the image on each node; `None` where it has to be loaded.
+/// Returns the outcome of the push for each node, or `None` where the image must be loaded.
 ///
 /// # Errors
+///
 /// `node_not_found`.
 pub fn plan(
     state: &ClusterState,
-    there: &ImageList,
+    existing: &ImageList,
     image: &PushedImage,
 ) -> Result<BTreeMap<NodeName, Option<PushOutcome>>, Error> {
-    let is_it = |name: &NodeName| {
-        let mut rows = there.images.iter().filter(|row| row.node == *name);
-        rows.any(|row| row.image.id == image.id && row.image.is_called(&image.name))
+    let has_image = |name: &NodeName| {
+        let mut rows = existing.images.iter().filter(|row| row.node == *name);
+        rows.any(|row| row.image.id == image.id && row.image.has_name(&image.name))
     };
     let outcome = |name: &NodeName| {
         let engine = state.nodes.get(name)?.engine();
-        match (there.silent.get(name), engine) {
+        match (existing.silent.get(name), engine) {
             (Some(reason), _) => Some(PushOutcome::Failed(reason.clone())),
             (_, Some(engine)) if engine.arch != image.arch => {
                 Some(PushOutcome::OtherPlatform(engine.arch.clone()))
             }
-            _ if is_it(name) => Some(PushOutcome::Present),
+            _ if has_image(name) => Some(PushOutcome::Present),
             _ => None,
         }
     };
@@ -102,7 +104,7 @@ pub fn plan(
     Ok(wanted.map(|name| (name.clone(), outcome(name))).collect())
 }
 
-/// The name of an image that was built for a service and is in no registry.
+/// Returns the name for an image that was built for a service and is not in a registry.
 pub fn built_name(deployment: &DeploymentName, service: &ServiceName, id: &str) -> String {
     format!(
         "jaco/{deployment}/{}:{}",
@@ -111,14 +113,14 @@ pub fn built_name(deployment: &DeploymentName, service: &ServiceName, id: &str) 
     )
 }
 
-/// What engines take as a part of a repository's name.
+/// Converts `name` to a valid component of a repository name.
 fn plain(name: &str) -> String {
     let words = name.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
     words.join("-").to_ascii_lowercase()
 }
 
-/// The repository of an image whose name begins with a registry's host.
+/// Returns the repository of an image if its name starts with a registry host.
 pub fn repository_with_registry(image: &str) -> Option<String> {
     let (host, _) = image.split_once('/')?;
     let is_host = host.contains(['.', ':']) || host == "localhost";
@@ -130,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_parts_go_and_the_oldest_of_too_many() {
+    fn cached_layers_expire_by_age_and_size() {
         let day = |number: u64| Timestamp(number * 86_400_000);
         let part = |name: &str, gigabytes: u64, at| {
             let size = gigabytes << 30;
@@ -149,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_leave_room_on_small_and_large_disks() {
+    fn cache_leaves_free_space_on_any_disk() {
         let has_room = |free: u64, size: u64| {
             let (free, size) = (free << 30, size << 30);
             let used = size - free;
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn names_say_whose_an_image_is() {
+    fn built_image_is_named_after_its_service() {
         let (shop, id) = (DeploymentName::new("shop"), "sha256:0123456789abcdef");
         let name = built_name(&shop, &ServiceName::new("Web_app.1"), id);
         assert_eq!(name, "jaco/shop/web-app-1:0123456789ab");

@@ -1,5 +1,4 @@
-//! Credentials for private registries (spec 10): what a registry's name means, and which
-//! credentials an image is pulled with.
+//! Credentials for private registries: registry names, and the choice of credentials for an image.
 
 use std::fmt;
 
@@ -10,40 +9,41 @@ use crate::error::{Error, ErrorCode};
 use crate::id::Identity;
 use crate::time::Timestamp;
 
-/// The registry of images whose name begins with none.
+/// The default registry for images without a registry host.
 const DOCKER_HUB: &str = "docker.io";
 
-/// Other names for it.
+/// Other hostnames of Docker Hub.
 const HUB_ALIASES: [&str; 3] = ["index.docker.io", "registry-1.docker.io", "hub.docker.com"];
 
-/// Bytes of a user's name.
+/// Maximum length of a username, in bytes.
 const MAX_USERNAME: usize = 255;
 
-/// Bytes of a password: some registries take whole key files.
+/// Maximum length of a password, in bytes. Some registries use entire key files as passwords.
 const MAX_PASSWORD: usize = 16 << 10;
 
-/// All credentials of the cluster.
+/// All registry credentials of the cluster.
 pub type RegistryCredentials = OrdMap<RegistryName, RegistryCredential>;
 
-/// `host[:port][/namespace]` in lower case, without a scheme.
+/// A registry, as `host[:port][/namespace]` in lower case and without a scheme.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RegistryName(String);
 
-/// A user of a registry.
+/// The login for a registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryCredential {
     pub username: String,
-    /// Sealed with the state key under [`RegistryName::record`]; hex.
+    /// Encrypted with the state key under [`RegistryName::record`] and hex-encoded.
     pub password_sealed: String,
     pub updated_at: Timestamp,
     pub by: Identity,
 }
 
 impl RegistryName {
-    /// Reads what a person writes, such as `https://Registry.example:5000/team/`.
+    /// Parses and normalizes user input, such as `https://Registry.example:5000/team/`.
     ///
     /// # Errors
-    /// `validation_failed` for text that names no registry.
+    ///
+    /// `validation_failed` if the text is not a registry.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let lower = text.trim().to_ascii_lowercase();
         let schemes = ["https://", "http://"];
@@ -63,7 +63,7 @@ impl RegistryName {
             && (namespace.is_empty() || namespace.split('/').all(is_plain));
         if !is_valid {
             let message = format!(
-                "{text:?} is no registry: write <host>[:<port>][/<namespace>], such as \
+                "{text:?} is not a registry; expected <host>[:<port>][/<namespace>], such as \
                  registry.example:5000, or docker.io for Docker Hub"
             );
             return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "registry"));
@@ -88,7 +88,7 @@ impl RegistryName {
         }
     }
 
-    /// The repository of an image, with its registry.
+    /// Returns the repository of an image, including its registry.
     fn of_image(image: &str) -> Self {
         let name = image.split_once('@').map_or(image, |(name, _)| name);
         let last = name.rfind('/').map_or(0, |slash| slash + 1);
@@ -101,12 +101,12 @@ impl RegistryName {
         }
     }
 
-    /// `host[:port]`.
+    /// Returns the `host[:port]` part.
     pub fn host(&self) -> &str {
         self.0.split_once('/').map_or(&self.0, |(host, _)| host)
     }
 
-    /// The address under which an engine knows the registry.
+    /// Returns the server address that Docker uses for this registry.
     pub fn server(&self) -> &str {
         match self.host() {
             DOCKER_HUB => "https://index.docker.io/v1/",
@@ -114,7 +114,7 @@ impl RegistryName {
         }
     }
 
-    /// The name that the password is sealed under.
+    /// Returns the record name under which the password is encrypted.
     pub fn record(&self) -> String {
         format!("registry {self}")
     }
@@ -131,14 +131,15 @@ impl fmt::Display for RegistryName {
     }
 }
 
-/// Whether the first part of an image's name is a host, as engines tell it from a namespace.
+/// Returns true if the first component of an image name is a host, using Docker's heuristic.
 fn is_host(part: &str) -> bool {
     part.contains(['.', ':']) || part == "localhost"
 }
 
-/// Refuses what can be no login.
+/// Validates the username and password of a registry login.
 ///
 /// # Errors
+///
 /// `validation_failed`.
 pub fn check_login(username: &str, password: &str) -> Result<(), Error> {
     let refused = |field: &str, message: String| {
@@ -147,19 +148,19 @@ pub fn check_login(username: &str, password: &str) -> Result<(), Error> {
     let is_name = !username.is_empty() && username.len() <= MAX_USERNAME;
     if !is_name || username.chars().any(char::is_control) {
         let message =
-            format!("a username has 1 to {MAX_USERNAME} bytes, without control characters");
+            format!("username must be 1 to {MAX_USERNAME} bytes, without control characters");
         return refused("username", message);
     }
     if password.is_empty() || password.len() > MAX_PASSWORD {
         return refused(
             "password",
-            format!("a password has 1 to {MAX_PASSWORD} bytes"),
+            format!("password must be 1 to {MAX_PASSWORD} bytes"),
         );
     }
     Ok(())
 }
 
-/// How registries and engines say that an image is not for everybody.
+/// Error texts with which registries and Docker report that an image may be private.
 const PRIVATE: [&str; 4] = [
     "unauthorized",
     "denied",
@@ -167,10 +168,10 @@ const PRIVATE: [&str; 4] = [
     "no basic auth",
 ];
 
-/// Why a registry did not give an image, with the command that may help.
-pub fn explained(image: &str, reason: &str) -> String {
-    let said = reason.to_ascii_lowercase();
-    if PRIVATE.iter().any(|words| said.contains(words)) {
+/// Appends a login hint to a pull error if it suggests that the image is private.
+pub fn with_login_hint(image: &str, reason: &str) -> String {
+    let message = reason.to_ascii_lowercase();
+    if PRIVATE.iter().any(|words| message.contains(words)) {
         let repository = RegistryName::of_image(image);
         format!(
             "{reason}; if it is private: `jaco registry login {}`",
@@ -181,8 +182,11 @@ pub fn explained(image: &str, reason: &str) -> String {
     }
 }
 
-/// What an image is pulled with: the longest registry name that its own begins with, else the only
-/// one on its host.
+/// The former name of [`with_login_hint`].
+pub use with_login_hint as explained;
+
+/// Selects the credentials for an image: those with the longest matching registry prefix, or else
+/// the only ones for its host.
 pub fn credential<'a>(
     all: &'a RegistryCredentials,
     image: &str,
@@ -207,15 +211,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_the_command_that_helps() {
-        let said = explained("r.example:5000/web:1", "Get x: no basic auth credentials");
+    fn auth_error_suggests_registry_login() {
+        let message = with_login_hint("r.example:5000/web:1", "Get x: no basic auth credentials");
         assert!(
-            said.ends_with("`jaco registry login r.example:5000`"),
-            "{said}"
+            message.ends_with("`jaco registry login r.example:5000`"),
+            "{message}"
         );
-        let said = explained("us/web", "pull access denied for us/web");
-        assert!(said.ends_with("`jaco registry login docker.io`"), "{said}");
-        assert_eq!(explained("web", "manifest unknown"), "manifest unknown");
+        let message = with_login_hint("us/web", "pull access denied for us/web");
+        assert!(
+            message.ends_with("`jaco registry login docker.io`"),
+            "{message}"
+        );
+        assert_eq!(
+            with_login_hint("web", "manifest unknown"),
+            "manifest unknown"
+        );
     }
 
     fn named(text: &str) -> String {
@@ -223,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn spellings_of_one_registry_are_one_name() {
+    fn registry_spellings_are_normalized() {
         for (text, name) in [
             ("registry.example", "registry.example"),
             (
@@ -247,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_prefix_wins_and_a_lone_credential_serves_its_host() {
+    fn longest_prefix_or_only_login_on_host_is_used() {
         let credentials = |names: &[&str]| -> RegistryCredentials {
             let one = |name: &&str| {
                 let credential = RegistryCredential {

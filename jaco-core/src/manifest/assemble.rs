@@ -1,4 +1,5 @@
-//! The effective deployment: `jaco.yaml` → compose → default (spec 02, Rules).
+//! Merges the manifests into the effective deployment. `jaco.yaml` overrides the compose file,
+//! which overrides the defaults.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use super::compose::{
 };
 use super::contents::ContentSource;
 use super::findings::Findings;
-use super::jaco::{Jaco, Override, PlacementWord, RouteEntry};
+use super::jaco::{Jaco, Override, PlacementValue, RouteEntry};
 use super::position::At;
 use super::size::Size;
 use super::spec::{
@@ -21,8 +22,9 @@ use super::yaml::YamlNode;
 use super::{bounds, compose, jaco, read};
 use crate::id::{DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName};
 
-/// Decodes both documents, checks every rule and merges them. A document that is absent could
-/// not be parsed; the other is still checked on its own. `None` when anything is wrong.
+/// Decodes, validates and merges both documents. Returns `None` if there are any violations.
+///
+/// A document that failed to parse is passed as `None`, and the other is still checked.
 pub(crate) fn assemble(
     jaco_document: Option<&YamlNode>,
     compose: Option<&YamlNode>,
@@ -55,7 +57,9 @@ pub(crate) fn assemble(
     }
     let replicas = replicas_at(&jaco, &compose);
     let start = document?.at;
-    let spec = deployment(jaco, compose, contents, |size| findings.spend(size, start))?;
+    let spec = deployment(jaco, compose, contents, |size| {
+        findings.charge_budget(size, start)
+    })?;
     if let Err(error) = bounds::check(&spec) {
         findings.invalid_file(start.file, error.message);
         return None;
@@ -66,8 +70,8 @@ pub(crate) fn assemble(
             && let Some((at, path)) = replicas.get(name)
         {
             let message = format!(
-                "each of the {} replicas of {name} has a volume of its own, which starts empty; \
-                 they share no data",
+                "each of the {} replicas of {name} gets its own, initially empty volume; they do \
+                 not share data",
                 service.replicas
             );
             findings.notice(*at, path, message);
@@ -76,7 +80,7 @@ pub(crate) fn assemble(
     Some(spec)
 }
 
-/// Where the number of replicas of each service is written, and its path there.
+/// Returns the location and key path at which each service's replica count is set.
 fn replicas_at(jaco: &Jaco, compose: &Compose) -> BTreeMap<ServiceName, (At, String)> {
     let composed = compose.services.iter().filter_map(|service| {
         let (_, at) = service.deploy.replicas?;
@@ -91,8 +95,9 @@ fn replicas_at(jaco: &Jaco, compose: &Compose) -> BTreeMap<ServiceName, (At, Str
     composed.chain(own).collect()
 }
 
-/// The compose document with the `ports` that `jaco.yaml` gives services instead of theirs: those
-/// are not even checked, so that a file which publishes port 80 needs no change.
+/// Returns the compose document with `ports` replaced by the overrides in `jaco.yaml`.
+///
+/// The original ports are not validated, so a compose file that publishes port 80 needs no change.
 fn with_own_ports<'a>(compose: &'a YamlNode, jaco: Option<&YamlNode>) -> Cow<'a, YamlNode> {
     let entries = jaco.into_iter().flat_map(|jaco| jaco.items("services"));
     let own =
@@ -114,7 +119,7 @@ fn deployment(
     jaco: Jaco,
     compose: Compose,
     contents: &dyn ContentSource,
-    spend: impl Fn(Size) -> Option<()>,
+    charge_budget: impl Fn(Size) -> Option<()>,
 ) -> Option<DeploymentSpec> {
     let jobs = awaited_jobs(&compose.services);
     let mut overrides: BTreeMap<String, Override> = jaco
@@ -153,7 +158,7 @@ fn deployment(
         for name in service.networks.keys() {
             let network = declared.network(name);
             // The hash of each service covers the labels of its networks.
-            spend(Size::of_pairs(&network.labels))?;
+            charge_budget(Size::of_pairs(&network.labels))?;
             deployment.networks.insert(name.clone(), network);
         }
         for (key, volume) in declared.used(&service) {
@@ -164,16 +169,16 @@ fn deployment(
     Some(deployment)
 }
 
-/// What services refer to, by the names the cluster uses.
+/// The networks and volumes that services refer to, under their cluster names.
 struct ClusterResources {
-    /// The shared networks, by what the file calls them.
+    /// The shared networks, by their keys in the compose file.
     shared: BTreeMap<String, NetworkName>,
     networks: BTreeMap<NetworkName, NetworkSpec>,
     volumes: BTreeMap<String, VolumeSpec>,
 }
 
 impl ClusterResources {
-    /// Compose calls it `default`; the cluster calls it `_default`.
+    /// Maps a compose network key to its cluster name, resolving shared networks.
     fn network_name(&self, name: &str) -> NetworkName {
         let key = if name == DEFAULT_NETWORK {
             "default"
@@ -202,7 +207,7 @@ impl ClusterResources {
     }
 }
 
-/// Compose calls it `default`; the cluster calls it `_default`.
+/// Maps compose's `default` network to the cluster's `_default`.
 fn network_name(name: &str) -> NetworkName {
     NetworkName::new(if name == "default" {
         DEFAULT_NETWORK
@@ -220,8 +225,8 @@ fn declared_networks(
         .collect()
 }
 
-/// Names each volume for the engine: verbatim where the file says so, and external volumes by
-/// their key as compose does. Relative binds that are volumes have their path as key.
+/// Assigns a Docker name to each volume. An explicit `name` is used verbatim, and external volumes
+/// default to their key, as in compose. Relative binds that become volumes are keyed by path.
 fn engine_volumes(
     deployment: &str,
     mut volumes: BTreeMap<String, VolumeSpec>,
@@ -245,7 +250,7 @@ fn engine_volumes(
     volumes
 }
 
-/// Services whose only consumers wait for their completion.
+/// Returns the services whose dependents all wait for them to complete.
 fn awaited_jobs(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     let mut only_completion: BTreeMap<&str, bool> = BTreeMap::new();
     for dependency in services.iter().flat_map(|service| &service.depends_on) {
@@ -311,7 +316,7 @@ fn service(
         constraints,
         spread_over: deploy.spread_over,
         max_replicas_per_node: match composed.network_mode {
-            // Two would want the same ports.
+            // Two replicas on one node would conflict on their ports.
             NetworkMode::Host => Some(1),
             _ => deploy.max_replicas_per_node,
         },
@@ -365,10 +370,10 @@ fn placement(deploy: &DeploySection, entry: Option<Override>) -> Placement {
         None => (None, None),
     };
     match word {
-        Some(PlacementWord::Spread) => Placement::Spread,
-        Some(PlacementWord::Pack) => Placement::Pack,
-        Some(PlacementWord::Global) => Placement::Global,
-        Some(PlacementWord::Hosts) => Placement::Hosts(
+        Some(PlacementValue::Spread) => Placement::Spread,
+        Some(PlacementValue::Pack) => Placement::Pack,
+        Some(PlacementValue::Global) => Placement::Global,
+        Some(PlacementValue::Hosts) => Placement::Hosts(
             hosts
                 .unwrap_or_default()
                 .into_iter()
@@ -380,7 +385,7 @@ fn placement(deploy: &DeploySection, entry: Option<Override>) -> Placement {
     }
 }
 
-/// Those of `deploy.placement`, and the architecture that `platform` asks for.
+/// Returns the `deploy.placement` constraints, plus one for the architecture of `platform`.
 fn constraints(deploy: &DeploySection, platform: Option<&str>) -> Vec<Constraint> {
     let of_platform = platform.map(|platform| Constraint {
         attribute: Attribute::Arch,
@@ -395,8 +400,8 @@ fn constraints(deploy: &DeploySection, platform: Option<&str>) -> Vec<Constraint
         .collect()
 }
 
-/// The service's networks: what `jaco.yaml` lists, else what compose lists, else the default.
-/// Aliases are compose's in each case.
+/// Returns the service's networks: from `jaco.yaml`, else from the compose file, else the default.
+/// Aliases always come from the compose file.
 fn attachments(
     service: &ComposeService,
     entry: Option<&Override>,

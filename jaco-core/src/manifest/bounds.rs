@@ -1,49 +1,49 @@
-//! How large a deployment may be (spec 10, Bounds). What breaks a bound is refused, and nothing
-//! is made of it first.
+//! Size limits for deployments. Oversized input is rejected before it is processed. See
+//! `docs/reference/limits.md`.
 
 use super::spec::{Content, DeploymentSpec, Placement};
 use crate::error::{Error, ErrorCode};
 
-/// Bytes of one manifest as it is written.
+/// Maximum size of one manifest file, in bytes.
 pub const MAX_MANIFEST: usize = 1 << 20;
-/// Bytes that aliases, includes, `extends` and variables may make of a manifest.
+/// Maximum size of a manifest in bytes after expanding aliases, includes, `extends` and variables.
 pub const MAX_EXPANDED: usize = 16 << 20;
-/// Bytes of one value, as written or with its variables filled in.
+/// Maximum size of one value in bytes, before and after interpolation.
 pub const MAX_VALUE: usize = 1 << 20;
-/// Keys, values and list items of all files of a deployment, with every copy that anchors,
-/// aliases, includes, `extends`, env files and mounts make.
+/// Maximum number of keys, values and list items in all files of a deployment, counting every copy
+/// made by anchors, aliases, includes, `extends`, env files and mounts.
 pub const MAX_ITEMS: usize = 500_000;
-/// Host ports that a deployment publishes; each port of a range counts.
+/// Maximum number of host ports that a deployment publishes, counting each port of a range.
 pub const MAX_PORTS: usize = 5_000;
-/// Mistakes that one run reports before it stops reading.
+/// Maximum number of violations reported before parsing stops.
 pub const MAX_VIOLATIONS: usize = 200;
-/// Bytes of secrets, configs and carried files of a deployment.
+/// Maximum total size of a deployment's secrets, configs and bundled files, in bytes.
 pub const MAX_CONTENTS: usize = 16 << 20;
-/// Secrets and configs of the cluster itself.
+/// Maximum number of cluster secrets and configs.
 pub const MAX_CLUSTER_FILES: usize = 1_000;
-/// Bytes of all of them together.
+/// Maximum total size of cluster secrets and configs, in bytes.
 pub const MAX_CLUSTER_FILES_BYTES: u64 = 64 << 20;
-/// Registries that the cluster has credentials for.
+/// Maximum number of registries with stored credentials.
 pub const MAX_REGISTRY_CREDENTIALS: usize = 1_000;
-/// Volumes that operators fill without a deployment that has them.
+/// Maximum number of restored volumes whose deployment does not exist.
 pub const MAX_FILLED_VOLUMES: usize = 1_000;
-/// Replicas of a service.
+/// Maximum number of replicas of one service.
 pub const MAX_REPLICAS: u32 = 10_000;
-/// Replicas of all deployments together.
+/// Maximum number of replicas across all deployments.
 pub const MAX_CLUSTER_REPLICAS: u64 = 100_000;
-/// Services of a deployment.
+/// Maximum number of services in a deployment.
 pub const MAX_SERVICES: usize = 5_000;
-/// Networks of a deployment.
+/// Maximum number of networks in a deployment.
 pub const MAX_NETWORKS: usize = 1_000;
-/// Routes of a deployment.
+/// Maximum number of routes in a deployment.
 pub const MAX_ROUTES: usize = 10_000;
-/// Files that a compose file may include, counted as often as they are included.
+/// Maximum number of included files, counting each inclusion.
 pub const MAX_INCLUDES: usize = 1_000;
-/// Files that `COMPOSE_FILE`, or one entry of `include`, merges over each other.
+/// Maximum number of files merged by `COMPOSE_FILE` or by one `include` entry.
 pub const MAX_MERGED_FILES: usize = 32;
 
-/// Whether a name may be a network's, a volume's, a secret's or a config's: 1 to 63 letters,
-/// digits, `.`, `_` and `-`, the first a letter or digit.
+/// Returns true for a valid network, volume, secret or config name: 1 to 63 letters, digits, `.`,
+/// `_` and `-`, starting with a letter or digit.
 pub fn is_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     name.len() <= 63
@@ -51,9 +51,10 @@ pub fn is_name(name: &str) -> bool {
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
 }
 
-/// Refuses a deployment that is too large by itself.
+/// Checks the size limits that apply to a single deployment.
 ///
 /// # Errors
+///
 /// `validation_failed`.
 pub fn check(spec: &DeploymentSpec) -> Result<(), Error> {
     let refuse = |field: String, message: String| {
@@ -84,13 +85,15 @@ pub fn check(spec: &DeploymentSpec) -> Result<(), Error> {
     }
     let bytes: u64 = spec.contents.values().map(Content::size).sum();
     if bytes > MAX_CONTENTS as u64 {
-        let message = format!("{bytes} bytes of contents; at most {MAX_CONTENTS} are allowed");
+        let message = format!(
+            "secrets, configs and files total {bytes} bytes; at most {MAX_CONTENTS} are allowed"
+        );
         return refuse("contents".to_owned(), message);
     }
     Ok(())
 }
 
-/// How many replicas a deployment asks for on so many nodes.
+/// Returns the total number of replicas of a deployment on a cluster with `nodes` nodes.
 pub fn replicas(spec: &DeploymentSpec, nodes: usize) -> u64 {
     let count = |placement: &Placement, replicas: u32| match placement {
         Placement::Global => u64::try_from(nodes).unwrap_or(u64::MAX),

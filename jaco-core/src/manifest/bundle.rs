@@ -1,7 +1,7 @@
-//! What a client sends: both documents, resolved, and the contents that they refer to.
+//! The bundle that a client sends: both resolved documents and the blobs that they refer to.
 //!
-//! The documents are sent as text, so that a daemon checks them as strictly as the client did. A
-//! path in them is looked up only in the bundle, never on the daemon's host.
+//! The documents are sent as text, so the daemon validates them as strictly as the client did.
+//! Paths are looked up only in the bundle, never on the daemon's host.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,46 +18,46 @@ use super::{paths, yaml};
 use crate::error::Report;
 use crate::hash::sha256_hex;
 
-/// A resolved deployment on its way to a daemon.
+/// A resolved deployment as sent to a daemon.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bundle {
     /// `jaco.yaml`, as the user wrote it.
     pub jaco: String,
     /// The resolved compose document, as JSON.
     pub compose: String,
-    /// Services of the compose file whose profile is off.
+    /// The compose services whose profiles are not enabled.
     #[serde(default)]
     pub inactive: BTreeSet<String>,
-    /// What stands at the paths of secrets, configs and relative binds.
+    /// The files at the paths of secrets, configs and relative binds.
     #[serde(default)]
     pub files: BTreeMap<String, Vec<CarriedFile>>,
-    /// What each relative bind is, by its path.
+    /// The kind of each relative bind, by path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub binds: BTreeMap<String, BoundAs>,
     /// Content hashes of `environment:` sources, by variable.
     #[serde(default)]
     pub variables: BTreeMap<String, String>,
-    /// What they hold, by its hex SHA-256; on the way to a daemon without the bytes.
+    /// The blobs, by hex SHA-256. Their bytes are removed before the bundle is sent.
     #[serde(default)]
     pub contents: BTreeMap<String, Content>,
 }
 
-/// How it was decided what a relative bind is.
+/// The kind of a relative bind, and how it was determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundAs {
     pub kind: BindKind,
-    /// `jaco.yaml` says so; else the client has looked at what is there.
+    /// True if set in `jaco.yaml`, false if the client inferred it from the directory.
     pub is_chosen: bool,
 }
 
-/// Takes the bytes of contents away; gives them by their hash.
+/// Moves the bytes out of `contents` and returns them by hash.
 pub fn take_bytes(contents: &mut BTreeMap<String, Content>) -> BTreeMap<String, Vec<u8>> {
     let taken = contents.iter_mut();
     let taken = taken.filter_map(|(hash, content)| Some((hash.clone(), content.take()?)));
     taken.collect()
 }
 
-/// Both documents may hold secrets in environment values.
+/// Omits both documents, since their environment values may contain secrets.
 impl fmt::Debug for Bundle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let paths: Vec<&String> = self.files.keys().collect();
@@ -67,10 +67,10 @@ impl fmt::Debug for Bundle {
     }
 }
 
-/// Digits of a SHA-256.
+/// Length of a SHA-256 in hex.
 const HASH_LENGTH: usize = 64;
 
-/// The daemon's side: decodes and validates a bundle as if nobody had before.
+/// Decodes and validates a bundle on the daemon, without trusting the client's checks.
 pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     let findings = Findings::default();
     let jaco = findings.open("jaco.yaml");
@@ -81,7 +81,7 @@ pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
                 .bytes()
                 .is_some_and(|bytes| sha256_hex(bytes) != *hash)
         {
-            findings.invalid_file(compose, format!("content {hash:?} does not have that hash"));
+            findings.invalid_file(compose, format!("content {hash:?} does not match its hash"));
             return Err(findings.into_parts().0);
         }
     }
@@ -91,7 +91,7 @@ pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     };
     if bundle.jaco.len() > MAX_MANIFEST {
         let message = format!(
-            "jaco.yaml has {} bytes; at most {MAX_MANIFEST} are read",
+            "jaco.yaml has {} bytes; at most {MAX_MANIFEST} are allowed",
             bundle.jaco.len()
         );
         findings.invalid_file(jaco, message);
@@ -105,7 +105,7 @@ pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
     spec.filter(|_| report.is_empty()).ok_or(report)
 }
 
-/// Answers from the bundle, and remembers what was asked for.
+/// A content source that reads from the bundle and records which blobs were used.
 struct BundleFiles<'a> {
     bundle: &'a Bundle,
     taken: RefCell<BTreeMap<String, Content>>,
@@ -185,7 +185,7 @@ impl ContentSource for BundleFiles<'_> {
     }
 }
 
-/// A bundle comes from the network: its paths must not lead a node anywhere else.
+/// Returns true if `path` cannot escape its directory. Bundles are untrusted input.
 fn stays_inside(path: &str) -> bool {
     path.is_empty() || path.split('/').all(|name| !matches!(name, "" | "." | ".."))
 }

@@ -1,7 +1,8 @@
-//! The four classes of compose keys (spec 02): honoured, ignored, refused, legacy.
+//! The four classes of compose keys: honoured, ignored, refused and legacy. See
+//! `docs/reference/compose.md`.
 //!
-//! The decoders take the honoured keys; these tables hold all the others and the notes that
-//! `jaco validate` prints. `tests/manifest_keys.rs` holds the two in step.
+//! The decoders consume the honoured keys. These tables list every key with the note that `jaco
+//! validate` prints, and `tests/manifest_keys.rs` keeps the two in sync.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,35 +10,34 @@ use super::read::{KeyRefusal, Path};
 use super::yaml::YamlNode;
 use crate::error::ErrorCode;
 
-/// What JACO does with a key.
+/// The way in which JACO treats a compose key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyClass {
-    /// It has its effect.
+    /// The key takes effect.
     Honoured,
-    /// It has none, and a notice says so.
+    /// The key has no effect and produces a notice.
     Ignored,
-    /// It stops the deployment.
+    /// The key makes the deployment fail validation.
     Refused,
-    /// A spelling of compose v1 or v2, refused with its successor.
+    /// A compose v1 or v2 key. It is rejected, and the error names its replacement.
     Legacy,
 }
 
-/// One key that a compose file uses.
+/// A key that appears in a compose file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyUse {
-    /// `services.web.image`.
+    /// The path of the key, such as `services.web.image`.
     pub path: String,
-    /// Its class.
     pub class: KeyClass,
-    /// Why it is not simply honoured.
+    /// An explanation, if the key is not fully supported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
 
 type Notes = [(&'static str, &'static str)];
 
-/// Honoured under a service; the note says what is particular about it, if anything.
+/// Supported service keys, each with an optional note on its caveats.
 #[rustfmt::skip]
 pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("image", ""), ("command", ""), ("entrypoint", ""), ("environment", ""),
@@ -56,7 +56,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("cpuset", ""), ("secrets", ""), ("configs", ""),
     ("platform", "also a placement constraint on the node's architecture"),
     ("runtime", ""), ("stdin_open", ""), ("tty", ""), ("group_add", ""), ("annotations", ""),
-    ("profiles", "switched on with --profile or COMPOSE_PROFILES"),
+    ("profiles", "enabled with --profile or COMPOSE_PROFILES"),
     ("extends", "merged by the client"),
     ("post_start", ""), ("pre_stop", ""),
     ("scale", "the same as deploy.replicas"), ("label_file", "read by the client"),
@@ -65,19 +65,22 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("storage_opt", "needs a storage driver with quotas"),
     ("cpu_rt_period", "needs the right host"), ("cpu_rt_runtime", "needs the right host"),
     ("device_cgroup_rules", "needs the right host"), ("oom_kill_disable", "needs the right host"),
-    ("oom_score_adj", "below 0 it needs the right host"),
-    ("restart", "`no` and `on-failure`: a container that ends with exit code 0 is done"),
+    ("oom_score_adj", "a value below 0 requires the right `host`"),
+    ("restart", "`no` and `on-failure`: a container that exits with code 0 is not restarted"),
 ];
 
-/// Ignored under a service, and why.
+/// Ignored service keys, each with the reason.
 pub const IGNORED_SERVICE_KEYS: &Notes = &[
-    ("build", "`jaco apply --build` does that"),
-    ("container_name", "others reach it by its service name"),
-    ("expose", "its networks reach every port"),
+    ("build", "use `jaco apply --build` to build images"),
+    (
+        "container_name",
+        "containers are reached by their service name",
+    ),
+    ("expose", "all ports are reachable within its networks"),
     ("attach", "logs are read with `jaco logs`"),
     ("develop", "it is for local development"),
     ("links", "use service names, not link aliases"),
-    ("name", "its key under `services` names it"),
+    ("name", "a service is named by its key under `services`"),
     ("pull_refresh_after", "`jaco apply --pull` updates images"),
     ("cpu_count", "it is for Windows containers; use cpus"),
     ("cpu_percent", "it is for Windows containers; use cpus"),
@@ -85,13 +88,13 @@ pub const IGNORED_SERVICE_KEYS: &Notes = &[
     ("isolation", "it is for Windows containers"),
 ];
 
-/// Ignored at the top level, and why.
+/// Ignored top-level keys, each with the reason.
 pub const IGNORED_TOP_KEYS: &Notes = &[
     ("name", "`deployment` in jaco.yaml names the deployment"),
     ("version", "the compose format no longer uses it"),
 ];
 
-/// Spellings of compose v1 and v2, and what to write now.
+/// Service keys of compose v1 and v2, each with its modern equivalent.
 pub const LEGACY_SERVICE_KEYS: &Notes = &[
     ("log_driver", "logging.driver"),
     ("log_opt", "logging.options"),
@@ -103,7 +106,7 @@ pub const LEGACY_SERVICE_KEYS: &Notes = &[
     ("dockerfile", "build.dockerfile"),
 ];
 
-/// Refused under a service although compose knows them, with what to do instead.
+/// Valid compose service keys that JACO rejects, each with an alternative.
 pub const REFUSED_SERVICE_KEYS: &Notes = &[
     (
         "pre_start",
@@ -119,14 +122,14 @@ pub const REFUSED_SERVICE_KEYS: &Notes = &[
     ("models", "run the model as a service"),
     (
         "use_api_socket",
-        "mount the socket's path, if the container may have the engine",
+        "mount the socket explicitly if the container should control Docker",
     ),
 ];
 
-/// Refused at the top level, with what to do instead.
+/// Rejected top-level keys, each with an alternative.
 pub const REFUSED_TOP_KEYS: &Notes = &[("models", "run the model as a service")];
 
-/// Honoured at the top level.
+/// Supported top-level keys.
 pub const TOP_KEYS: &Notes = &[
     ("services", ""),
     ("networks", ""),
@@ -136,7 +139,7 @@ pub const TOP_KEYS: &Notes = &[
     ("include", "merged by the client"),
 ];
 
-/// Honoured under `deploy`.
+/// Supported keys under `deploy`.
 pub const DEPLOY_KEYS: &Notes = &[
     ("replicas", ""),
     ("mode", ""),
@@ -147,14 +150,17 @@ pub const DEPLOY_KEYS: &Notes = &[
     ("placement", ""),
 ];
 
-/// Ignored under `deploy`, and why.
+/// Ignored keys under `deploy`, each with the reason.
 pub const IGNORED_DEPLOY_KEYS: &Notes = &[
-    ("endpoint_mode", "every service has its replicas' addresses"),
-    ("labels", "containers have those of the service"),
+    (
+        "endpoint_mode",
+        "a service name always resolves to its replicas' addresses",
+    ),
+    ("labels", "containers get the `labels` of the service"),
 ];
 
-/// Every honoured key: `image` under a service, `deploy.mode` under its `deploy`, and with a
-/// colon, as `volumes:`, at the top level.
+/// Returns all supported keys, written as `image` for a service key, `deploy.mode` for a deploy key
+/// and `volumes:` for a top-level key.
 pub fn honoured_keys() -> impl Iterator<Item = String> {
     let service = HONOURED_SERVICE_KEYS
         .iter()
@@ -166,7 +172,7 @@ pub fn honoured_keys() -> impl Iterator<Item = String> {
         .chain(top.filter(|key| key != "services:"))
 }
 
-/// The keys that a compose document uses, in file order, with their classes.
+/// Returns the keys of a compose document with their classes, in file order.
 pub(crate) fn keys(document: &YamlNode) -> Vec<KeyUse> {
     let mut uses = Vec::new();
     each_key(document, &Path::Root, |key, path, value| {
@@ -188,7 +194,7 @@ pub(crate) fn keys(document: &YamlNode) -> Vec<KeyUse> {
     uses
 }
 
-/// Why a service key that no decoder took is refused.
+/// Returns the reason for rejecting a service key that no decoder consumed.
 pub(crate) fn service_refusal(key: &str) -> Option<KeyRefusal> {
     if let Some(modern) = find(LEGACY_SERVICE_KEYS, key) {
         return Some(KeyRefusal {
@@ -198,13 +204,13 @@ pub(crate) fn service_refusal(key: &str) -> Option<KeyRefusal> {
                 ("field", key.to_owned()),
                 ("modern_equivalent", modern.to_owned()),
             ],
-            meant: None,
+            suggestion: None,
         });
     }
     KeyRefusal::unsupported(REFUSED_SERVICE_KEYS, key)
 }
 
-/// Why a top-level key that no decoder took is refused.
+/// Returns the reason for rejecting a top-level key that no decoder consumed.
 pub(crate) fn top_refusal(key: &str) -> Option<KeyRefusal> {
     if key != "include" {
         return KeyRefusal::unsupported(REFUSED_TOP_KEYS, key);
@@ -213,7 +219,7 @@ pub(crate) fn top_refusal(key: &str) -> Option<KeyRefusal> {
         code: ErrorCode::ValidationFailed,
         message: "unresolved key \"include\" (the client must merge it)".to_owned(),
         details: Vec::new(),
-        meant: None,
+        suggestion: None,
     })
 }
 

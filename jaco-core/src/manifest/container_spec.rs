@@ -1,4 +1,4 @@
-//! What one container is: everything here changes the container, so all of it is hashed.
+//! The spec of a container. Every field affects the container, so all of them are hashed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,21 +13,21 @@ use super::spec::VolumeSpec;
 use super::tuning::Tuning;
 use crate::images::{Digest, PinnedImage};
 
-/// The container half of a service. Absent means: the engine's or the image's default.
+/// The container settings of a service. An unset field uses the default of Docker or the image.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
     pub image: String,
-    /// What the image's tag stood for when it was applied.
+    /// The digest that the image's tag resolved to at apply time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<Digest>,
     pub command: Option<Vec<String>>,
     pub entrypoint: Option<Vec<String>>,
-    /// Values after interpolation and env files. Redacted in every output.
+    /// The variables after interpolation and env files. Values are redacted in all output.
     pub environment: BTreeMap<String, String>,
-    /// In target order.
+    /// The mounts, sorted by target.
     pub mounts: Vec<Mount>,
     pub healthcheck: Option<Healthcheck>,
-    /// How often the health check runs while the container starts.
+    /// The health check interval while the container is starting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_interval: Option<Duration>,
     pub labels: BTreeMap<String, String>,
@@ -47,13 +47,13 @@ pub struct ContainerSpec {
     pub stop_grace_period: Option<Duration>,
     pub hostname: Option<String>,
     pub domainname: Option<String>,
-    /// `host:address` as the engine takes it.
+    /// Entries in Docker's `host:address` format.
     pub extra_hosts: Vec<String>,
     pub dns: Vec<String>,
     pub dns_search: Vec<String>,
     pub dns_opt: Vec<String>,
     pub init: Option<bool>,
-    /// Bytes.
+    /// The size of `/dev/shm`, in bytes.
     pub shm_size: Option<u64>,
     pub ipc: Option<String>,
     pub pid: Option<String>,
@@ -66,7 +66,7 @@ pub struct ContainerSpec {
     pub limits: Limits,
     #[serde(default, skip_serializing_if = "Tuning::is_default")]
     pub tuning: Box<Tuning>,
-    /// `os/arch[/variant]`.
+    /// The platform, as `os/arch[/variant]`.
     pub platform: Option<String>,
     pub runtime: Option<String>,
     pub stdin_open: bool,
@@ -76,7 +76,7 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// How an engine is asked for the image.
+    /// Returns the reference by which Docker finds the image.
     pub fn reference(&self) -> String {
         match &self.digest {
             Some(digest) => digest.reference(&self.image),
@@ -84,7 +84,7 @@ impl ContainerSpec {
         }
     }
 
-    /// The image as people are shown it.
+    /// Returns the image and its digest for display.
     pub fn pinned(&self) -> PinnedImage {
         PinnedImage {
             image: self.image.clone(),
@@ -95,7 +95,7 @@ impl ContainerSpec {
         }
     }
 
-    /// The compose key by which this container asks for privileges, if it does (spec 10).
+    /// Returns the compose key with which this container requests privileges, if any.
     pub fn privileged_key(&self, volumes: &BTreeMap<String, VolumeSpec>) -> Option<String> {
         let mut demands = of_container(self, &Allowed::default(), &RESERVED_PATHS);
         for mount in &self.mounts {
@@ -113,7 +113,7 @@ impl ContainerSpec {
     }
 }
 
-/// Environment values may be secrets, and so may what is made of them.
+/// Omits most fields, since environment values and anything derived from them may be secret.
 impl fmt::Debug for ContainerSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ContainerSpec")
@@ -123,10 +123,10 @@ impl fmt::Debug for ContainerSpec {
     }
 }
 
-/// What the engine enforces on a container.
+/// The resource limits that Docker enforces on a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// Thousandths of a core.
+    /// The CPU limit, in thousandths of a core.
     pub cpu_millis: Option<u64>,
     pub memory_bytes: Option<u64>,
     pub memory_reservation_bytes: Option<u64>,
@@ -135,7 +135,7 @@ pub struct Limits {
     pub cpuset: Option<String>,
 }
 
-/// Something visible under a path of the container.
+/// A mount in a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Mount {
     /// Absolute path in the container.
@@ -145,7 +145,7 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Whether it is one file that the container has a copy of its own of.
+    /// Returns true for a single writable file, of which each container gets its own copy.
     pub fn is_writable_file(&self) -> bool {
         match &self.source {
             MountSource::Files(tree) => !self.read_only && tree.is_file(),
@@ -154,7 +154,7 @@ impl Mount {
     }
 }
 
-/// Where a mount's content comes from.
+/// The source of a mount.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MountSource {
@@ -164,18 +164,18 @@ pub enum MountSource {
         nocopy: bool,
         subpath: Option<String>,
     },
-    /// A volume without a name. It stays with the service, unless its path is disposable.
+    /// An anonymous volume. It is kept for the service unless its path is disposable.
     Anonymous,
-    /// A host path.
+    /// A path on the host.
     Bind(BindSource),
-    /// Memory.
+    /// An in-memory file system.
     Tmpfs {
         size_bytes: Option<u64>,
         mode: Option<u32>,
         options: Option<String>,
     },
-    /// A secret, a config, or a relative bind: files that travel with the deployment. Read-only
-    /// ones are on a tmpfs of the node; the others are copied into the container.
+    /// Files bundled with the deployment: a secret, a config or a relative bind. Read-only files
+    /// are served from a tmpfs on the node, and writable ones are copied into the container.
     Files(FileTree),
 }
 
@@ -185,11 +185,11 @@ pub struct BindSource {
     pub path: String,
     pub create_host_path: bool,
     pub propagation: Option<String>,
-    /// `z` or `Z`.
+    /// The SELinux relabeling option, `z` or `Z`.
     pub selinux: Option<String>,
 }
 
-/// Files to lay under a mount's target. A single file with an empty path is the target itself.
+/// Files to write under a mount's target. A single file with an empty path is the target itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FileTree {
     pub kind: FileKind,
@@ -197,13 +197,13 @@ pub struct FileTree {
 }
 
 impl FileTree {
-    /// Whether it is one file, and no directory.
+    /// Returns true if the tree is a single file rather than a directory.
     pub fn is_file(&self) -> bool {
         matches!(&*self.files, [file] if file.path.is_empty())
     }
 }
 
-/// What a file tree is, which decides how it is shown and stored.
+/// The kind of a file tree, which determines how it is displayed and stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileKind {
@@ -215,29 +215,29 @@ pub enum FileKind {
 /// One file of a [`FileTree`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FileEntry {
-    /// The secret or config of the cluster that it is. Its content is then that of the newest
-    /// version at the apply (`cluster::files`).
+    /// The name of the cluster secret or config, if it is one. `content` is then set to its newest
+    /// version at apply time (see `cluster::files`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,
-    /// Relative to the mount's target; empty when the target is the file.
+    /// The path relative to the mount's target, or empty if the target is the file.
     pub path: String,
-    /// Key into `DeploymentSpec::contents`: hex SHA-256 of the bytes.
+    /// The hex SHA-256 of the bytes, which is a key of `DeploymentSpec::contents`.
     pub content: String,
-    /// Permission bits.
+    /// The Unix permission bits.
     pub mode: u32,
     pub uid: u32,
     pub gid: u32,
 }
 
-/// A health check that the engine runs.
+/// A health check that Docker runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Healthcheck {
-    /// `disable: true` or `test: NONE`: also switches off a check of the image.
+    /// Disables all checks, including the image's (`disable: true` or `test: NONE`).
     Disabled,
-    /// A check; absent parts come from the image or the engine.
+    /// An explicit check. Unset fields come from the image or Docker's defaults.
     Test {
-        /// `["CMD", …]` or `["CMD-SHELL", text]`; empty inherits the image's.
+        /// `["CMD", …]` or `["CMD-SHELL", text]`. If empty, the image's test is used.
         test: Vec<String>,
         interval: Option<Duration>,
         timeout: Option<Duration>,
@@ -246,7 +246,7 @@ pub enum Healthcheck {
     },
 }
 
-/// A soft and a hard limit; -1 is unlimited.
+/// A soft and a hard limit, where -1 means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {
     pub soft: i64,
@@ -260,27 +260,27 @@ pub struct Logging {
     pub options: BTreeMap<String, String>,
 }
 
-/// A device node passed through.
+/// A host device passed through to the container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
     pub host: String,
     pub container: String,
-    /// Of `rwm`.
+    /// A subset of `rwm` (read, write, mknod).
     pub permissions: String,
 }
 
-/// A request for accelerators.
+/// A request for GPUs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GpuRequest {
     pub driver: Option<String>,
-    /// -1 is all.
+    /// The number of GPUs, where -1 means all.
     pub count: Option<i64>,
     pub device_ids: Vec<String>,
     pub capabilities: Vec<String>,
     pub options: BTreeMap<String, String>,
 }
 
-/// A command run in the container after its start or before its stop.
+/// A command that runs in the container after it starts or before it stops.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
     pub command: Vec<String>,
@@ -290,7 +290,7 @@ pub struct Hook {
     pub environment: BTreeMap<String, String>,
 }
 
-/// Its environment may hold secrets, as that of the container.
+/// Omits the environment, which may contain secrets.
 impl fmt::Debug for Hook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Hook")

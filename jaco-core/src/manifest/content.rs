@@ -1,7 +1,7 @@
-//! Bytes that belong to a deployment: secrets, configs, carried files.
+//! The blobs of a deployment: secrets, configs and bundled files.
 //!
-//! They are known by their hash and kept once, apart from the revisions that name them
-//! (spec 02, Large contents; ADR 0015): the replicated log holds only how large they are.
+//! Blobs are addressed by hash and stored once, separately from the revisions that refer to them
+//! (ADR 0015). The replicated log holds only their sizes.
 
 use std::fmt;
 
@@ -9,17 +9,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::hash::{hex, unhex};
 
-/// One content. Its hash is the key under which it stands, so that two of one key are equal.
+/// A blob. It is always stored under its hash, so equality compares only the size.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "ContentJson", into = "ContentJson")]
 pub struct Content {
     size: u64,
-    /// Absent where it is kept apart.
+    /// `None` if the bytes are stored separately.
     bytes: Option<Vec<u8>>,
 }
 
 impl Content {
-    /// A content with its bytes.
+    /// Creates a blob that holds its bytes.
     pub fn of(bytes: Vec<u8>) -> Self {
         Self {
             size: bytes.len() as u64,
@@ -27,22 +27,22 @@ impl Content {
         }
     }
 
-    /// One whose bytes are kept apart.
-    pub fn apart(size: u64) -> Self {
+    /// Creates a reference to a blob whose bytes are stored separately.
+    pub fn detached(size: u64) -> Self {
         Self { size, bytes: None }
     }
 
-    /// How many bytes it has.
+    /// Returns the size in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// Its bytes, where they are with it.
+    /// Returns the bytes, unless they are stored separately.
     pub fn bytes(&self) -> Option<&[u8]> {
         self.bytes.as_deref()
     }
 
-    /// Takes its bytes away; they are kept apart from then on.
+    /// Moves the bytes out, leaving only the size.
     pub fn take(&mut self) -> Option<Vec<u8>> {
         self.bytes.take()
     }
@@ -62,7 +62,7 @@ impl fmt::Debug for Content {
     }
 }
 
-/// As JSON. Versions that kept contents in the log wrote their bytes, as hex, and no size.
+/// The JSON form. Versions that stored blobs in the log wrote the bytes as hex, without a size.
 #[derive(Serialize, Deserialize)]
 struct ContentJson {
     #[serde(default)]
@@ -74,7 +74,7 @@ struct ContentJson {
 impl From<ContentJson> for Content {
     fn from(stored: ContentJson) -> Self {
         match stored.bytes {
-            // What is not hex has no bytes that its hash fits; whoever reads it checks that.
+            // Invalid hex becomes an empty blob, which then fails the reader's hash check.
             Some(text) => Self::of(unhex(&text).unwrap_or_default()),
             None => Self {
                 size: stored.size,
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_older_versions_stored_is_read_and_kept() {
+    fn legacy_inline_blob_round_trips() {
         let old: Content = serde_json::from_str(r#"{"bytes": "6869"}"#).unwrap();
         assert_eq!((old.size(), old.bytes()), (2, Some(&b"hi"[..])));
         let again: Content = serde_json::from_str(&serde_json::to_string(&old).unwrap()).unwrap();

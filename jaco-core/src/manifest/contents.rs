@@ -1,8 +1,8 @@
-//! Where the bytes of secrets, configs and small bind trees come from.
+//! The source of the bytes of secrets, configs and small bind trees.
 //!
-//! On the client they are read from the project ([`super::resolve`]) and remembered; in the
-//! daemon they are what the bundle carries ([`super::bundle`]). Decoding sees no difference,
-//! which is why both sides arrive at the same spec.
+//! The client reads them from the project ([`mod@super::resolve`]) and records them, and the daemon
+//! reads them from the bundle ([`super::bundle`]). The decoder is the same on both sides, so both
+//! produce the same spec.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +11,21 @@ use serde::{Deserialize, Serialize};
 use super::spec::Content;
 use crate::ports::FileError;
 
-/// What may be asked for while a compose document is decoded. Errors are reasons, to be put
-/// behind the path of the key that asked.
+/// Supplies blobs while a compose document is decoded. The caller prefixes errors with the path of
+/// the key.
 pub(crate) trait ContentSource {
-    /// The content of a file, by its path relative to the compose file.
+    /// Returns the content hash of a file, by its path relative to the compose file.
     fn file(&self, path: &str) -> Result<String, ContentError>;
-    /// The content of an `environment:` source.
+    /// Returns the content hash of an `environment:` source.
     fn variable(&self, name: &str) -> Result<String, ContentError>;
-    /// The content of text in the document itself.
+    /// Returns the content hash of text that is inline in the document.
     fn inline(&self, text: &str) -> String;
-    /// The files of a relative bind; `None` when it is a volume.
+    /// Returns the files of a relative bind, or `None` if it is a volume.
     fn bind(&self, path: &str, read_only: bool) -> Result<Option<Vec<CarriedFile>>, ContentError>;
-    /// Checks if `binds` in `jaco.yaml` has an absolute bind treated as a relative one.
+    /// Returns true if `binds` in `jaco.yaml` overrides this absolute bind, which is then treated
+    /// as a relative one.
     fn replaces_host_path(&self, path: &str) -> bool;
-    /// Everything that was asked for, by content hash.
+    /// Returns all blobs that were requested, by content hash.
     fn taken(&self) -> BTreeMap<String, Content>;
 }
 
@@ -37,19 +38,19 @@ pub(crate) enum ContentError {
     VariableNotBundled { name: String },
     #[error("its content is not in the bundle")]
     BlobNotBundled,
-    #[error("{path:?} leaves its directory")]
+    #[error("{path:?} escapes its directory")]
     Escapes { path: String },
-    #[error("it is not one file")]
+    #[error("expected a single file")]
     NotOneFile,
-    #[error("the files of the deployment are over the limit of {limit} MiB")]
+    #[error("the files of the deployment exceed the limit of {limit} MiB")]
     DeploymentTooLarge { limit: usize },
-    #[error("it holds {bytes} bytes, over the limit of {limit} MiB")]
+    #[error("it contains {bytes} bytes, over the limit of {limit} MiB")]
     TooLarge { bytes: u64, limit: u64 },
-    #[error("it holds {files} files, over the limit of {limit}")]
+    #[error("it contains {files} files, over the limit of {limit}")]
     TooManyFiles { files: usize, limit: usize },
-    #[error("files of your home directory are not sent by default")]
+    #[error("files in your home directory are not sent by default")]
     InHome,
-    #[error("it holds more than text")]
+    #[error("it contains files that are not text")]
     NotText,
     #[error("a compose file from standard input has no base directory")]
     NoBaseDirectory,
@@ -59,7 +60,7 @@ pub(crate) enum ContentError {
     IsDirectory { path: String },
     #[error("environment variable {name:?} is not set{hint}")]
     VariableNotSet { name: String, hint: String },
-    #[error("a file cannot be data, but its folder can")]
+    #[error("only a folder can be data, not a file")]
     FileAsData,
     #[error(transparent)]
     List(#[from] FileError),
@@ -67,23 +68,23 @@ pub(crate) enum ContentError {
     UndecidedBind { reason: Box<Self>, advice: String },
 }
 
-/// What a relative bind of the compose file is on a node, which has no project directory.
+/// The form that a relative bind takes on a node, which has no project directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BindKind {
-    /// Files that travel along. A container that may write has a copy of its own.
+    /// Files bundled with the deployment. If they are writable, each container gets its own copy.
     Config,
     /// A managed volume.
     Data,
 }
 
-/// One file that travels with a deployment.
+/// A file bundled with a deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CarriedFile {
-    /// Relative to the mounted path; empty when the path is the file.
+    /// The path relative to the mounted path, or empty if that is the file itself.
     pub path: String,
     /// Permission bits on the operator's machine.
     pub mode: u32,
-    /// Key into the contents: hex SHA-256.
+    /// The hex SHA-256 of the file's blob.
     pub content: String,
 }

@@ -1,7 +1,7 @@
-//! A resolved compose document as a compose file again (spec 02, Client-side resolution).
+//! Prints a resolved compose document as a compose file.
 //!
-//! Invariant (`tests/manifest_print.rs`): what is printed resolves to the spec that it was printed
-//! from, in the place of the first file.
+//! Invariant (`tests/manifest_print.rs`): the output, used in place of the first compose file,
+//! resolves to the same spec.
 
 use std::fmt;
 
@@ -12,11 +12,11 @@ use super::findings::Findings;
 use super::read::parse_mode;
 use super::yaml::{self, Mapping, Scalar, YamlEntry, YamlNode};
 
-/// The document that a resolution ends with, and the services that are off.
+/// A fully resolved compose document, including its inactive services.
 #[derive(Clone)]
 pub struct Document(YamlNode);
 
-/// Environment values may be secret.
+/// Omits the contents, since environment values may be secret.
 impl fmt::Debug for Document {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Document").finish_non_exhaustive()
@@ -24,7 +24,8 @@ impl fmt::Debug for Document {
 }
 
 impl Document {
-    /// Services that are on stay so without their profile being named again.
+    /// Creates the printable document. Active services lose their `profiles`, so they stay active
+    /// without the profile being selected again.
     pub(crate) fn new(mut document: YamlNode, off: Vec<YamlEntry>) -> Self {
         if let Some(services) = services(&mut document) {
             for entry in &mut services.entries {
@@ -38,12 +39,12 @@ impl Document {
             for dependency in service.value.section_mut("depends_on") {
                 add_condition(&mut dependency.value);
             }
-            spell_modes(&mut service.value);
+            normalize_modes(&mut service.value);
         }
         Self(document)
     }
 
-    /// To be written as YAML or JSON. Contents of secrets are not part of it.
+    /// Returns the document for output as YAML or JSON. The contents of secrets are not included.
     pub fn printed(&self) -> Value {
         let mut value = yaml::to_value(&self.0);
         escape(&mut value);
@@ -51,7 +52,7 @@ impl Document {
     }
 }
 
-/// In the long form of `depends_on`, which merging produces, docker compose requires a condition.
+/// Adds the default condition, which docker compose requires in the long form of `depends_on`.
 fn add_condition(dependency: &mut YamlNode) {
     let at = dependency.at;
     if dependency.is_null() {
@@ -65,7 +66,7 @@ fn add_condition(dependency: &mut YamlNode) {
 }
 
 /// Writes each mode as docker compose accepts it: octal text for a file, a number for a tmpfs.
-fn spell_modes(service: &mut YamlNode) {
+fn normalize_modes(service: &mut YamlNode) {
     for (key, quoted) in [("secrets", true), ("configs", true), ("volumes", false)] {
         let Some(yaml::Value::Sequence(items)) = service.get_mut(key).map(|it| &mut it.value)
         else {
@@ -98,7 +99,7 @@ fn services(document: &mut YamlNode) -> Option<&mut Mapping> {
         .as_mapping_mut()
 }
 
-/// The compose document that a bundle carries, with the digits that were written.
+/// Returns the compose document of a bundle, preserving numbers as they were written.
 pub(crate) fn carried(bundle: &Bundle) -> Value {
     let findings = Findings::default();
     let file = findings.open("");
@@ -106,7 +107,7 @@ pub(crate) fn carried(bundle: &Bundle) -> Value {
     document.as_ref().map(yaml::to_value).unwrap_or_default()
 }
 
-/// Doubles each `$`, which would begin a variable in a compose file; keys are taken as they are.
+/// Doubles each `$` in values, so that it is not interpolated again. Keys are left unchanged.
 pub(crate) fn escape(value: &mut Value) {
     match value {
         Value::String(text) if text.contains('$') => *text = text.replace('$', "$$"),

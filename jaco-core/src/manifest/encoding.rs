@@ -1,20 +1,20 @@
-//! Decodes text files as editors and shells save them.
+//! Decodes text files in the encodings that editors and shells produce.
 
 use super::bounds::MAX_MANIFEST;
 
 /// The reason why a file cannot be read as a manifest or env file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    #[error("it has {0} bytes; at most {MAX_MANIFEST} are read")]
+    #[error("file has {0} bytes; at most {MAX_MANIFEST} are allowed")]
     TooLarge(usize),
-    #[error("not UTF-8 text in line {0}; save the file as UTF-8")]
+    #[error("invalid UTF-8 on line {0}; save the file as UTF-8")]
     NotUtf8(usize),
-    #[error("broken UTF-16 text; save the file as UTF-8")]
+    #[error("invalid UTF-16; save the file as UTF-8")]
     NotUtf16,
 }
 
-/// Decodes UTF-8, or UTF-16 as `>` of Windows PowerShell writes it. The first two bytes decide,
-/// as in section 5.2 of YAML 1.2.
+/// Decodes UTF-8, or UTF-16 as written by `>` in Windows PowerShell. The encoding is detected from
+/// the first two bytes, as in section 5.2 of YAML 1.2.
 pub fn decode_text(bytes: Vec<u8>) -> Result<String, TextError> {
     if bytes.len() > MAX_MANIFEST {
         return Err(TextError::TooLarge(bytes.len()));

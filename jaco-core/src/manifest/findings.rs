@@ -1,4 +1,4 @@
-//! Collects what is wrong, and what is worth a notice, over all files of one deployment.
+//! Collects violations and notices across all files of a deployment.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,16 +11,16 @@ use super::position::{At, FileId};
 use super::size::Size;
 use crate::error::{ErrorCode, Report, Span, Violation};
 
-/// Something the user should know that does not stop the deployment.
+/// A warning that does not prevent the deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// One sentence.
+    /// The description, as a single sentence.
     pub message: String,
-    /// The file as the user named it.
+    /// The file name as the user specified it.
     pub file: String,
-    /// The key's path.
+    /// The path of the key.
     pub path: String,
-    /// Where.
+    /// The location, or `None` if the notice concerns the entire file.
     #[serde(default, flatten, skip_serializing_if = "Option::is_none")]
     pub span: Option<Span>,
 }
@@ -35,18 +35,18 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Bytes of a message, path or detail. They quote values, which may be a megabyte long.
+/// Maximum length of a message, path or detail, in bytes. They can quote values of up to 1 MiB.
 const MAX_TEXT: usize = 1_000;
-/// Notices that are kept.
+/// Maximum number of notices to keep.
 const MAX_NOTICES: usize = 10_000;
-/// A mistake inside an anchor is found again at each alias. This limits the work on such
-/// repetitions, in bytes of their messages.
+/// Maximum total size of reported messages, in bytes. An error inside an anchor is found again at
+/// each alias, and this limits the work spent on such repeats.
 const MAX_REPORTED_BYTES: usize = 4 << 20;
 
-/// The place, code and text that make two findings the same.
+/// The location, code and text by which findings are deduplicated.
 type FindingKey = (FileId, Option<Span>, Option<ErrorCode>, String);
 
-/// The growing lists. Shared by reference through a whole decode, hence the cells.
+/// The findings so far. Uses cells because it is shared by reference throughout decoding.
 #[derive(Default)]
 pub(crate) struct Findings {
     files: RefCell<Vec<String>>,
@@ -54,15 +54,15 @@ pub(crate) struct Findings {
     notices: RefCell<Vec<(FileId, Notice)>>,
     seen: RefCell<BTreeSet<FindingKey>>,
     reported_bytes: Cell<usize>,
-    /// Everything that was read or copied so far.
+    /// The total size of everything read or copied so far.
     spent: Cell<Size>,
     is_stopped: Cell<bool>,
 }
 
 impl Findings {
-    /// Counts something that is read or copied. Returns `None` once a limit is exceeded.
+    /// Charges data that is read or copied to the size budget. Returns `None` once it is exceeded.
     #[must_use]
-    pub(crate) fn spend(&self, size: Size, at: At) -> Option<()> {
+    pub(crate) fn charge_budget(&self, size: Size, at: At) -> Option<()> {
         let spent = self.spent.get() + size;
         self.spent.set(spent);
         for (count, limit, unit) in [
@@ -81,7 +81,7 @@ impl Findings {
     }
 
     /// Records that a limit is exceeded. Readers skip the rest of their input, and later findings
-    /// are dropped, since they would describe half a document.
+    /// are dropped because they would describe an incomplete document.
     pub(crate) fn stop(&self, at: At, path: impl fmt::Display, message: String) {
         self.invalid(at, path, message);
         self.is_stopped.set(true);
@@ -91,7 +91,7 @@ impl Findings {
         self.is_stopped.get()
     }
 
-    /// Registers a file under the name that messages give it.
+    /// Registers a file under the name to use in messages.
     pub(crate) fn open(&self, name: &str) -> FileId {
         let mut files = self.files.borrow_mut();
         files.push(name.to_owned());
@@ -104,12 +104,12 @@ impl Findings {
         files.get(index).cloned().unwrap_or_default()
     }
 
-    /// Records a `validation_failed`.
+    /// Records a violation with the code `validation_failed`.
     pub(crate) fn invalid(&self, at: At, path: impl fmt::Display, message: impl Into<String>) {
         self.refuse(ErrorCode::ValidationFailed, at, path, message, &[]);
     }
 
-    /// Records a violation of any code with its details.
+    /// Records a violation with the given code and details.
     pub(crate) fn refuse(
         &self,
         code: ErrorCode,
@@ -132,7 +132,7 @@ impl Findings {
         self.add_violation(at.file, violation);
     }
 
-    /// Records a violation of a file that could not be read at all.
+    /// Records a violation that concerns an entire file, such as a read error.
     pub(crate) fn invalid_file(&self, file: FileId, message: impl Into<String>) {
         let violation = Violation {
             code: ErrorCode::ValidationFailed,
@@ -176,28 +176,28 @@ impl Findings {
     pub(crate) fn notice(&self, at: At, path: impl fmt::Display, message: impl Into<String>) {
         let (path, message) = (path.to_string(), message.into());
         if self
-            .spend(Size::bytes(path.len() + message.len()), at)
+            .charge_budget(Size::bytes(path.len() + message.len()), at)
             .is_some()
         {
             self.add_notice(at.file, Some(at.span), &path, &message);
         }
     }
 
-    /// A notice about a file as a whole.
+    /// Records a notice that concerns an entire file.
     pub(crate) fn notice_file(&self, file: FileId, message: impl Into<String>) {
         self.add_notice(file, None, "", &message.into());
     }
 
     fn add_notice(&self, file: FileId, span: Option<Span>, path: &str, message: &str) {
         let mut notices = self.notices.borrow_mut();
-        // Notices about a file name what leaves the machine: no flood may hide them.
+        // File-level notices report data that leaves the machine, so the limit must not hide them.
         let message = match notices.len() {
             MAX_NOTICES if span.is_some() => "too many notices; the rest are not shown",
             MAX_NOTICES.. if span.is_some() => return,
             _ => message,
         };
         let (path, message) = (shortened(path), shortened(message));
-        // Nearly every service has `restart`, and the reason is the same for all.
+        // Report `restart` only once: nearly every service sets it, and the reason is the same.
         let place = span.filter(|_| !path.ends_with(".restart"));
         let identity = (file, place, None, without_path(&message, &path));
         if self.seen.borrow_mut().insert(identity) {
@@ -215,7 +215,7 @@ impl Findings {
         !self.violations.borrow().is_empty()
     }
 
-    /// Returns everything, in file order.
+    /// Returns the violations and notices in file order.
     pub(crate) fn into_parts(self) -> (Report, Vec<Notice>) {
         let mut violations = self.violations.into_inner();
         violations.sort_by_key(|(file, violation)| (*file, violation.span));
@@ -230,7 +230,7 @@ impl Findings {
     }
 }
 
-/// Leaves out the middle of a long text: the end of a message has the advice.
+/// Elides the middle of a long text, preserving the advice at the end of a message.
 fn shortened(text: &str) -> String {
     if text.len() <= MAX_TEXT {
         return text.to_owned();
@@ -240,7 +240,7 @@ fn shortened(text: &str) -> String {
     format!("{}…{}", &text[..head], &text[tail..])
 }
 
-/// What a message says wherever it is said.
+/// Removes the key path from a message, so that duplicates compare equal.
 fn without_path(message: &str, path: &str) -> String {
     if path.is_empty() {
         message.to_owned()
@@ -249,7 +249,7 @@ fn without_path(message: &str, path: &str) -> String {
     }
 }
 
-/// Names for a message. A long list is cut: a message is one sentence.
+/// Formats names as a list for a message, truncating a long list.
 pub(crate) fn listed<'n>(names: impl ExactSizeIterator<Item = &'n str>) -> String {
     const MAX_SHOWN: usize = 20;
     let count = names.len();

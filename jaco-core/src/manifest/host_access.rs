@@ -1,11 +1,11 @@
-//! What access to its host a service needs beyond what every container has (spec 10).
+//! Classifies the host access that a service requests. See `docs/operations/security.md`.
 //!
-//! One pure function from a manifest to its [`HostAccessDemand`]s. Validation prints them, `apply`
-//! compares them with the rights of its author, and the node asks again, with its own lists and
-//! with symbolic links resolved, before it starts a container.
+//! A pure function maps a manifest to its [`HostAccessDemand`]s. Validation prints them, and
+//! `apply` compares them with the author's rights. The node checks again before it starts a
+//! container, using its own allow lists and with symlinks resolved.
 //!
-//! Invariant (`tests/host_access.rs`): no known escape is without a demand, no harmless file has
-//! one.
+//! Invariant (`tests/host_access.rs`): every known escape produces a demand, and no harmless file
+//! does.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,20 @@ use super::spec::{
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 
-/// How far a service reaches.
+/// The level of host access that a service needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Class {
-    /// Not beyond its containers.
+    /// No access beyond its own containers.
     Baseline,
-    /// Into its host: needs the right `host`.
+    /// Some access to the host. Requires the `host` right.
     Host,
-    /// All of its host: needs the label and the right `privileged`.
+    /// Full control of the host. Requires the label and the `privileged` right.
     Privileged,
 }
 
 impl Class {
-    /// The lower snake_case name.
+    /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Class::Baseline => "baseline",
@@ -40,14 +40,14 @@ impl Class {
     }
 }
 
-/// One key that reaches beyond the container.
+/// A compose key that requests access beyond the container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostAccessDemand {
-    /// What it takes.
+    /// The level of access that the key requests.
     pub class: Class,
-    /// The compose key.
+    /// The name of the compose key.
     pub key: String,
-    /// What stands there.
+    /// The value that requests the access.
     pub value: String,
 }
 
@@ -68,7 +68,7 @@ impl HostAccessDemand {
     pub(crate) fn refusal(&self, service: &ServiceName) -> Error {
         let (right, key, value) = (self.class.as_str(), &self.key, &self.value);
         let message = format!(
-            "service \"{service}\" asks for {key}: {value}, which needs the right \"{right}\""
+            "service \"{service}\" requests {key}: {value}, which requires the right \"{right}\""
         );
         Error::new(ErrorCode::PermissionDenied, message)
             .with("right", right)
@@ -77,20 +77,21 @@ impl HostAccessDemand {
     }
 }
 
-/// What the nodes where a service may run let every workload have.
+/// The host access that nodes allow for every workload, without any right.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allowed {
-    /// Host directories that may be mounted. Paths below them start only in existing revisions.
+    /// Host directories that can be mounted. Paths below them are allowed only in existing
+    /// revisions.
     pub allow_binds: Vec<String>,
-    /// Devices, by their path on the host.
+    /// Allowed devices, by their path on the host.
     pub allow_devices: Vec<String>,
-    /// Runtimes of the engine.
+    /// Allowed container runtimes.
     pub allow_runtimes: Vec<String>,
 }
 
 impl Allowed {
-    /// What both allow.
+    /// Returns the intersection of both allow lists.
     pub fn and(&self, other: &Self) -> Self {
         let both = |ours: &[String], theirs: &[String]| {
             let shared = ours.iter().filter(|one| theirs.contains(one));
@@ -112,8 +113,7 @@ impl Allowed {
     }
 }
 
-/// Paths that give the host, or the cluster, to whoever has them: the engine's socket, and what
-/// JACO keeps.
+/// Paths that grant control of the host or the cluster: the engine's sockets and JACO's own files.
 pub const RESERVED_PATHS: [&str; 8] = [
     "/var/run/docker.sock",
     "/run/docker.sock",
@@ -125,7 +125,7 @@ pub const RESERVED_PATHS: [&str; 8] = [
     "/var/run/jaco",
 ];
 
-/// Docker's own set; `NET_RAW` is given only to who adds it.
+/// Docker's default capabilities. `NET_RAW` is granted only if a service adds it explicitly.
 const CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -143,7 +143,7 @@ const CAPABILITIES: [&str; 14] = [
     "SYS_CHROOT",
 ];
 
-/// The safe set of the baseline profile of Kubernetes' pod security standards.
+/// The safe sysctls from the baseline profile of the Kubernetes Pod Security Standards.
 const SYSCTLS: [&str; 10] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
@@ -157,13 +157,13 @@ const SYSCTLS: [&str; 10] = [
     "net.ipv4.tcp_syncookies",
 ];
 
-/// Log drivers that stay on the host and dial nobody.
+/// Log drivers that write locally and make no network connections.
 const LOG_DRIVERS: [&str; 4] = ["json-file", "local", "none", "journald"];
 
-/// A longer chain of `network_mode: service:` is not followed, and counts as the host's network.
+/// Maximum length of a `network_mode: service:` chain. A longer one counts as the host network.
 const MAX_NETWORK_HOPS: usize = 32;
 
-/// Everything that a service asks of its host.
+/// Returns all host access that a service requests.
 pub fn demands(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
@@ -175,14 +175,14 @@ pub fn demands(
 }
 
 /// Returns the demands that are checked only before a command is written. Earlier versions accepted
-/// them: their log entries must replay, and their containers must start again.
+/// them, so their log entries must still replay and their containers must still start.
 pub(crate) fn prechecked_demands(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
 ) -> Vec<HostAccessDemand> {
     let mut demands = Vec::new();
     if let NetworkMode::Service(with) = &service.network_mode
-        && leads_to_host_network(spec, with)
+        && reaches_host_network(spec, with)
     {
         demands.push(HostAccessDemand::host(
             "network_mode",
@@ -198,7 +198,7 @@ pub(crate) fn prechecked_demands(
             demands.push(external_volume(key, volume));
         }
     }
-    // Other drivers, such as `cdi`, hand out any kind of device.
+    // Other drivers, such as `cdi`, can expose any kind of device.
     let drivers = service
         .container
         .gpus
@@ -210,7 +210,7 @@ pub(crate) fn prechecked_demands(
     demands
 }
 
-fn leads_to_host_network<'a>(spec: &'a DeploymentSpec, mut name: &'a ServiceName) -> bool {
+fn reaches_host_network<'a>(spec: &'a DeploymentSpec, mut name: &'a ServiceName) -> bool {
     for _ in 0..MAX_NETWORK_HOPS {
         match spec.services.get(name).map(|service| &service.network_mode) {
             Some(NetworkMode::Service(next)) => name = next,
@@ -245,13 +245,13 @@ fn host_network() -> HostAccessDemand {
     HostAccessDemand::host("network_mode", "host".to_owned())
 }
 
-/// The furthest that demands reach.
+/// Returns the highest class among `demands`.
 pub fn class(demands: &[HostAccessDemand]) -> Class {
     let classes = demands.iter().map(|demand| demand.class);
     classes.max().unwrap_or(Class::Baseline)
 }
 
-/// What a container asks for. `reserved` are the paths that only privilege reaches.
+/// Returns the host access that a container requests. Paths in `reserved` require privileges.
 pub fn of_container(
     spec: &ContainerSpec,
     allowed: &Allowed,
@@ -268,7 +268,11 @@ pub fn of_container(
     if spec.privileged {
         demand(Class::Privileged, "privileged", "true");
     }
-    for option in spec.security_opt.iter().filter(|text| !only_hardens(text)) {
+    for option in spec
+        .security_opt
+        .iter()
+        .filter(|text| !only_restricts(text))
+    {
         demand(Class::Privileged, "security_opt", option);
     }
     for (key, hooks) in [
@@ -305,7 +309,7 @@ pub fn of_container(
         ("userns_mode", &spec.userns_mode),
         ("cgroup", &spec.cgroup),
     ] {
-        // Another container by its name may be anybody's.
+        // A container referenced by name could belong to any deployment.
         let reaches = |value: &str| value == "host" || value.starts_with("container:");
         if let Some(value) = value.as_deref().filter(|value| reaches(value.trim())) {
             demand(Class::Host, key, value);
@@ -334,8 +338,8 @@ pub fn of_container(
     found
 }
 
-/// What a named volume asks for, whoever it belongs to. Its options are those of a mount, so they
-/// can bind or overlay what a bind may not.
+/// Returns the host access that a named volume requests, regardless of its owner. Its driver
+/// options are mount options, so they can bind or overlay any host path.
 pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<HostAccessDemand> {
     let path = option_paths(volume).find(|path| touches(path, reserved));
     let (class, value) = if let Some(path) = path {
@@ -353,7 +357,7 @@ pub fn of_volume(key: &str, volume: &VolumeSpec, reserved: &[&str]) -> Option<Ho
     })
 }
 
-/// An external volume that is named like those of another deployment.
+/// Returns a demand for an external volume whose name belongs to another deployment.
 fn of_owner(
     deployment: &DeploymentName,
     key: &str,
@@ -371,21 +375,21 @@ fn external_volume(key: &str, volume: &VolumeSpec) -> HostAccessDemand {
     HostAccessDemand::host("volumes", format!("{key}: external {}", volume.engine_name))
 }
 
-/// The absolute paths in a volume's options: `/a` of `device: /a` and of `o: lowerdir=/b:/a,ro`.
+/// Returns the absolute paths in a volume's options, as in `device: /a` or `o: lowerdir=/b:/a,ro`.
 fn option_paths(volume: &VolumeSpec) -> impl Iterator<Item = &str> {
     let values = volume.driver_opts.values();
     let parts = values.flat_map(|value| value.split([',', '=', ':']));
     parts.map(str::trim).filter(|part| part.starts_with('/'))
 }
 
-/// Whether a path is, holds, or lies below one of those.
+/// Returns true if `path` equals, contains or is inside one of the `reserved` paths.
 fn touches(path: &str, reserved: &[&str]) -> bool {
     let near = |reserved: &&str| is_below(path, reserved) || is_below(reserved, path);
     reserved.iter().any(near)
 }
 
-/// Takes rights away, and gives none.
-fn only_hardens(option: &str) -> bool {
+/// Returns true for a `security_opt` value that only removes privileges.
+fn only_restricts(option: &str) -> bool {
     matches!(
         option.trim(),
         "no-new-privileges" | "no-new-privileges:true" | "no-new-privileges=true"
@@ -397,12 +401,12 @@ fn is_baseline(capability: &str) -> bool {
     CAPABILITIES.contains(&name.strip_prefix("CAP_").unwrap_or(&name))
 }
 
-/// The engine takes both spellings, and keys that the kernel writes with slashes.
+/// Returns true for a safe sysctl. Docker accepts both dots and slashes as separators.
 fn is_safe_sysctl(name: &str) -> bool {
     SYSCTLS.contains(&name.trim().replace('/', ".").as_str())
 }
 
-/// A path without empty, `.` and `..` names. `..` of the root is the root, as for the kernel.
+/// Removes empty, `.` and `..` components from a path. As in the kernel, `/..` is `/`.
 pub(crate) fn normal(path: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     for name in path.split('/') {
@@ -415,19 +419,20 @@ pub(crate) fn normal(path: &str) -> String {
     format!("/{}", names.join("/"))
 }
 
-/// Whether a path is a directory or lies below it.
+/// Returns true if `path` is `directory` or is inside it.
 fn is_below(path: &str, directory: &str) -> bool {
     let (path, directory) = (normal(path), normal(directory));
     let rest = path.strip_prefix(directory.trim_end_matches('/'));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// What the node itself finds that its manifest asked for more than it was granted, with the
-/// paths as they really are there, those in the options of its volumes among them. `resolve`
-/// follows symbolic links.
+/// Checks on the node that a container requests no more host access than it was granted.
+///
+/// All paths, including those in volume options, are checked after `resolve` has followed symlinks.
 ///
 /// # Errors
-/// The demands that nobody granted.
+///
+/// Returns the demands that were not granted.
 pub fn may_start(
     (spec, volumes): (&ContainerSpec, &BTreeMap<String, VolumeSpec>),
     is_on_host_network: bool,
@@ -439,7 +444,7 @@ pub fn may_start(
     let mut real = spec.clone();
     for mount in &mut real.mounts {
         if let MountSource::Bind(bind) = &mut mount.source {
-            // The engine drops `..` by the letter before it follows links, and so does this.
+            // Like Docker, remove `..` lexically before following symlinks.
             bind.path = resolve(&normal(&bind.path));
         }
     }
@@ -461,7 +466,7 @@ pub fn may_start(
     for (key, volume) in volumes {
         let mut real = volume.clone();
         let paths = option_paths(volume).map(resolve).enumerate();
-        // Beside the options as they stand, so that neither spelling is missed.
+        // Add to the original options, so that both the written and the resolved paths are checked.
         real.driver_opts
             .extend(paths.map(|(number, path)| (format!("resolved {number}"), path)));
         demands.extend(of_volume(key, &real, &reserved));
@@ -478,7 +483,7 @@ pub fn may_start(
     }
 }
 
-/// The rights with which a revision was let in.
+/// The rights with which a revision was admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Granted {
     pub host: bool,
@@ -486,7 +491,8 @@ pub struct Granted {
 }
 
 impl Default for Granted {
-    /// Of revisions of versions that noted none: they were let in by the rules of their time.
+    /// Grants everything. Revisions from versions that recorded no rights passed the rules of their
+    /// time.
     fn default() -> Self {
         Self {
             host: true,

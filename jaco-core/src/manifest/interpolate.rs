@@ -1,32 +1,32 @@
-//! `$VAR`, `${VAR}` and their kin (spec 02, Client-side resolution).
+//! Interpolates `$VAR`, `${VAR}` and related forms.
 //!
-//! Works on one scalar at a time, after YAML has been parsed and before anything is typed.
-//! Invariant (`tests/manifest_props.rs`): no input panics, and a text without `$` is itself.
+//! Works on one scalar at a time, after YAML parsing and before decoding.
+//!
+//! Invariant (`tests/manifest_props.rs`): no input panics, and text without `$` is unchanged.
 
 use std::fmt;
 
 use super::bounds::MAX_VALUE;
 
-/// How deep `${A:-${B:-…}}` may nest.
+/// Maximum nesting depth of `${A:-${B:-…}}`.
 const MAX_NESTING: usize = 32;
 
-/// Why a scalar could not be interpolated, and the byte offset of the `$` at fault.
+/// An interpolation error and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Offset into the scalar's text.
+    /// The byte offset of the offending `$` in the scalar's text.
     pub offset: usize,
-    /// What is wrong there.
     pub error: TemplateError,
 }
 
-/// What can be wrong with a template.
+/// An error in an interpolation template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TemplateError {
     /// `${NAME:?message}` or `${NAME?message}` without a value.
     Required { name: String, message: String },
-    /// Not a template at all; holds the whole text.
+    /// The template is malformed. Contains the entire text.
     Invalid(String),
-    /// It would become longer than [`MAX_VALUE`].
+    /// The result would be longer than [`MAX_VALUE`].
     TooLong,
 }
 
@@ -40,21 +40,21 @@ impl fmt::Display for TemplateError {
                 write!(f, "required variable {name} is missing a value: {message}")
             }
             Self::Invalid(text) => write!(f, "invalid template \"{text}\""),
-            Self::TooLong => write!(f, "the value becomes longer than {MAX_VALUE} bytes"),
+            Self::TooLong => write!(f, "the interpolated value exceeds {MAX_VALUE} bytes"),
         }
     }
 }
 
-/// Text with its variables filled in.
+/// The result of interpolation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filled {
-    /// The result.
+    /// The text with all variables substituted.
     pub text: String,
     /// Variables that had neither a value nor a default and became empty.
     pub unset: Vec<String>,
 }
 
-/// Fills in the variables of `text`. Values are taken as they are, never expanded again.
+/// Substitutes the variables in `text`. Substituted values are not expanded again.
 pub fn interpolate<'v>(
     text: &str,
     lookup: impl Fn(&str) -> Option<&'v str>,
@@ -75,7 +75,7 @@ struct Template<'t, 'v> {
     unset: Vec<String>,
 }
 
-/// What follows the name inside braces.
+/// The operator after the name in `${NAME…}`.
 #[derive(Clone, Copy)]
 enum Operator {
     Default,
@@ -84,7 +84,7 @@ enum Operator {
 }
 
 impl Template<'_, '_> {
-    /// Expands `text[start..end]`.
+    /// Expands the byte range `start..end` of the text.
     fn expand(&mut self, start: usize, end: usize, nesting: usize) -> Result<String, Fault> {
         let mut out = String::with_capacity(end - start);
         let mut here = start;
@@ -111,7 +111,7 @@ impl Template<'_, '_> {
         Ok(out)
     }
 
-    /// `$NAME`, or a `$` that begins no name and so stands for itself; returns where it ends.
+    /// Expands `$NAME`, or copies a `$` that starts no name. Returns the end offset.
     fn bare(&mut self, dollar: usize, end: usize, out: &mut String) -> usize {
         let stop = dollar + 1 + name_length(&self.text[dollar + 1..end]);
         match &self.text[dollar + 1..stop] {
@@ -121,7 +121,7 @@ impl Template<'_, '_> {
         stop
     }
 
-    /// `${NAME…}`; returns where it ends.
+    /// Expands `${NAME…}` and returns the end offset.
     fn braced(
         &mut self,
         dollar: usize,
@@ -175,8 +175,8 @@ impl Template<'_, '_> {
         }
     }
 
-    /// The brace that closes the one before `open`. Braces between them nest, whether they are of
-    /// a variable or of a default that is JSON.
+    /// Finds the brace that matches the one before `open`. All braces in between nest, including
+    /// those of a JSON default value.
     fn closing_brace(&self, open: usize, end: usize) -> Option<usize> {
         let bytes = &self.text.as_bytes()[..end];
         let mut depth = 0usize;
@@ -202,7 +202,7 @@ impl Template<'_, '_> {
     }
 }
 
-/// The operator, whether an empty value counts as unset, and the operator's length.
+/// Parses an operator. Also returns whether an empty value counts as unset, and the length.
 fn operator(rest: &str) -> Option<(Operator, bool, usize)> {
     let (or_empty, sign) = match rest.strip_prefix(':') {
         Some(rest) => (true, rest.bytes().next()),
@@ -217,7 +217,7 @@ fn operator(rest: &str) -> Option<(Operator, bool, usize)> {
     Some((operator, or_empty, 1 + usize::from(or_empty)))
 }
 
-/// How much of the text's start is a variable name.
+/// Returns the length of the variable name at the start of `text`.
 fn name_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     if bytes.first().is_none_or(u8::is_ascii_digit) {
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_the_contract() {
+    fn all_template_forms_expand() {
         check("plain", "plain");
         check("$A-${A}", "a-a");
         check("$$A $${A}", "$A ${A}");
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn regression_a_dollar_that_begins_no_variable_stays() {
+    fn regression_dollar_without_variable_is_literal() {
         for text in [
             "$",
             "a$ b",
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn regression_braces_in_a_default_nest() {
+    fn regression_braces_nest_in_default() {
         check(r#"${A:-{"n":1}}"#, "a");
         check(r#"${NONE:-{"a":{"b":"${A}"}}}"#, r#"{"a":{"b":"a"}}"#);
         check("${A:-http://e.example/{id}/sub}", "a");
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_name_the_variable_and_the_place() {
+    fn errors_include_variable_and_offset() {
         check(
             "x ${NONE:?set it}",
             "required variable NONE is missing a value: set it @2",
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_an_invalid_template() {
+    fn malformed_template_is_rejected() {
         for text in [
             "${}", "${A", "${1A}", "${A!x}", "${A:}", "${ A }", "${A:-{}", "$ ${",
         ] {
@@ -320,13 +320,13 @@ mod tests {
     }
 
     #[test]
-    fn nesting_has_a_bound() {
+    fn nesting_is_limited() {
         let deep = "${N:-".repeat(100_000) + &"}".repeat(100_000);
         assert!(interpolate(&deep, |_| None).is_err());
     }
 
     #[test]
-    fn unset_variables_are_told() {
+    fn unset_variables_are_reported() {
         let filled = interpolate("$X${Y}${Z:-}", |_| None).unwrap();
         assert_eq!(filled.unset, ["X", "Y"]);
     }

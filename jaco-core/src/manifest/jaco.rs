@@ -1,4 +1,5 @@
-//! `jaco.yaml`: what the cluster does with the containers of a compose file. A closed schema.
+//! Decodes `jaco.yaml`, the cluster settings for a compose file. Unknown keys are rejected. See
+//! `docs/reference/jaco.yaml.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,18 +14,18 @@ use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
 use crate::id::is_dns_label;
 
-/// A decoded `jaco.yaml`; rules that need the compose file have not run.
+/// A decoded `jaco.yaml`, before the rules that involve the compose file have run.
 #[derive(Default)]
 pub(crate) struct Jaco {
     pub(crate) deployment: String,
-    /// False for `acme: off`.
+    /// False if the file sets `acme: off`.
     pub(crate) acme: bool,
     pub(crate) acme_email: Option<String>,
     pub(crate) routes: Vec<RouteEntry>,
     pub(crate) overrides: Vec<Override>,
 }
 
-/// A value with the place and path that it came from.
+/// A value with its source location and key path.
 #[derive(Clone, Debug)]
 pub(crate) struct Located<T> {
     pub(crate) value: T,
@@ -37,55 +38,55 @@ pub(crate) struct RouteEntry {
     pub(crate) domain: String,
     pub(crate) service: Located<String>,
     pub(crate) port: u16,
-    /// Absent: what `acme` says.
+    /// If unset, the deployment's `acme` setting applies.
     pub(crate) tls: Option<bool>,
     pub(crate) path: String,
     pub(crate) strip_path: bool,
     pub(crate) response_timeout: Option<Duration>,
-    /// The entry itself.
-    pub(crate) whole: Located<()>,
+    /// The location of the entry itself.
+    pub(crate) entry: Located<()>,
 }
 
 /// One entry of `services`.
 pub(crate) struct Override {
     pub(crate) service: Located<String>,
     pub(crate) replicas: Option<Located<u32>>,
-    pub(crate) placement: Option<Located<PlacementWord>>,
+    pub(crate) placement: Option<Located<PlacementValue>>,
     pub(crate) hosts: Option<Located<Vec<String>>>,
     pub(crate) networks: Option<Vec<Located<String>>>,
     pub(crate) schedule: Option<Located<Schedule>>,
-    /// Counts as the label that privileged services need.
+    /// Equivalent to the label that privileged services require.
     pub(crate) allow_privileged: bool,
-    /// Paths of unnamed volumes that are not worth keeping.
+    /// Mount paths of anonymous volumes that do not need to be kept.
     pub(crate) disposable: BTreeSet<String>,
 }
 
 /// The values of `placement`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PlacementWord {
+pub(crate) enum PlacementValue {
     Spread,
     Pack,
     Hosts,
     Global,
 }
 
-const PLACEMENTS: &[(&str, PlacementWord)] = &[
-    ("spread", PlacementWord::Spread),
-    ("pack", PlacementWord::Pack),
-    ("hosts", PlacementWord::Hosts),
-    ("global", PlacementWord::Global),
+const PLACEMENTS: &[(&str, PlacementValue)] = &[
+    ("spread", PlacementValue::Spread),
+    ("pack", PlacementValue::Pack),
+    ("hosts", PlacementValue::Hosts),
+    ("global", PlacementValue::Global),
 ];
 
 const BINDS: &[(&str, BindKind)] = &[("config", BindKind::Config), ("data", BindKind::Data)];
 
-/// What `binds` of one service says of one path.
+/// An entry in a service's `binds`, which sets the kind of one path.
 pub(crate) struct BindChoice {
     pub(crate) bind: String,
     pub(crate) kind: BindKind,
     pub(crate) at: At,
 }
 
-/// All that `binds` says, as far as it can be read.
+/// Returns all valid `binds` entries. Invalid ones are skipped here and reported by decoding.
 pub(crate) fn binds(document: &YamlNode) -> Vec<BindChoice> {
     let services = document.get("services").and_then(YamlNode::as_sequence);
     let binds = services.into_iter().flatten();
@@ -102,10 +103,10 @@ pub(crate) fn binds(document: &YamlNode) -> Vec<BindChoice> {
     choices.collect()
 }
 
-/// The longest deployment name.
+/// Maximum length of a deployment name.
 const MAX_NAME: usize = 40;
 
-/// Decodes the document.
+/// Decodes a `jaco.yaml` document.
 pub(crate) fn jaco(view: View<'_>) -> Option<Jaco> {
     let mut fields = view.fields()?;
     let jaco = Jaco {
@@ -126,7 +127,7 @@ fn services(view: View<'_>) -> Option<Vec<Override>> {
     list(service)(view.at_most(MAX_SERVICES)?)
 }
 
-/// The `environment:` path, read before anything else is decoded.
+/// Returns the `environment:` path, which is needed before anything else can be decoded.
 pub(crate) fn environment(document: &YamlNode) -> Option<(&str, At)> {
     let node = document.get("environment")?;
     node.as_text()
@@ -175,7 +176,7 @@ fn route(view: View<'_>) -> Option<RouteEntry> {
         path,
         strip_path,
         response_timeout,
-        whole: located(|_| Some(()))(view)?,
+        entry: located(|_| Some(()))(view)?,
     })
 }
 
@@ -189,7 +190,7 @@ fn response_timeout(view: View<'_>) -> Option<Duration> {
     view.invalid(format!("{name} must be between 1s and 24h, got {given}"))
 }
 
-/// `auto` or `off`; YAML 1.1 writers may turn the latter into a boolean.
+/// Decodes `auto` or `off`. YAML 1.1 tools may rewrite `off` as a boolean.
 fn tls(view: View<'_>) -> Option<bool> {
     let text = view.node.as_text();
     match text {
@@ -199,7 +200,7 @@ fn tls(view: View<'_>) -> Option<bool> {
     }
 }
 
-/// Whether a text is a fully qualified domain name that a route can have.
+/// Returns true if `text` is a fully qualified domain name that a route can use.
 pub fn is_domain(text: &str) -> bool {
     let labels: Vec<&str> = text.split('.').collect();
     let is_number = |label: &&str| label.bytes().all(|b| b.is_ascii_digit());
@@ -210,7 +211,7 @@ pub fn is_domain(text: &str) -> bool {
         && !labels.iter().all(is_number)
 }
 
-/// A domain in lower case and without its final dot.
+/// Decodes a domain, converting it to lower case and removing a trailing dot.
 fn domain(view: View<'_>) -> Option<String> {
     let text = string(view)?;
     let name = text.strip_suffix('.').unwrap_or(&text);
@@ -222,21 +223,21 @@ fn domain(view: View<'_>) -> Option<String> {
     ))
 }
 
-/// A path prefix: absolute, without its final slash; empty is the catch-all. `/api/` and `/api/*`
-/// mean `/api`.
+/// Decodes an absolute path prefix, normalizing `/api/` and `/api/*` to `/api`. An empty prefix
+/// matches everything.
 fn route_path(view: View<'_>) -> Option<String> {
     let text = string(view)?;
-    let unfit = |c: char| c.is_whitespace() || c.is_control() || matches!(c, '?' | '#');
-    if !(text.is_empty() || text.starts_with('/')) || text.contains(unfit) {
+    let is_invalid = |c: char| c.is_whitespace() || c.is_control() || matches!(c, '?' | '#');
+    if !(text.is_empty() || text.starts_with('/')) || text.contains(is_invalid) {
         return view.invalid(format!(
-            "path {text:?} must be empty, or start with / and have no query or blanks"
+            "path {text:?} must be empty, or start with / and contain no query or whitespace"
         ));
     }
     let prefix = text.strip_suffix("/*").unwrap_or(&text);
     Some(prefix.trim_end_matches('/').to_owned())
 }
 
-/// A replica count within the bound of spec 10.
+/// Decodes a replica count of at most [`MAX_REPLICAS`].
 pub(crate) fn replicas(view: View<'_>) -> Option<u32> {
     let count = count(view)?;
     if count <= MAX_REPLICAS {
@@ -247,7 +248,7 @@ pub(crate) fn replicas(view: View<'_>) -> Option<u32> {
     ))
 }
 
-/// The key `name` in early releases of the Go version.
+/// The former spelling of the key `name`, from early releases of the Go version.
 const OLD_NAME_KEY: &str = "compose_service";
 
 fn service(view: View<'_>) -> Option<Override> {
@@ -271,15 +272,15 @@ fn service(view: View<'_>) -> Option<Override> {
             .collect(),
         service: service?,
     };
-    // Read in the place of the compose file's (`assemble`).
+    // `assemble` decodes this in place of the compose file's `ports`.
     fields.take("ports", |_| Some(()));
-    // Read by the client, which has the files (`resolve`).
+    // Only validated here. The client applies it in `resolve`, where the files are available.
     fields.take("binds", map(choice(BINDS)));
     fields.close_without_extensions();
     Some(entry)
 }
 
-/// An absolute path in a container, as mounts have them.
+/// Decodes an absolute path in a container, normalized like a mount target.
 fn container_path(view: View<'_>) -> Option<String> {
     let path = string(view)?;
     if path.starts_with('/') {
@@ -291,7 +292,7 @@ fn container_path(view: View<'_>) -> Option<String> {
     }
 }
 
-/// Keeps where a value came from.
+/// Wraps a decoder so that it also returns the value's location.
 fn located<T>(decode: impl Fn(View<'_>) -> Option<T>) -> impl Fn(View<'_>) -> Option<Located<T>> {
     move |view| {
         Some(Located {

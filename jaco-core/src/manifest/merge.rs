@@ -1,8 +1,8 @@
-//! Lays one compose node over another, as compose does for `extends` and `include`.
+//! Merges one compose node over another, as compose does for `extends` and `include`.
 //!
-//! Mappings merge, lists append, scalars are replaced; keys that hold sets, pairs or commands
-//! have rules of their own, under which a list and a mapping of one thing merge with each other. A
-//! null says nothing, `!override` replaces what is below it, `!reset` removes it.
+//! Mappings merge, lists append and scalars are replaced. Keys that hold sets, pairs or commands
+//! have their own rules, under which the list and mapping forms merge with each other. A null is
+//! ignored, `!override` replaces the base value, and `!reset` removes it.
 
 use std::collections::BTreeSet;
 
@@ -11,27 +11,27 @@ use indexmap::IndexMap;
 use super::compose::port_identity;
 use super::yaml::{At, Mapping, MergeTag, Value, YamlEntry, YamlNode};
 
-/// Bytes of a host name, by RFC 1035.
+/// Maximum length of a hostname in bytes (RFC 1035).
 const MAX_HOST_NAME: usize = 255;
 
-/// How a key's two values become one.
+/// The rule for merging two values of a key.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// The upper value alone.
+    /// The override replaces the base value.
     Replace,
     /// `KEY=value` lists and mappings merge by key.
     Pairs,
-    /// Names, as a list or as keys with settings.
+    /// Names merge, whether written as a list or as keys with settings.
     Names,
-    /// Hosts with their addresses, as a list or as keys.
+    /// Hosts and their addresses merge, whether written as a list or as a mapping.
     Hosts,
-    /// Lists whose items are told apart by what the function says.
+    /// List items merge by the key that the function returns.
     Items(fn(&YamlNode) -> Option<String>),
-    /// By the kind of the values.
+    /// The default rule, based on the YAML type of the values.
     Natural,
 }
 
-/// Service keys that do not merge by the kind of their values.
+/// Service keys that have their own merge rule.
 const SERVICE_RULES: &[(&str, Rule)] = &[
     ("command", Rule::Replace),
     ("entrypoint", Rule::Replace),
@@ -49,13 +49,13 @@ const SERVICE_RULES: &[(&str, Rule)] = &[
     ("secrets", Rule::Items(file_target)),
     ("configs", Rule::Items(file_target)),
     ("env_file", Rule::Items(env_file_path)),
-    ("label_file", Rule::Items(whole)),
-    ("dns", Rule::Items(whole)),
-    ("dns_search", Rule::Items(whole)),
-    ("dns_opt", Rule::Items(whole)),
+    ("label_file", Rule::Items(entire_value)),
+    ("dns", Rule::Items(entire_value)),
+    ("dns_search", Rule::Items(entire_value)),
+    ("dns_opt", Rule::Items(entire_value)),
 ];
 
-/// The service `over`, with whatever `base` has and it does not change.
+/// Merges the service `over` onto `base`.
 pub(crate) fn service(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |key, base, over| {
         let rule = SERVICE_RULES.iter().find(|(name, _)| *name == key);
@@ -69,7 +69,7 @@ pub(crate) fn service(base: YamlNode, over: YamlNode) -> YamlNode {
     })
 }
 
-/// A whole document over another: sections merge by name, services by the rules of services.
+/// Merges two documents. Entries of each section merge by name.
 pub(crate) fn document(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |section, base, over| {
         mapping_with(base, over, |_, base, over| entry(section, base, over))
@@ -84,7 +84,7 @@ pub(crate) fn entry(section: &str, base: YamlNode, over: YamlNode) -> YamlNode {
     }
 }
 
-/// A network, volume, secret or config over another.
+/// Merges two declarations of a network, volume, secret or config.
 fn declared(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |key, base, over| match key {
         "labels" | "driver_opts" => merge(base, over, Rule::Pairs),
@@ -92,7 +92,7 @@ fn declared(base: YamlNode, over: YamlNode) -> YamlNode {
     })
 }
 
-/// Removes what `!reset` marks; to be called once nothing merges any more.
+/// Removes nodes tagged `!reset`. Must be called after all merging is done.
 pub(crate) fn drop_resets(node: &mut YamlNode) {
     match &mut node.value {
         Value::Mapping(mapping) => {
@@ -129,18 +129,18 @@ fn merge(base: YamlNode, over: YamlNode, rule: Rule) -> YamlNode {
     }
 }
 
-/// By kind: mappings merge, lists append what they do not have, the rest is replaced.
+/// Merges by YAML type: mappings merge, lists append new items, and anything else is replaced.
 fn natural(_: &str, base: YamlNode, over: YamlNode) -> YamlNode {
     match (&base.value, &over.value) {
         _ if over.merge != MergeTag::None => over,
         _ if over.is_null() => base,
         (Value::Mapping(_), Value::Mapping(_)) => mapping_with(base, over, natural),
-        (Value::Sequence(_), Value::Sequence(_)) => items(base, over, whole),
+        (Value::Sequence(_), Value::Sequence(_)) => items(base, over, entire_value),
         _ => over,
     }
 }
 
-/// Merges two mappings key by key; anything else is replaced whole.
+/// Merges two mappings key by key. If either is not a mapping, `over` wins.
 fn mapping_with(
     base: YamlNode,
     over: YamlNode,
@@ -171,7 +171,7 @@ fn mapping_with(
     YamlNode::new(Value::Mapping(Mapping { entries }), over.at)
 }
 
-/// The items of both lists; an upper item takes the place of the lower one it stands for.
+/// Concatenates two lists. An item in `over` replaces base items with the same identity.
 fn items(base: YamlNode, over: YamlNode, identity: fn(&YamlNode) -> Option<String>) -> YamlNode {
     let (Value::Sequence(mut items), Value::Sequence(upper)) = (base.value, &over.value) else {
         return over;
@@ -182,7 +182,7 @@ fn items(base: YamlNode, over: YamlNode, identity: fn(&YamlNode) -> Option<Strin
     YamlNode::new(Value::Sequence(items), over.at)
 }
 
-/// Driver options belong to their driver: another driver starts from nothing.
+/// Merges `logging`. Options are specific to a driver, so changing the driver discards them.
 fn logging(base: YamlNode, over: YamlNode) -> YamlNode {
     let driver = |node: &YamlNode| {
         node.get("driver")
@@ -195,7 +195,7 @@ fn logging(base: YamlNode, over: YamlNode) -> YamlNode {
     }
 }
 
-/// `build: ./dir` is short for its `context`.
+/// Merges `build`, first expanding the short form `build: ./dir` to a `context`.
 fn build(base: YamlNode, over: YamlNode) -> YamlNode {
     let long = |node: YamlNode| {
         if node.as_text().is_none() || node.merge != MergeTag::None {
@@ -211,12 +211,12 @@ fn build(base: YamlNode, over: YamlNode) -> YamlNode {
     })
 }
 
-/// A test is a command, which is replaced and never appended to.
+/// Merges `healthcheck`. Its `test` is a command, so it is replaced rather than appended to.
 fn healthcheck(base: YamlNode, over: YamlNode) -> YamlNode {
     mapping_with(base, over, |_, base, over| merge(base, over, Rule::Replace))
 }
 
-/// `[A=1, B]` as `{A: "1", B: null}`.
+/// Converts `[A=1, B]` to `{A: "1", B: null}`.
 pub(crate) fn pairs(node: YamlNode) -> YamlNode {
     as_mapping(node, |text, at| match text.split_once('=') {
         Some((key, value)) => YamlEntry::new(key, YamlNode::text(value, at)),
@@ -224,7 +224,7 @@ pub(crate) fn pairs(node: YamlNode) -> YamlNode {
     })
 }
 
-/// `[a, b]` as `{a: null, b: null}`.
+/// Converts `[a, b]` to `{a: null, b: null}`.
 fn names(node: YamlNode) -> YamlNode {
     as_mapping(node, |name, at| YamlEntry::new(name, YamlNode::null(at)))
 }
@@ -238,13 +238,13 @@ fn as_mapping(node: YamlNode, entry: impl Fn(&str, At) -> YamlEntry) -> YamlNode
         .filter(|(_, item)| !item.is_empty())
         .map(|(index, item)| match item.as_text() {
             Some(text) => entry(text, item.at),
-            // Not text, which decoding will report.
+            // Keep an item that is not text, so that decoding reports it.
             None => YamlEntry::new(index.to_string(), item),
         });
     YamlNode::new(Value::Mapping(entries.collect()), node.at)
 }
 
-/// `{a: 1.1.1.1, b: [2.2.2.2]}` as `[a=1.1.1.1, b=2.2.2.2]`.
+/// Converts `{a: 1.1.1.1, b: [2.2.2.2]}` to `[a=1.1.1.1, b=2.2.2.2]`.
 fn hosts(node: YamlNode) -> YamlNode {
     let Value::Mapping(mapping) = &node.value else {
         return node;
@@ -256,14 +256,14 @@ fn hosts(node: YamlNode) -> YamlNode {
             Some(text) if key.len() <= MAX_HOST_NAME => {
                 YamlNode::text(format!("{key}={text}"), address.at)
             }
-            // Not a host and an address, which decoding will report.
+            // Keep a malformed entry, so that decoding reports it.
             _ => address.clone(),
         }));
     }
     YamlNode::new(Value::Sequence(items), node.at)
 }
 
-/// One value as a list of itself.
+/// Wraps a single scalar in a list.
 fn listed(node: YamlNode) -> YamlNode {
     match node.value {
         Value::Scalar(_) if !node.is_null() => {
@@ -274,13 +274,13 @@ fn listed(node: YamlNode) -> YamlNode {
     }
 }
 
-/// A quoted `1` and a plain one are the same.
-fn whole(node: &YamlNode) -> Option<String> {
+/// Identifies an item by its entire value. Quoted and plain scalars compare equal.
+fn entire_value(node: &YamlNode) -> Option<String> {
     let text = node.as_text().map(str::to_owned);
     text.or_else(|| Some(super::yaml::to_value(node).to_string()))
 }
 
-/// The target of `SOURCE:TARGET[:…]` or of the long form, whose target may be its source.
+/// Returns the target of `SOURCE:TARGET[:…]` or of the long form, where it defaults to the source.
 pub(crate) fn volume_target(node: &YamlNode) -> Option<String> {
     let target = match node.as_text() {
         Some(text) => text.split(':').take(2).last()?.to_owned(),
@@ -289,7 +289,7 @@ pub(crate) fn volume_target(node: &YamlNode) -> Option<String> {
     Some(target.trim_end_matches('/').to_owned())
 }
 
-/// `HOST=ADDRESS` and `HOST:ADDRESS` are the same.
+/// Normalizes `HOST:ADDRESS` to `HOST=ADDRESS`.
 fn host_address(node: &YamlNode) -> Option<String> {
     let text = node.as_text()?;
     Some(if text.contains('=') {

@@ -1,7 +1,8 @@
-//! Manifests: text → nodes with spans → one [`spec::DeploymentSpec`], or every violation.
+//! Parses manifests into a [`spec::DeploymentSpec`], or reports all violations with their
+//! locations.
 //!
 //! The client calls [`resolve::resolve`], which reads everything that the files refer to and
-//! returns a [`bundle::Bundle`]; the daemon calls [`bundle::parse`] on it. Both decode the same
+//! returns a [`bundle::Bundle`]. The daemon calls [`bundle::parse`] on it. Both decode the same
 //! document with the same code, so both get the same spec (`tests/manifest_props.rs`).
 
 mod assemble;
@@ -45,8 +46,11 @@ pub use encoding::{TextError, decode_text};
 pub use findings::Notice;
 pub use jaco::is_domain;
 pub use paths::is_same_path;
-pub use redact::{redacted, shown};
+pub use redact::{redacted, unredacted};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, Source, builds, compose_files, resolve, starter,
 };
 pub use starter::{Starter, deployment_name, is_private, trial_domain};
+
+/// The former name of [`unredacted`].
+pub use unredacted as shown;

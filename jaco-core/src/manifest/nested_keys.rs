@@ -1,18 +1,18 @@
-//! The compose keys below those of [`super::classify`], by the mapping that they are in.
+//! The compose keys nested below those in [`super::classify`], grouped by mapping.
 //!
-//! Decoders take their notices and refusals from here, and `docs/reference/compose.md` is generated
-//! from here. `make parity` checks the tables against the schema of docker compose.
+//! The decoders use these tables for notices and errors, and `docs/reference/compose.md` is
+//! generated from them. `make parity` checks them against the docker compose schema.
 
 /// The keys of one kind of mapping.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
-    /// The places of such mappings, or of lists of them; `*` is any name.
+    /// The key paths of such mappings or lists of them, where `*` matches any name.
     pub paths: &'static [&'static str],
-    /// The keys that work, separated by spaces.
+    /// The supported keys, separated by spaces.
     pub honoured: &'static str,
-    /// The keys without an effect, with the reason.
+    /// The ignored keys, each with the reason.
     pub ignored: &'static [(&'static str, &'static str)],
-    /// The keys that stop a deployment, with the reason or the alternative.
+    /// The rejected keys, each with the reason or an alternative.
     pub refused: &'static [(&'static str, &'static str)],
 }
 
@@ -109,7 +109,7 @@ pub const SECTIONS: &[Section] = &[
 ];
 
 const BUILD_ELSEWHERE: &str = "run `docker compose build --push`, and apply without --build";
-const OWN_NETWORK: &str = "JACO makes the network and assigns its subnet";
+const OWN_NETWORK: &str = "JACO creates the network and assigns its subnet";
 
 pub(crate) const ATTACHMENT: Section = Section {
     paths: &["services.*.networks.*"],
@@ -119,7 +119,7 @@ pub(crate) const ATTACHMENT: Section = Section {
             "ipv4_address",
             "JACO assigns addresses; services find each other by name",
         ),
-        ("ipv6_address", "networks of JACO are IPv4"),
+        ("ipv6_address", "JACO networks are IPv4 only"),
         (
             "priority",
             "JACO attaches networks in the order of their names",
@@ -189,14 +189,14 @@ pub(crate) const BUILD: Section = Section {
     honoured: "context dockerfile dockerfile_inline args labels target network cache_from \
                extra_hosts pull no_cache",
     ignored: &[
-        ("tags", "the image is called by its content"),
+        ("tags", "the image is tagged by its content"),
         ("cache_to", "the builder's own cache is used"),
         (
             "platforms",
             "the image is built for this machine's platform",
         ),
-        ("provenance", "nothing reads it"),
-        ("sbom", "nothing reads it"),
+        ("provenance", "JACO does not use it"),
+        ("sbom", "JACO does not use it"),
         ("isolation", "it is for Windows containers"),
     ],
     refused: &[
@@ -221,7 +221,7 @@ pub(crate) const NETWORK: Section = Section {
         ("ipam", OWN_NETWORK),
         ("attachable", OWN_NETWORK),
         ("enable_ipv4", OWN_NETWORK),
-        ("enable_ipv6", "networks of JACO are IPv4"),
+        ("enable_ipv6", "JACO networks are IPv4 only"),
     ],
     refused: &[],
 };
@@ -231,7 +231,7 @@ pub(crate) const SECRET: Section = Section {
     honoured: "file environment external",
     ignored: &[
         ("name", "only an external secret keeps its name"),
-        ("labels", "the content travels with the deployment"),
+        ("labels", "the content is bundled with the deployment"),
     ],
     refused: &[
         ("driver", "use `jaco secret set`"),
@@ -245,7 +245,7 @@ pub(crate) const CONFIG: Section = Section {
     honoured: "file environment content external",
     ignored: &[
         ("name", "only an external config keeps its name"),
-        ("labels", "the content travels with the deployment"),
+        ("labels", "the content is bundled with the deployment"),
     ],
     refused: &[("template_driver", "use variables in `content`")],
 };

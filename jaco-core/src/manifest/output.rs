@@ -1,4 +1,4 @@
-//! The JSON of `jaco validate` (spec 09).
+//! The JSON output of `jaco validate`.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,19 +9,19 @@ use super::resolve::Resolved;
 use super::spec::DeploymentSpec;
 use crate::error::Violation;
 
-/// What `jaco validate -o json` prints.
+/// The output of `jaco validate -o json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValidateOutput {
     pub valid: bool,
     pub violations: Vec<Violation>,
     pub keys: Vec<KeyUse>,
     pub notices: Vec<Notice>,
-    /// What each service asks of its host; those that ask for nothing are left out.
+    /// The host access of each service. Services that request none are omitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub host_access: Vec<HostAccess>,
 }
 
-/// What one service asks of its host, and so of whoever applies it (spec 10).
+/// The host access that a service requests, which determines the rights needed to apply it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostAccess {
     pub service: String,
@@ -29,7 +29,7 @@ pub struct HostAccess {
     pub demands: Vec<HostAccessDemand>,
 }
 
-/// What the services ask of their hosts where the nodes allow nothing by themselves.
+/// Returns the host access of each service, assuming that the nodes have empty allow lists.
 fn host_access(spec: &DeploymentSpec) -> Vec<HostAccess> {
     let services = spec.services.iter().map(|(name, service)| {
         let demands = demands(spec, service, &Allowed::default());
@@ -40,7 +40,7 @@ fn host_access(spec: &DeploymentSpec) -> Vec<HostAccess> {
         }
     });
     services
-        .filter(|asked| asked.class > Class::Baseline)
+        .filter(|access| access.class > Class::Baseline)
         .collect()
 }
 

@@ -1,6 +1,6 @@
-//! Paths as text: joined and cleaned, never looked up.
+//! Lexical path operations that never access the file system.
 
-/// The directory of a path; empty for a bare name.
+/// Returns the directory of a path, or an empty string for a bare name.
 pub(crate) fn parent(path: &str) -> &str {
     match path.rfind('/') {
         Some(0) => "/",
@@ -9,17 +9,17 @@ pub(crate) fn parent(path: &str) -> &str {
     }
 }
 
-/// Checks if a path starts at the user's home directory.
+/// Returns true if a path starts at the user's home directory.
 pub(crate) fn is_in_home(path: &str) -> bool {
     path == "~" || path.starts_with("~/")
 }
 
-/// A path without its directory.
+/// Returns the last component of a path.
 pub(crate) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// `path` as seen from where `directory` counts from.
+/// Resolves `path` against `directory` and normalizes the result.
 pub(crate) fn join(directory: &str, path: &str) -> String {
     if path.starts_with('/') || is_in_home(path) || directory.is_empty() {
         return clean(path);
@@ -27,7 +27,7 @@ pub(crate) fn join(directory: &str, path: &str) -> String {
     clean(&format!("{directory}/{path}"))
 }
 
-/// Like [`join`], and still recognisable as a path where a bare word would be a volume's name.
+/// Joins like [`join`], but adds `./` where the result could be mistaken for a volume name.
 pub(crate) fn join_explicit(directory: &str, path: &str) -> String {
     let joined = join(directory, path);
     if joined.starts_with(['/', '.']) || is_in_home(path) {
@@ -37,7 +37,7 @@ pub(crate) fn join_explicit(directory: &str, path: &str) -> String {
     }
 }
 
-/// A relative path as part of a name that the engine accepts: `./data/db` is `data_db`.
+/// Converts a relative path to part of a valid Docker name: `./data/db` becomes `data_db`.
 pub(crate) fn as_name(path: &str) -> String {
     let path = path.strip_prefix("./").unwrap_or(path);
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
@@ -46,18 +46,18 @@ pub(crate) fn as_name(path: &str) -> String {
         .collect()
 }
 
-/// Whether two relative paths lead to the same place: `./db` and `db`.
+/// Returns true if two relative paths are equivalent, such as `./db` and `db`.
 pub fn is_same_path(one: &str, other: &str) -> bool {
     join("", one) == join("", other)
 }
 
-/// An absolute path without a slash at its end.
+/// Removes trailing slashes from an absolute path.
 pub(crate) fn without_slash(path: &str) -> String {
     let trimmed = path.trim_end_matches('/');
     if trimmed.is_empty() { "/" } else { trimmed }.to_owned()
 }
 
-/// Without `.` and with `..` taken back where that is possible.
+/// Removes `.` components, and resolves `..` where possible.
 fn clean(path: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     for name in path.split('/') {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_join_and_clean() {
+    fn paths_are_joined_and_normalized() {
         assert_eq!(join("", "./a/../b"), "b");
         assert_eq!(join("x/y", "../a"), "x/a");
         assert_eq!(join("x", "/a/./b"), "/a/b");

@@ -2,20 +2,20 @@
 
 use crate::error::Span;
 
-/// Which file a node came from: the order in which files were opened.
+/// Identifies a file by the order in which the files were opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileId(pub(super) u32);
 
-/// Where something stands: in which file, and where in it.
+/// A source location: a file and a span within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct At {
     pub(crate) file: FileId,
     pub(crate) span: Span,
 }
 
-/// Something with the name it goes by, and the place to point at.
+/// A named value with its source location, for error messages.
 pub(crate) struct Positioned<T> {
-    /// A service's or network's name; a port's number.
+    /// The name of a service or network, or the number of a port.
     pub(crate) name: String,
     pub(crate) path: String,
     pub(crate) at: At,

@@ -1,9 +1,9 @@
-//! A stored deployment's compose document for people to read: without its secrets (spec 10).
+//! Redacts secrets from the compose document of a stored deployment, for display.
 //!
-//! Redaction goes by value. Every environment value is one, and so is the content of each secret;
-//! any other string that contains one of them is redacted whole. Values that say too little to be
-//! recognised elsewhere (shorter than [`MIN_LENGTH`], numbers, plain words of configuration) are
-//! redacted where they stand and not looked for. Names of images stay.
+//! Redaction is by value. Every environment value and the content of each secret counts as secret,
+//! and any other string that contains one of them is redacted entirely. Values too generic to
+//! search for (shorter than [`MIN_LENGTH`], numbers, common words) are redacted only where they are
+//! defined. Image names are never redacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,11 @@ use super::bundle::Bundle;
 use super::content::Content;
 use super::document::{carried, escape};
 
-/// What stands in the place of a value.
+/// The placeholder for a redacted value.
 const REDACTED: &str = "[redacted]";
-/// Characters of a value that is looked for in other strings.
+/// Minimum length, in characters, of a value that is searched for in other strings.
 const MIN_LENGTH: usize = 6;
-/// Words that are in many documents and in no way secret.
+/// Common values that are not secret and are not searched for.
 const PLAIN: [&str; 6] = [
     "production",
     "development",
@@ -26,18 +26,18 @@ const PLAIN: [&str; 6] = [
     "default",
     "enabled",
 ];
-/// Keys of a service whose values are variables.
+/// Service keys whose entries have their own `environment`.
 const HOOKS: [&str; 2] = ["post_start", "pre_stop"];
 
-/// The resolved compose document with every value, for callers who may see them.
-pub fn shown(bundle: &Bundle) -> Value {
+/// Returns the resolved compose document unredacted, for callers that are allowed to see secrets.
+pub fn unredacted(bundle: &Bundle) -> Value {
     let mut document = carried(bundle);
     escape(&mut document);
     document
 }
 
-/// The resolved compose document without the value of any variable and the content of any secret.
-/// `kept` are contents that the bundle names without their bytes.
+/// Returns the resolved compose document with all variable values and secret contents redacted.
+/// `kept` supplies the blobs whose bytes are not in the bundle.
 pub fn redacted(bundle: &Bundle, kept: &BTreeMap<String, Vec<u8>>) -> Value {
     let mut document = carried(bundle);
     let mut secrets = BTreeSet::new();
@@ -53,7 +53,7 @@ pub fn redacted(bundle: &Bundle, kept: &BTreeMap<String, Vec<u8>>) -> Value {
     for section in ["secrets", "configs"] {
         for source in members(&mut document, section) {
             if let Some(content) = source.get_mut("content") {
-                note(content.as_str().unwrap_or_default(), &mut secrets);
+                collect_secret(content.as_str().unwrap_or_default(), &mut secrets);
                 *content = REDACTED.into();
             }
         }
@@ -61,7 +61,7 @@ pub fn redacted(bundle: &Bundle, kept: &BTreeMap<String, Vec<u8>>) -> Value {
     let carried = bundle.contents.values().filter_map(Content::bytes);
     let contents = carried.chain(kept.values().map(Vec::as_slice));
     for text in contents.filter_map(|bytes| std::str::from_utf8(bytes).ok()) {
-        note(text.trim(), &mut secrets);
+        collect_secret(text.trim(), &mut secrets);
     }
     if !secrets.is_empty() {
         hide(&mut document, &secrets);
@@ -75,13 +75,13 @@ fn members<'a>(document: &'a mut Value, section: &str) -> impl Iterator<Item = &
     section.into_iter().flat_map(Map::values_mut)
 }
 
-/// Both spellings: a mapping, and a list of `KEY=value`.
+/// Redacts an `environment` in either form: a mapping or a list of `KEY=value`.
 fn hide_environment(owner: &mut Value, secrets: &mut BTreeSet<String>) {
     match owner.get_mut("environment") {
         Some(Value::Object(pairs)) => {
             for value in pairs.values_mut().filter(|value| !value.is_null()) {
                 if let Value::String(text) = value {
-                    note(text, secrets);
+                    collect_secret(text, secrets);
                 }
                 *value = REDACTED.into();
             }
@@ -89,7 +89,7 @@ fn hide_environment(owner: &mut Value, secrets: &mut BTreeSet<String>) {
         Some(Value::Array(items)) => {
             for item in items {
                 if let Some((key, value)) = item.as_str().and_then(|it| it.split_once('=')) {
-                    note(value, secrets);
+                    collect_secret(value, secrets);
                     *item = format!("{key}={REDACTED}").into();
                 }
             }
@@ -98,7 +98,7 @@ fn hide_environment(owner: &mut Value, secrets: &mut BTreeSet<String>) {
     }
 }
 
-fn note(value: &str, secrets: &mut BTreeSet<String>) {
+fn collect_secret(value: &str, secrets: &mut BTreeSet<String>) {
     let is_number = value
         .chars()
         .all(|c| c.is_ascii_digit() || ".:-".contains(c));
@@ -113,7 +113,7 @@ fn hide(value: &mut Value, secrets: &BTreeSet<String>) {
             *text = REDACTED.to_owned();
         }
         Value::Array(items) => items.iter_mut().for_each(|item| hide(item, secrets)),
-        // The name of an image is no secret, and says what runs.
+        // Keep image names: they are not secret, and readers need them.
         Value::Object(pairs) => {
             let others = pairs.iter_mut().filter(|(key, _)| *key != "image");
             others.for_each(|(_, item)| hide(item, secrets));

@@ -1,4 +1,4 @@
-//! When a service runs by the clock: `schedule` in `jaco.yaml`.
+//! Cron schedules of services (`schedule` in `jaco.yaml`).
 
 use chrono::{DateTime, Utc};
 use chrono_tz::Tz;
@@ -8,38 +8,40 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
 
-/// A service with one has no replicas. It gets a container whenever it is due.
+/// The schedule of a service. Such a service has no replicas, and gets a container for each run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// Minute, hour, day of the month, month, day of the week.
+    /// A five-field cron expression: minute, hour, day of the month, month and day of the week.
     pub cron: String,
-    /// A name of the IANA database.
+    /// An IANA time zone name.
     pub timezone: String,
     pub concurrency: Concurrency,
 }
 
-/// What happens when a run is due while an earlier one has not ended.
+/// The policy for a run that is due while an earlier one is still running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Concurrency {
-    /// It is left out.
+    /// The new run is skipped.
     #[default]
     Forbid,
-    /// Both run.
+    /// The new run starts alongside the previous one.
     Allow,
-    /// The earlier one is stopped.
+    /// The earlier run is stopped.
     Replace,
 }
 
 impl Schedule {
-    /// The first moment after `after` at which it is due. A time that a change of the clock leaves
-    /// out comes right after the gap, and one that comes twice counts once.
+    /// Returns the first time after `after` at which a run is due.
+    ///
+    /// Across daylight saving changes, a skipped time fires right after the gap, and a repeated
+    /// time fires once.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         next(&self.cron, &self.timezone, after)
     }
 }
 
-/// The same for a cron expression in a time zone.
+/// Returns the next occurrence of a cron expression in a time zone. See [`Schedule::next`].
 pub(crate) fn next(cron: &str, timezone: &str, after: Timestamp) -> Option<Timestamp> {
     let (cron, zone) = (parse(cron).ok()?, timezone.parse::<Tz>().ok()?);
     let after = DateTime::from_timestamp_millis(i64::try_from(after.0).ok()?)?;
@@ -51,7 +53,7 @@ pub(crate) fn next(cron: &str, timezone: &str, after: Timestamp) -> Option<Times
 /// The reason why a cron expression is rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InvalidCron {
-    #[error("{cron:?} never comes")]
+    #[error("{cron:?} never matches a date")]
     NeverDue { cron: String },
     #[error("{cron:?} is not a schedule of five fields, such as \"30 3 * * *\": {error}")]
     Syntax {
@@ -60,10 +62,10 @@ pub(crate) enum InvalidCron {
     },
 }
 
-/// Checks the five fields.
+/// Validates a five-field cron expression.
 pub(crate) fn check(cron: &str) -> Result<(), InvalidCron> {
     match parse(cron) {
-        // As on February 30.
+        // Reject dates that never occur, such as February 30.
         Ok(parsed)
             if parsed
                 .find_next_occurrence(&DateTime::UNIX_EPOCH, false)

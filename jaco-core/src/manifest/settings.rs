@@ -1,4 +1,4 @@
-//! A flat settings file, as `jacod.yaml` is one: each key with its value and its place.
+//! Parses a flat settings file, such as `jacod.yaml`, into keys with values and locations.
 
 use serde_json::Value;
 
@@ -7,17 +7,17 @@ use super::read::{Path, View};
 use super::yaml;
 use crate::error::{Report, Span};
 
-/// One key of the file.
+/// A key of a settings file and its value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Setting {
     pub key: String,
     pub value: Value,
-    /// Where the key stands.
+    /// The location of the key.
     pub span: Span,
 }
 
-/// The settings in file order, and what is wrong about the file as such: a text that is no
-/// YAML, no mapping, or names a key twice. An empty file has no settings.
+/// Returns the settings in file order, and a report of structural errors: invalid YAML, a root that
+/// is not a mapping, or duplicate keys. An empty file has no settings.
 pub fn read(text: &str, name: &str) -> (Vec<Setting>, Report) {
     let findings = Findings::default();
     let file = findings.open(name);

@@ -1,4 +1,4 @@
-//! The size of a part of a manifest, as the limits count it.
+//! The size of part of a manifest, as counted against the limits.
 
 use std::iter::Sum;
 use std::ops::Add;

@@ -1,8 +1,8 @@
-//! What a deployment asks for, after parsing, interpolation and resolution (spec 02).
+//! The spec of a deployment after parsing, interpolation and resolution.
 //!
-//! These types are the contract between manifests and everything else: the scheduler, the
-//! node derivations and the adapters read them and never see YAML. All maps iterate in key
-//! order, so that equal meaning gives equal JSON and an equal [`SpecHash`].
+//! These types are the contract between manifests and everything else: the scheduler, the node
+//! logic and the adapters read them and never see YAML. All maps iterate in key order, so
+//! equivalent manifests produce the same JSON and the same [`SpecHash`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,26 +15,26 @@ use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Domain, NetworkName, NodeName, ServiceName, SpecHash};
 use crate::images::Digest;
 
-/// A whole deployment: `jaco.yaml` and compose, merged.
+/// The merged contents of `jaco.yaml` and the compose files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentSpec {
     pub name: DeploymentName,
-    /// False for `acme: off`.
+    /// False if `jaco.yaml` sets `acme: off`.
     pub acme: bool,
     pub acme_email: Option<String>,
-    /// In file order; matching order is by longest path.
+    /// The routes in file order. Requests match the longest path first.
     pub routes: Vec<RouteSpec>,
     pub services: BTreeMap<ServiceName, ServiceSpec>,
-    /// The networks that some service uses, `_default` included when used.
+    /// The networks that at least one service uses, including `_default`.
     pub networks: BTreeMap<NetworkName, NetworkSpec>,
-    /// The named volumes that some service uses, by compose key.
+    /// The named volumes that at least one service uses, by compose key.
     pub volumes: BTreeMap<String, VolumeSpec>,
-    /// Contents of secrets, configs and carried files, by their hash (hex SHA-256).
+    /// The blobs of secrets, configs and bundled files, by hex SHA-256.
     pub contents: BTreeMap<String, Content>,
 }
 
 impl DeploymentSpec {
-    /// The services that need a token with `allow_privileged`, in name order.
+    /// Returns the services that require a token with `allow_privileged`, sorted by name.
     pub fn privileged_services(&self) -> Vec<ServiceName> {
         let services = self.services.iter();
         let privileged = |service: &ServiceSpec| service.container.privileged_key(&self.volumes);
@@ -42,8 +42,8 @@ impl DeploymentSpec {
         privileged.map(|(name, _)| name.clone()).collect()
     }
 
-    /// True when each replica of a service writes to a volume of its own, which the others do not
-    /// see. Volumes with a driver or options may be the same everywhere.
+    /// Returns true if each replica of a service writes to its own, unshared volume. Volumes with a
+    /// driver or options do not count, since they may be shared.
     pub fn has_data_per_replica(&self, service: &ServiceSpec) -> bool {
         let is_local =
             |volume: &VolumeSpec| volume.driver.is_none() && volume.driver_opts.is_empty();
@@ -56,43 +56,43 @@ impl DeploymentSpec {
     }
 }
 
-/// One public route.
+/// A public HTTP route to a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteSpec {
     pub domain: Domain,
     pub service: ServiceName,
-    /// Container port.
+    /// The port in the container.
     pub port: u16,
     pub tls: bool,
-    /// Empty for the catch-all, else starts with `/` and does not end with one.
+    /// The path prefix, with a leading and no trailing slash, or empty to match every path.
     pub path: String,
     pub strip_path: bool,
-    /// From the end of a request until its response begins; absent for
+    /// Maximum time from the end of a request to the start of its response. Defaults to
     /// [`RESPONSE_TIMEOUT`](crate::node::ingress::RESPONSE_TIMEOUT).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_timeout: Option<Duration>,
 }
 
-/// One service: what its containers are, and how many run where.
+/// The spec of a service: its container, replica count and placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     pub kind: ServiceKind,
-    /// Ignored for [`Placement::Global`].
+    /// The desired replica count. Ignored for [`Placement::Global`].
     pub replicas: u32,
-    /// When it runs, instead of all the time. It has no replicas then.
+    /// The schedule, for a service that runs periodically. Such a service has no replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
     pub placement: Placement,
     pub constraints: Vec<Constraint>,
-    /// Node labels over whose values replicas spread before they spread over nodes.
+    /// Node labels over whose values replicas are spread, before they are spread over nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spread_over: Vec<String>,
     pub max_replicas_per_node: Option<u32>,
-    /// What placement reserves on a node.
+    /// The resources that each replica reserves on its node.
     pub reservations: Resources,
     pub container: ContainerSpec,
     pub network_mode: NetworkMode,
-    /// Attached networks; empty unless `network_mode` is [`NetworkMode::Networks`].
+    /// The attached networks. Empty unless `network_mode` is [`NetworkMode::Networks`].
     pub networks: BTreeMap<NetworkName, NetworkAttachment>,
     /// Host ports opened on every node.
     pub ports: Vec<PublishedPort>,
@@ -102,28 +102,28 @@ pub struct ServiceSpec {
     pub restart: RestartPolicy,
     pub pull_policy: PullPolicy,
     pub spec_hash: SpecHash,
-    /// The same without the secrets and configs of the cluster, where it uses some.
+    /// The spec hash without cluster secrets and configs, if the service uses any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest_hash: Option<SpecHash>,
-    /// Paths of unnamed volumes whose content need not outlive a container.
+    /// Mount paths of anonymous volumes that do not need to outlive a container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub disposable: BTreeSet<String>,
 }
 
 impl ServiceSpec {
-    /// Has its containers run just this image. To be called once, on what a manifest gave.
+    /// Pins the service's image to `digest`. Must be called only once, on a freshly parsed spec.
     pub fn pin_image(&mut self, digest: Digest) {
         let pinned = format!("{} {}", self.spec_hash, digest.as_str());
         self.spec_hash = SpecHash::new(sha256_hex(pinned.as_bytes()));
         self.container.digest = Some(digest);
     }
 
-    /// True if a container that ends with exit code 0 has done its work.
+    /// Returns true if a container that exits with code 0 counts as completed.
     pub fn may_complete(&self) -> bool {
         self.kind == ServiceKind::Job || !self.restart.condition.is_always()
     }
 
-    /// When a node pulls the image: what a digest names does not change, so that it is pulled once.
+    /// Returns the effective pull policy. A pinned image cannot change, so it is pulled only once.
     pub fn fetch_policy(&self) -> PullPolicy {
         match (self.pull_policy, &self.container.digest) {
             (PullPolicy::Always, Some(_)) => PullPolicy::Missing,
@@ -131,8 +131,8 @@ impl ServiceSpec {
         }
     }
 
-    /// True when its manifests declare data that ties a replica to its node: a volume, or a bind
-    /// mount. Images declare volumes too: see `cluster::kept_data`.
+    /// Returns true if the manifests declare a volume or bind mount that ties a replica to its
+    /// node. Images can declare volumes too; see `cluster::kept_data`.
     pub fn is_stateful(&self) -> bool {
         self.container
             .mounts
@@ -144,13 +144,13 @@ impl ServiceSpec {
             })
     }
 
-    /// True if an unnamed volume at this path outlives its container. Those of jobs never do.
+    /// Returns true if an anonymous volume at `path` outlives its container. Always false for jobs.
     pub fn keeps(&self, path: &str) -> bool {
         self.kind == ServiceKind::Service && !self.disposable.contains(path)
     }
 }
 
-/// Whether a service's replicas run for ever or to their end.
+/// The kind of a service: long-running, or a job that runs to completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceKind {
@@ -158,7 +158,7 @@ pub enum ServiceKind {
     Job,
 }
 
-/// Where replicas may go (spec 05, Placement).
+/// The placement strategy of a service. See `docs/concepts/placement.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Placement {
@@ -177,26 +177,26 @@ pub struct Constraint {
     pub value: String,
 }
 
-/// What a constraint looks at.
+/// The node attribute that a constraint compares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Attribute {
-    /// `node.hostname`.
+    /// The hostname (`node.hostname`).
     Hostname,
-    /// `node.labels.<key>`.
+    /// A node label (`node.labels.<key>`).
     Label(String),
-    /// `node.platform.arch`, as the engine says it: `amd64`, `arm64`, …
+    /// The architecture (`node.platform.arch`) under Docker's name, such as `amd64` or `arm64`.
     Arch,
 }
 
-/// CPU in thousandths of a core, memory in bytes; zero means none declared.
+/// An amount of CPU, in thousandths of a core, and memory, in bytes. Zero means unspecified.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {
     pub cpu_millis: u64,
     pub memory_bytes: u64,
 }
 
-/// What a replica is attached to.
+/// The network mode of a service's containers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NetworkMode {
@@ -204,34 +204,34 @@ pub enum NetworkMode {
     Networks,
     /// No network at all.
     None,
-    /// That of its node; at most one replica a node.
+    /// The host's network. At most one replica runs per node.
     Host,
     /// The network namespace of a replica of that service on the same node.
     Service(ServiceName),
 }
 
-/// How a service sits on one of its networks.
+/// The settings of a service for one of its networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkAttachment {
     pub aliases: Vec<String>,
 }
 
-/// A declared network.
+/// A network declared in the compose file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
-    /// The name of the cluster's own network that it stands for; absent for the deployment's.
+    /// The name of the shared network that it refers to, or `None` for a network of the deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,
     pub internal: bool,
     pub labels: BTreeMap<String, String>,
 }
 
-/// A named volume.
+/// A named volume declared in the compose file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
-    /// The engine's name for it: `jaco_<deployment>_<key>`, or `name:` verbatim.
+    /// The Docker name: `jaco_<deployment>_<key>`, or the explicit `name:`.
     pub engine_name: String,
-    /// Must exist already; never created.
+    /// True if the volume must already exist. JACO never creates it.
     pub external: bool,
     pub driver: Option<String>,
     pub driver_opts: BTreeMap<String, String>,
@@ -239,7 +239,7 @@ pub struct VolumeSpec {
 }
 
 impl VolumeSpec {
-    /// The volume that a deployment has under a key, unless the compose file says otherwise.
+    /// Returns the default spec for the volume `key` of a deployment.
     pub fn of(deployment: &str, key: &str) -> Self {
         Self {
             engine_name: format!("jaco_{deployment}_{}", as_name(key)),
@@ -256,14 +256,14 @@ pub struct PublishedPort {
     pub host: u16,
     pub container: u16,
     pub protocol: Protocol,
-    /// `x-jaco-proxy-protocol: v2` on the port.
+    /// True if the port sets `x-jaco-proxy-protocol: v2`.
     pub proxy_protocol: bool,
-    /// Open on the loopback of each node only.
+    /// True if the port is opened only on each node's loopback address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_local: bool,
 }
 
-/// A transport protocol.
+/// The transport protocol of a published port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
@@ -280,15 +280,15 @@ impl std::fmt::Display for Protocol {
     }
 }
 
-/// One `depends_on` entry.
+/// An entry of a service's `depends_on`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
     pub condition: Condition,
-    /// False for `required: false`: a missing service does not hold this one back.
+    /// If false, a missing dependency does not block this service.
     pub required: bool,
 }
 
-/// When a dependency counts as met (spec 02).
+/// The condition under which a dependency is satisfied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
@@ -297,16 +297,17 @@ pub enum Condition {
     ServiceCompletedSuccessfully,
 }
 
-/// `update_config` or `rollback_config` (spec 05, Rolling updates).
+/// The `update_config` or `rollback_config` of a service. See `docs/concepts/rollouts.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateConfig {
     pub parallelism: u32,
     pub delay: Duration,
     pub monitor: Duration,
-    /// Absent: start-first where a second replica can run beside the first, else stop-first.
+    /// If unset, start-first is used where the old and new replica can run together, else
+    /// stop-first.
     pub order: Option<UpdateOrder>,
     pub failure_action: FailureAction,
-    /// In thousandths, so that the type stays `Eq`.
+    /// The tolerated failure ratio, in thousandths so that the type can implement `Eq`.
     pub max_failure_ratio_millis: u32,
 }
 
@@ -323,7 +324,7 @@ impl Default for UpdateConfig {
     }
 }
 
-/// Which of old and new goes first.
+/// The order in which old replicas are stopped and new ones are started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum UpdateOrder {
@@ -331,7 +332,7 @@ pub enum UpdateOrder {
     StopFirst,
 }
 
-/// What a failed rollout does.
+/// The action to take when a rollout fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailureAction {
@@ -343,29 +344,29 @@ pub enum FailureAction {
 /// The restart policy from `restart` and `deploy.restart_policy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
-    /// Of jobs, and of services that are restarted on failure only.
+    /// Maximum number of restarts. Applies to jobs, and to services that restart only on failure.
     pub max_attempts: u32,
     pub delay: Duration,
-    /// Of services. Jobs are started again when they fail.
+    /// Applies to long-running services only. Jobs are always restarted on failure.
     #[serde(default, skip_serializing_if = "RestartCondition::is_always")]
     pub condition: RestartCondition,
 }
 
-/// Restart a service's container after which exits.
+/// The exits after which a service's container is restarted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartCondition {
-    /// Every exit is followed by a restart.
+    /// Restart after every exit.
     #[default]
     Always,
-    /// Unless the exit code was 0: then its work is complete.
+    /// Restart unless the exit code is 0, which completes the replica.
     OnFailure,
-    /// After no exit, not even a failure.
+    /// Never restart, even after a failure.
     Never,
 }
 
 impl RestartCondition {
-    /// True when every exit is followed by a restart.
+    /// Returns true if every exit is followed by a restart.
     pub fn is_always(&self) -> bool {
         *self == Self::Always
     }
@@ -381,7 +382,7 @@ impl Default for RestartPolicy {
     }
 }
 
-/// When an image is pulled.
+/// The policy for pulling a service's image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PullPolicy {

@@ -1,4 +1,4 @@
-//! The spec hash: what decides whether a container must be replaced.
+//! The spec hash, which determines whether a container must be replaced.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,11 @@ use super::spec::{ContainerSpec, NetworkAttachment, NetworkMode, NetworkSpec, Vo
 use crate::hash::sha256_hex;
 use crate::id::{NetworkName, SpecHash};
 
-/// The hash of everything that would change a service's container: the container itself, its
-/// network mode and attachments, and the definitions of the networks and volumes it uses.
-/// Contents enter through their own hashes. Replicas, placement, routes, published ports,
-/// dependencies and update settings do not enter (spec 02, Spec hash).
+/// Hashes everything that affects a service's container: its spec, network mode and attachments,
+/// and the definitions of its networks and volumes. Blobs are covered through their own hashes.
+///
+/// The replica count, placement, routes, published ports, dependencies and update settings are not
+/// included.
 pub fn spec_hash(
     container: &ContainerSpec,
     network_mode: &NetworkMode,
@@ -20,20 +21,20 @@ pub fn spec_hash(
 ) -> SpecHash {
     let hashed = serde_json::to_value((container, network_mode, networks, volumes));
     let mut text = Vec::with_capacity(2048);
-    // Plain data with string keys always becomes JSON.
+    // Serializing plain data with string keys cannot fail.
     write_canonical(&hashed.unwrap_or_default(), &mut text);
     SpecHash::new(sha256_hex(&text))
 }
 
-/// JSON with sorted keys and without members that say nothing: nulls and empty collections.
-/// So a field that a later version adds does not change the hash of a service without it.
-/// `command` and `entrypoint` are kept when empty, which clears what the image has.
+/// Writes JSON with sorted keys, omitting nulls and empty collections, so that a field added in a
+/// later version does not change existing hashes. An empty `command` or `entrypoint` is kept,
+/// because it clears the image's default.
 fn write_canonical(value: &Value, out: &mut Vec<u8>) {
     match value {
         Value::Object(members) => {
             let members = members
                 .iter()
-                .filter(|(key, value)| says_something(key, value));
+                .filter(|(key, value)| is_significant(key, value));
             let mut members: Vec<_> = members.collect();
             members.sort_by_key(|(key, _)| *key);
             write_all(&members, *b"{}", out, |(key, value), out| {
@@ -48,10 +49,10 @@ fn write_canonical(value: &Value, out: &mut Vec<u8>) {
 }
 
 fn write_scalar(scalar: &impl serde::Serialize, out: &mut Vec<u8>) {
-    serde_json::to_writer(out, scalar).expect("a scalar is JSON, and a vector takes all of it");
+    serde_json::to_writer(out, scalar).expect("writing a scalar to a Vec cannot fail");
 }
 
-fn says_something(key: &str, value: &Value) -> bool {
+fn is_significant(key: &str, value: &Value) -> bool {
     let empty = match value {
         Value::Null => return false,
         Value::Array(items) => items.is_empty(),

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The settings, named like their compose keys. Absent means the engine's default.
+/// Tuning settings, named after their compose keys. Unset fields use Docker's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tuning {
-    /// Microseconds, like the next three.
+    /// The CFS period. This and the next three fields are in microseconds.
     pub cpu_period: Option<i64>,
     pub cpu_quota: Option<i64>,
     pub cpu_rt_period: Option<i64>,
     pub cpu_rt_runtime: Option<i64>,
-    /// Bytes of memory and swap together; -1 is unlimited.
+    /// The limit for memory plus swap in bytes, or -1 for unlimited.
     pub memswap_limit: Option<i64>,
     pub mem_swappiness: Option<i64>,
     pub oom_kill_disable: bool,
@@ -21,12 +21,12 @@ pub struct Tuning {
     pub blkio_config: BlockIo,
     pub device_cgroup_rules: Vec<String>,
     pub storage_opt: BTreeMap<String, String>,
-    /// Names of the container's interfaces, by network. A `ContainerRequest` has the engine's names
-    /// of the networks here.
+    /// The container's interface names, by network. In a `ContainerRequest`, the keys are Docker
+    /// network names.
     pub interface_names: BTreeMap<String, String>,
 }
 
-/// Weights and rate limits of block devices; the maps are by device path.
+/// Weights and rate limits of block devices. The maps are keyed by device path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BlockIo {
@@ -43,7 +43,7 @@ impl Tuning {
         *self == Self::default()
     }
 
-    /// Returns the keys and values that open devices, or take precedence over the host's processes.
+    /// Returns the settings that grant access to devices or priority over the host's processes.
     pub(crate) fn host_settings(&self) -> Vec<(&'static str, String)> {
         let rules = self.device_cgroup_rules.iter();
         let mut settings: Vec<_> = rules

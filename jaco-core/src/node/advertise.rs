@@ -1,7 +1,7 @@
-//! At which address other hosts reach this one (spec 11, "Which address").
+//! Chooses the address that this host advertises to other nodes.
 //!
-//! Chosen once, when the host becomes a member, from the kinds of its interfaces: bridges for
-//! containers have addresses that look usable but cannot be reached from other hosts.
+//! The choice is made once, when the host becomes a member. It considers the interface kind,
+//! because container bridges have addresses that look usable but are unreachable from other hosts.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,27 +12,26 @@ use crate::cluster::addresses::Pool;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::error::{Error, ErrorCode};
 
-/// One interface of a host with its addresses.
+/// A network interface and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Interface {
-    /// As `ip link` shows it.
+    /// The name as shown by `ip link`.
     pub name: String,
-    /// What it is.
     pub kind: InterfaceKind,
-    /// Of both families.
+    /// The IPv4 and IPv6 addresses.
     pub addresses: Vec<IpAddr>,
 }
 
-/// What an interface is, as far as other hosts are concerned.
+/// The kind of an interface, which determines whether other hosts can reach it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InterfaceKind {
-    /// A network card or an equivalent: a bond, a VLAN, the end of a veth pair in a namespace.
+    /// A network card or equivalent: a bond, a VLAN, or one end of a veth pair in a namespace.
     Nic,
-    /// A WireGuard network that is not JACO's.
+    /// A WireGuard interface other than JACO's.
     WireGuard,
-    /// A tunnel of a program; overlays such as tailscale have one.
+    /// A TUN device, as used by overlay networks such as Tailscale.
     Tun,
-    /// For containers and virtual machines of this host.
+    /// An interface for this host's containers or virtual machines.
     Internal,
 }
 
@@ -40,8 +39,10 @@ pub enum InterfaceKind {
 pub use InterfaceKind as Kind;
 
 impl InterfaceKind {
-    /// Reads the kernel's word for the kind of a link, which a physical card has not. A port of a
-    /// bridge is the host's end of a container's link, or gave its addresses to the bridge.
+    /// Classifies an interface by its kernel link kind, which is `None` for a physical card.
+    ///
+    /// A bridge port counts as internal: it is either the host's end of a container link, or its
+    /// addresses have moved to the bridge.
     pub fn of(word: Option<&str>, is_port: bool) -> Self {
         match word {
             _ if is_port => Self::Internal,
@@ -55,7 +56,7 @@ impl InterfaceKind {
     }
 }
 
-/// Which addresses come first.
+/// The class of an address, in order of preference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum AddressRank {
     Private,
@@ -73,19 +74,21 @@ impl fmt::Display for AddressRank {
     }
 }
 
-/// The one address that other hosts can dial.
+/// Chooses the address at which other hosts can reach this one.
 ///
 /// # Errors
-/// `config_invalid` with the candidates, when there is not exactly one in the first class that has
-/// any, or when that class is the public one: such an address is taken only when it is named.
+///
+/// `config_invalid` with the candidates, if the best available class has more than one address or
+/// is public. A public address is used only if it is configured explicitly.
 pub fn choose(interfaces: &[Interface], pool: Pool, mesh: MeshPool) -> Result<Ipv4Addr, Error> {
     choose_with(interfaces, pool, mesh, false)
 }
 
-/// The same for an operator who said whether a public address may be taken.
+/// Chooses like [`choose`], but accepts a single public address if `takes_public` is true.
 ///
 /// # Errors
-/// As [`choose`].
+///
+/// The same errors as [`choose`].
 pub fn choose_with(
     interfaces: &[Interface],
     pool: Pool,
@@ -102,14 +105,18 @@ pub fn choose_with(
                 IpAddr::V6(_) => None,
             });
         let own = addresses.filter(|address| !pool.contains(*address) && !mesh.contains(*address));
-        candidates.extend(
-            own.filter_map(|address| Some((class(interface, address)?, address, &*interface.name))),
-        );
+        candidates.extend(own.filter_map(|address| {
+            Some((
+                address_class(interface, address)?,
+                address,
+                &*interface.name,
+            ))
+        }));
     }
     candidates.sort();
     candidates.dedup_by_key(|(_, address, _)| *address);
     let Some(&(first, address, _)) = candidates.first() else {
-        return Err(refused(&nothing_to_dial(interfaces), String::new()));
+        return Err(refused(&no_dialable_address(interfaces), String::new()));
     };
     candidates.retain(|(class, ..)| *class == first);
     if candidates.len() == 1 && (first != AddressRank::Public || takes_public) {
@@ -127,8 +134,8 @@ pub fn choose_with(
     Err(refused(&problem, listed))
 }
 
-/// The addresses under which what leaves the host arrives elsewhere, containers' traffic among it.
-pub fn outward(interfaces: &[Interface]) -> BTreeSet<IpAddr> {
+/// Returns the source addresses of traffic that leaves this host, including that of containers.
+pub fn egress_addresses(interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     let outer = interfaces
         .iter()
         .filter(|it| it.kind != InterfaceKind::Internal && it.name != mesh::INTERFACE);
@@ -136,34 +143,39 @@ pub fn outward(interfaces: &[Interface]) -> BTreeSet<IpAddr> {
     addresses.filter(|address| !address.is_loopback()).collect()
 }
 
-/// Checks that a member still has the address at which the others reach it.
+/// The former name of [`egress_addresses`].
+pub use egress_addresses as outward;
+
+/// Checks that a member still has its advertised address.
 ///
 /// # Errors
-/// `config_invalid` when it has not: the others would dial it in vain, whatever were chosen now.
+///
+/// `config_invalid` if it does not. Choosing a new one would not help, since peers dial the old
+/// one.
 pub fn check_kept(address: IpAddr, interfaces: &[Interface]) -> Result<(), Error> {
     if has(interfaces, address) {
         return Ok(());
     }
     let message = format!(
-        "the other nodes know this one by {address}, which this host no longer has; restore the \
+        "other nodes reach this one at {address}, which this host no longer has; restore the \
          address, or run `jaco node remove` and join again"
     );
     Err(Error::new(ErrorCode::ConfigInvalid, message).with("address", address))
 }
 
-/// Whether an interface of the host has an address.
+/// Returns true if any interface has `address`.
 pub fn has(interfaces: &[Interface], address: IpAddr) -> bool {
     let mut all = interfaces.iter().flat_map(|interface| &interface.addresses);
     all.any(|own| *own == address)
 }
 
-/// What an address is worth; `None` when no other host could dial it.
-fn class(interface: &Interface, address: Ipv4Addr) -> Option<AddressRank> {
+/// Classifies an address. Returns `None` if no other host could reach it.
+fn address_class(interface: &Interface, address: Ipv4Addr) -> Option<AddressRank> {
     if address.is_loopback() || address.is_link_local() || interface.name == mesh::INTERFACE {
         return None;
     }
     let [first, second, ..] = address.octets();
-    // 100.64.0.0/10, which overlays take their addresses from.
+    // Overlay networks use the shared address space 100.64.0.0/10.
     let is_shared = first == 100 && (64..128).contains(&second);
     match interface.kind {
         InterfaceKind::Internal => None,
@@ -175,7 +187,7 @@ fn class(interface: &Interface, address: Ipv4Addr) -> Option<AddressRank> {
     }
 }
 
-fn nothing_to_dial(interfaces: &[Interface]) -> String {
+fn no_dialable_address(interfaces: &[Interface]) -> String {
     let nics = interfaces.iter().filter(|it| it.kind == InterfaceKind::Nic);
     let is_global = |address: &&IpAddr| match address {
         IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
@@ -184,7 +196,7 @@ fn nothing_to_dial(interfaces: &[Interface]) -> String {
     let v6 = nics.flat_map(|nic| &nic.addresses).filter(is_global);
     let v6: Vec<String> = v6.map(ToString::to_string).collect();
     if v6.is_empty() {
-        "this host has no address that other hosts could dial".to_owned()
+        "this host has no address that other hosts can reach".to_owned()
     } else {
         format!(
             "this host has IPv6 addresses only ({}), and nodes reach each other over IPv4",
@@ -194,7 +206,8 @@ fn nothing_to_dial(interfaces: &[Interface]) -> String {
 }
 
 fn refused(problem: &str, candidates: String) -> Error {
-    let message = format!("{problem}; name the one that others dial as `advertise_addr`");
+    let message =
+        format!("{problem}; set `advertise_addr` to the address that other nodes should use");
     Error::new(ErrorCode::ConfigInvalid, message)
         .with("field", "advertise_addr")
         .with("candidates", candidates)

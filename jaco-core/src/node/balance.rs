@@ -1,33 +1,31 @@
-//! Which replica gets a request or connection, and whether another one gets it after a failure
-//! (spec 08).
+//! Load balancing and retry decisions for requests and connections. See `docs/concepts/ingress.md`.
 //!
-//! Invariants (`tests/ingress_props.rs`): no replica is tried twice; an ejected one is used only
-//! when no other is left; a request that may have been executed is repeated only if that is
-//! harmless.
+//! Invariants (`tests/ingress_props.rs`): no replica is tried twice; an ejected replica is used
+//! only if no other is left; a request that may have been executed is retried only if that is safe.
 
 use std::time::Duration;
 
 use super::ingress::Upstream;
 
-/// Retries after the first attempt.
+/// Maximum number of retries after the first attempt.
 pub const RETRIES: u8 = 2;
-/// No attempt begins later than this after the request came.
+/// Time after a request's arrival beyond which no new attempt starts.
 pub const RETRY_WINDOW: Duration = Duration::from_secs(10);
 
-/// What a node knows of one upstream at this moment.
+/// The current load of an upstream, as seen by this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UpstreamLoad {
-    /// Requests or connections under way.
+    /// The number of requests or connections in progress.
     pub in_flight: u32,
-    /// A connection failed a moment ago.
+    /// True if a connection to the upstream failed recently.
     pub ejected: bool,
 }
 
 /// The former name of [`UpstreamLoad`].
 pub use UpstreamLoad as Load;
 
-/// Chooses for a request: draws two upstreams with `random` and takes the less busy one, or the
-/// local one if they are equally busy. `tried` holds positions that must not be chosen again.
+/// Picks an upstream for a request: the less busy of two random ones, preferring a local one on a
+/// tie. `tried` holds the indices to exclude.
 pub fn power_of_two(
     upstreams: &[Upstream],
     tried: &[usize],
@@ -35,7 +33,7 @@ pub fn power_of_two(
     load: impl Fn(&Upstream) -> UpstreamLoad,
 ) -> Option<usize> {
     if tried.is_empty() && upstreams.len() > 1 {
-        let (first, second) = two_of(upstreams.len(), random);
+        let (first, second) = two_distinct_indices(upstreams.len(), random);
         let (a, b) = (load(&upstreams[first]), load(&upstreams[second]));
         if !a.ejected && !b.ejected {
             let second_wins = rank(&upstreams[second], b) < rank(&upstreams[first], a);
@@ -48,14 +46,14 @@ pub fn power_of_two(
         .copied()
         .filter(|&at| !load(&upstreams[at]).ejected)
         .collect();
-    // With everything ejected, trying one costs a refused connection at worst; not trying
-    // would turn one lost connection into two seconds of outage.
+    // If all are ejected, try one anyway. At worst the connection is refused, whereas not trying
+    // would turn one lost connection into a two-second outage.
     let candidates = if healthy.is_empty() { left } else { healthy };
     match candidates.len() {
         0 => None,
         1 => Some(candidates[0]),
         count => {
-            let (first, second) = two_of(count, random);
+            let (first, second) = two_distinct_indices(count, random);
             [candidates[first], candidates[second]]
                 .into_iter()
                 .min_by_key(|&at| rank(&upstreams[at], load(&upstreams[at])))
@@ -63,8 +61,8 @@ pub fn power_of_two(
     }
 }
 
-/// Chooses for a connection that may last: the least busy of all, ejected ones last, the local
-/// one when equal.
+/// Picks the least busy upstream for a long-lived connection. Ejected upstreams come last, and a
+/// local one wins a tie.
 pub fn least_connections(
     upstreams: &[Upstream],
     tried: &[usize],
@@ -82,51 +80,51 @@ fn untried(upstreams: &[Upstream], tried: &[usize]) -> Vec<usize> {
         .collect()
 }
 
-/// The smaller is taken.
+/// Returns the sort key of an upstream. Lower is better.
 fn rank(upstream: &Upstream, load: UpstreamLoad) -> (u32, bool) {
     (load.in_flight, !upstream.local)
 }
 
-/// Two different positions below `count`, which is at least two.
-fn two_of(count: usize, random: u64) -> (usize, usize) {
+/// Returns two distinct indices below `count`, which must be at least two.
+fn two_distinct_indices(count: usize, random: u64) -> (usize, usize) {
     let count = count as u64;
     let first = (random & 0xffff_ffff) % count;
     let step = 1 + (random >> 32) % (count - 1);
     (first as usize, ((first + step) % count) as usize)
 }
 
-/// How an attempt to forward a request failed.
+/// The circumstances of a failed attempt to forward a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptFailure {
-    /// Retries made before this attempt.
+    /// The number of retries before this attempt.
     pub retries: u8,
-    /// Since the request came.
+    /// The time since the request arrived.
     pub elapsed: Duration,
-    /// Repeating the request does no harm (RFC 9110, 9.2.2).
+    /// True if the request is safe to repeat (RFC 9110, section 9.2.2).
     pub idempotent: bool,
-    /// Some of the request may have reached the replica.
+    /// True if part of the request may have reached the replica.
     pub sent: bool,
-    /// The body is still there to be sent again.
+    /// True if the body can still be sent again.
     pub replayable: bool,
-    /// The connection came from the pool, so that the replica may just have closed it.
+    /// True if the connection came from the pool, so the replica may simply have closed it.
     pub pooled: bool,
 }
 
 /// The former name of [`AttemptFailure`].
 pub use AttemptFailure as Failure;
 
-/// What to do about a failed attempt.
+/// The response to a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryDecision {
-    /// Once more to the same replica, on a new connection.
+    /// Retry the same replica on a new connection.
     SameReplica,
-    /// To a replica that was not tried yet.
+    /// Retry on a replica that has not been tried yet.
     OtherReplica,
-    /// Tell the client.
+    /// Return the error to the client.
     GiveUp,
 }
 
-/// Decides on a failed attempt.
+/// Decides whether and where to retry after a failed attempt.
 pub fn after(failure: &AttemptFailure) -> RetryDecision {
     let in_time = failure.retries < RETRIES && failure.elapsed < RETRY_WINDOW;
     let harmless = !failure.sent || failure.idempotent;
@@ -139,7 +137,7 @@ pub fn after(failure: &AttemptFailure) -> RetryDecision {
     }
 }
 
-/// True for the methods that RFC 9110 calls idempotent.
+/// Returns true for the methods that RFC 9110 defines as idempotent.
 pub fn is_idempotent(method: &str) -> bool {
     matches!(
         method,

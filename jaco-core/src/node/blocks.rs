@@ -1,12 +1,12 @@
-//! Blocks of addresses, as configuration names them: `10.0.0.0/8`, or one address.
+//! CIDR blocks as written in the configuration: `10.0.0.0/8`, or a single address.
 //!
-//! Invariant (`tests/ingress_props.rs`): an address is in a block exactly if its leading bits are
-//! those of the block.
+//! Invariant (`tests/ingress_props.rs`): an address is in a block if and only if it has the block's
+//! prefix.
 
 use std::net::IpAddr;
 
-/// Networks that are not routed on the Internet: RFC 1918, RFC 6598, loopback; unique local
-/// and link-local addresses of IPv6.
+/// Networks that are not routed on the Internet: RFC 1918, RFC 6598, loopback, and IPv6 unique
+/// local and link-local addresses.
 const PRIVATE: [&str; 8] = [
     "10.0.0.0/8",
     "172.16.0.0/12",
@@ -18,7 +18,7 @@ const PRIVATE: [&str; 8] = [
     "fe80::/10",
 ];
 
-/// The addresses that begin with the first `length` bits of `base`.
+/// A CIDR block: the addresses that share the first `length` bits of `base`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Block {
     base: IpAddr,
@@ -26,45 +26,45 @@ pub struct Block {
 }
 
 impl Block {
-    /// Reads an address or a block; none for anything else. Bits behind the prefix do not count.
+    /// Parses an address or a CIDR block. Host bits are ignored.
     pub fn read(text: &str) -> Option<Self> {
         let (base, length) = match text.split_once('/') {
             Some((base, length)) => (base, Some(length)),
             None => (text, None),
         };
         let base = base.parse::<IpAddr>().ok()?.to_canonical();
-        let whole = Self::from(base).length;
+        let max_length = Self::from(base).length;
         let length = match length {
             Some(digits) if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                digits.parse().ok().filter(|length| *length <= whole)?
+                digits.parse().ok().filter(|length| *length <= max_length)?
             }
             Some(_) => return None,
-            None => whole,
+            None => max_length,
         };
         let base = match base {
             IpAddr::V4(v4) => {
-                let behind = u32::MAX.checked_shr(length.into()).unwrap_or(0);
-                IpAddr::from((v4.to_bits() & !behind).to_be_bytes())
+                let host_bits = u32::MAX.checked_shr(length.into()).unwrap_or(0);
+                IpAddr::from((v4.to_bits() & !host_bits).to_be_bytes())
             }
             IpAddr::V6(v6) => {
-                let behind = u128::MAX.checked_shr(length.into()).unwrap_or(0);
-                IpAddr::from((v6.to_bits() & !behind).to_be_bytes())
+                let host_bits = u128::MAX.checked_shr(length.into()).unwrap_or(0);
+                IpAddr::from((v6.to_bits() & !host_bits).to_be_bytes())
             }
         };
         Some(Self { base, length })
     }
 
-    /// Its first address.
+    /// Returns the first address of the block.
     pub fn base(&self) -> IpAddr {
         self.base
     }
 
-    /// How many leading bits its addresses share.
+    /// Returns the prefix length.
     pub fn length(&self) -> u8 {
         self.length
     }
 
-    /// True for one of its addresses.
+    /// Returns true if `address` is in the block.
     pub fn contains(&self, address: IpAddr) -> bool {
         let shared = match (self.base, address.to_canonical()) {
             (IpAddr::V4(base), IpAddr::V4(address)) => {
@@ -78,7 +78,7 @@ impl Block {
         shared >= self.length.into()
     }
 
-    /// True when it has every address of another one.
+    /// Returns true if this block contains all of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         self.length <= other.length && self.contains(other.base)
     }
@@ -92,10 +92,10 @@ impl From<IpAddr> for Block {
     }
 }
 
-/// The same addresses in blocks of which none covers another.
-pub fn apart(blocks: impl IntoIterator<Item = Block>) -> Vec<Block> {
+/// Returns the blocks sorted, without those that are covered by another.
+pub fn without_covered(blocks: impl IntoIterator<Item = Block>) -> Vec<Block> {
     let mut blocks: Vec<Block> = blocks.into_iter().collect();
-    // What covers a block begins with it or before, and is larger.
+    // After sorting, a covering block always precedes the blocks that it covers.
     blocks.sort_unstable();
     let mut apart: Vec<Block> = Vec::new();
     for block in blocks {
@@ -105,6 +105,9 @@ pub fn apart(blocks: impl IntoIterator<Item = Block>) -> Vec<Block> {
     }
     apart
 }
+
+/// The former name of [`without_covered`].
+pub use without_covered as apart;
 
 /// Returns the blocks that are not routed on the Internet.
 pub(crate) fn private() -> impl Iterator<Item = Block> {

@@ -1,4 +1,4 @@
-//! Bridges: one engine network per (deployment, network) that this node hosts (spec 07).
+//! Bridges: one Docker network for each deployment network that this node hosts.
 //!
 //! Invariant (`tests/node_props.rs`): applying a diff leaves no difference.
 
@@ -12,23 +12,23 @@ use crate::cluster::state::ClusterState;
 use crate::hash::sha256_hex;
 use crate::id::NodeName;
 
-/// One engine network.
+/// A Docker network that this node should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bridge {
     pub scope: Scope,
-    /// `jaco_<deployment>_<network>`.
+    /// The Docker name, `jaco_<deployment>_<network>`.
     pub engine_name: String,
-    /// The Linux bridge: `jaco-<4 hex>-<4 hex>`.
+    /// The name of the Linux bridge, `jaco-<4 hex>-<4 hex>`.
     pub interface: String,
-    /// `a.b.c.0/24`.
+    /// The subnet, as `a.b.c.0/24`.
     pub subnet: String,
     pub gateway: Ipv4Addr,
-    /// No way out through the host.
+    /// True if containers have no outbound access through the host.
     pub internal: bool,
     pub labels: BTreeMap<String, String>,
 }
 
-/// An engine network as the engine shows it.
+/// A network as reported by Docker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedBridge {
     pub engine_name: String,
@@ -36,14 +36,14 @@ pub struct ObservedBridge {
     pub subnet: String,
 }
 
-/// A chain of the packet filter that the engine puts rules into.
+/// An iptables chain that Docker adds rules to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EngineChain {
     pub table: String,
     pub name: String,
 }
 
-/// One thing to do.
+/// A change to this node's Docker networks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BridgeAction {
     Ensure(Bridge),
@@ -53,13 +53,13 @@ pub enum BridgeAction {
 /// The former name of [`BridgeAction`].
 pub use BridgeAction as Action;
 
-/// The name of the engine network of a scope.
+/// Returns the name of the Docker network for a scope.
 pub fn engine_name(scope: &Scope) -> String {
     let network = scope.network.as_str().trim_start_matches('@');
     format!("jaco_{}_{network}", scope.deployment)
 }
 
-/// The networks that replicas on this node need.
+/// Returns the networks that the replicas on this node need, by Docker name.
 pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<String, Bridge> {
     let interfaces = interfaces(state);
     hosted(state, node)
@@ -69,7 +69,7 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<String, Bridge
         .collect()
 }
 
-/// What those networks belong to.
+/// Returns the scopes of the networks that the replicas on this node use.
 pub(super) fn hosted(state: &ClusterState, node: &NodeName) -> BTreeSet<Scope> {
     let mut hosted = BTreeSet::new();
     for replica in state.replicas().filter(|replica| replica.node == *node) {
@@ -107,13 +107,13 @@ fn bridge(
     })
 }
 
-/// The name of the bridge of a network, on every node that has it.
+/// Returns the name of a network's bridge, which is the same on every node.
 pub fn interface_of(state: &ClusterState, scope: &Scope) -> Option<String> {
     interfaces(state).remove(scope)
 }
 
-/// Interface names of all scopes. Two scopes whose short hashes collide get different names, the
-/// same on every node, because all scopes are considered in one order.
+/// Returns the bridge names of all scopes. Hash collisions are resolved in scope order, so every
+/// node computes the same names.
 pub fn interfaces(state: &ClusterState) -> BTreeMap<Scope, String> {
     let mut taken = BTreeSet::new();
     let mut names = BTreeMap::new();
@@ -139,17 +139,23 @@ fn interface_name(scope: &Scope, attempt: u32) -> String {
     format!("jaco-{}-{}", &deployment[..4], &network[..4])
 }
 
-/// How the engine says that it could not write a rule. It makes the bridge of a network first.
+/// The text of Docker's error when it fails to add a rule, by which time it has created the bridge.
 const NO_RULE: &str = "iptables failed: ";
 
-/// Whether a bridge is left over from a network that the engine could not make, by its words. The
-/// engine never removes it. Whoever else has the name of a network may use its bridge.
-pub fn is_left_over(interface: &str, reason: &str, observed: &[ObservedBridge]) -> bool {
+/// Returns true if the error `reason` means that Docker left an orphaned bridge behind after
+/// failing to create a network. Docker never removes it. A bridge that another network uses is not
+/// orphaned.
+pub fn is_orphaned(interface: &str, reason: &str, observed: &[ObservedBridge]) -> bool {
     reason.contains(NO_RULE) && observed.iter().all(|seen| seen.interface != interface)
 }
 
-/// The chains that are missing when the engine cannot make a network, by its words. It makes them
-/// at its start only, and `nft flush ruleset`, with which many a firewall is loaded, removes them.
+/// The former name of [`is_orphaned`].
+pub use is_orphaned as is_left_over;
+
+/// Extracts the missing iptables chains from Docker's error for a failed network creation.
+///
+/// Docker creates its chains only at startup, and `nft flush ruleset`, which many firewall scripts
+/// run, removes them.
 pub fn missing_chains(reason: &str) -> BTreeSet<EngineChain> {
     let is_missing = ["does not exist", "No chain/target/match by that name"];
     let command = reason.split_once(NO_RULE);
@@ -174,7 +180,7 @@ pub fn missing_chains(reason: &str) -> BTreeSet<EngineChain> {
         .collect()
 }
 
-/// What to do so that the node has exactly the desired networks.
+/// Returns the actions that leave the node with exactly the desired networks.
 pub fn diff(desired: &BTreeMap<String, Bridge>, observed: &[ObservedBridge]) -> Vec<BridgeAction> {
     let mut actions = Vec::new();
     let is_right = |bridge: &Bridge| {
@@ -199,13 +205,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engine_says_which_chains_it_lacks() {
+    fn missing_chains_are_parsed_from_docker_error() {
         let missing = |reason: &str| {
             let chains = missing_chains(reason).into_iter();
             let chains: Vec<String> = chains.map(|it| it.table + " " + &it.name).collect();
             chains.join(", ")
         };
-        let told = |command: &str, complaint: &str| {
+        let chains_in = |command: &str, complaint: &str| {
             missing(&format!(
                 "Unable to enable ACCEPT rule:  (iptables failed: iptables --wait {command}: \
                  {complaint}\n (exit status 1))"
@@ -214,12 +220,12 @@ mod tests {
         let nft = "iptables v1.8.9 (nf_tables): Chain 'DOCKER' does not exist";
         let legacy = "iptables: No chain/target/match by that name.";
         let nat = "-t nat -I DOCKER -i jaco-8498-3bf3 -j RETURN";
-        assert_eq!(told(nat, nft), "nat DOCKER");
+        assert_eq!(chains_in(nat, nft), "nat DOCKER");
         let isolation = "-I DOCKER-ISOLATION-STAGE-1 -i a ! -o a -j DOCKER-ISOLATION-STAGE-2";
         let both = "filter DOCKER-ISOLATION-STAGE-1, filter DOCKER-ISOLATION-STAGE-2";
-        assert_eq!(told(isolation, legacy), both);
-        assert_eq!(told("-t nat -A POSTROUTING -j MASQUERADE", legacy), "");
-        assert_eq!(told(nat, "Permission denied"), "");
+        assert_eq!(chains_in(isolation, legacy), both);
+        assert_eq!(chains_in("-t nat -A POSTROUTING -j MASQUERADE", legacy), "");
+        assert_eq!(chains_in(nat, "Permission denied"), "");
         assert_eq!(missing("network jaco_shop_back does not exist"), "");
     }
 }

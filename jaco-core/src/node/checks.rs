@@ -1,9 +1,9 @@
-//! Self-test of a node's network. DNS queries and packets to containers of other nodes are sent as
-//! a container of this node sends them, because the host's firewall may drop only those.
+//! The self-test of a node's network. DNS queries and probes of remote containers are sent as if
+//! from a local container, because the host's firewall may drop only that traffic.
 //!
-//! Invariants (`tests/checks_props.rs`): every other member is tried, with small and full-size
-//! packets; the address expected for a name is the one that this node's DNS server answers; exactly
-//! the differences from a fresh rendering of the state are reported.
+//! Invariants (`tests/checks_props.rs`): every other member is probed with small and full-size
+//! packets; the expected address of a name is the one that this node's DNS server returns; exactly
+//! the differences from the desired state are reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,40 +17,39 @@ use crate::node::mesh::{Peer, PeerAction, RouteAction};
 use crate::node::{bridges, firewall, mesh};
 use crate::view::check::{CheckKind, CheckRow};
 
-/// Bytes of an IPv4 packet that passes any link.
+/// Size in bytes of an IPv4 packet that is small enough for any link.
 pub const SMALL_PROBE_BYTES: u16 = 64;
 
-/// One thing to try.
+/// A network check to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// An echo over the mesh in a packet of so many bytes, which must not be cut.
+    /// Send an unfragmented echo request of `size` bytes over the mesh.
     Echo {
         to: NodeName,
         address: Ipv4Addr,
         size: u16,
     },
-    /// A name that a bridge's responder knows. A replica of this node has it and the address, and
-    /// asks itself.
+    /// Resolve the name of a local replica through its bridge's resolver, as that replica would.
     Name {
         scope: Scope,
         resolver: Ipv4Addr,
         name: String,
         address: Ipv4Addr,
     },
-    /// From a replica of this node, `from`, to one of another node in the same network.
+    /// Check that the isolation rules match the state.
+    Isolation,
+    /// Check that peers, routes, Docker networks and firewall rules match the state.
+    Tables,
+    /// Probe a replica on another node from the local replica `from` in the same network.
     Containers {
         to: NodeName,
         address: Ipv4Addr,
         from: Ipv4Addr,
         bridge: String,
     },
-    /// The packet filter is what the state asks for.
-    Isolation,
-    /// Peers, routes, engine networks and packet filter are those of a fresh rendering.
-    Tables,
 }
 
-/// What this host has of the cluster's network, as its kernel and its engine say.
+/// This host's actual network configuration, as reported by the kernel and Docker.
 #[derive(Clone, Debug, Default)]
 pub struct Tables {
     pub peers: Vec<Peer>,
@@ -59,19 +58,19 @@ pub struct Tables {
     pub ruleset: Ruleset,
 }
 
-/// What came of a [`Check`].
+/// The outcome of a [`Check`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckOutcome {
-    /// It worked.
+    /// The check succeeded.
     Fine,
-    /// A responder gave these.
+    /// The resolver returned these addresses.
     Addresses(BTreeSet<Ipv4Addr>),
-    /// It did not work.
+    /// The check failed for this reason.
     Failed(String),
 }
 
-/// What this node checks: every other member, one name of each network that it serves, and its
-/// packet filter.
+/// Returns the checks for this node: every other member, one name in each hosted network, and the
+/// firewall.
 pub fn desired(state: &ClusterState, node: &NodeName) -> Vec<Check> {
     let others = state.nodes.values().filter(|other| other.name != *node);
     let echoes = others.flat_map(|other| {
@@ -90,7 +89,7 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> Vec<Check> {
     echoes.chain(names).chain(containers).chain(own).collect()
 }
 
-/// Limits the size of echoes to the present MTU of the mesh interface.
+/// Limits the size of echo requests to the current MTU of the mesh interface.
 pub fn fit(checks: &mut [Check], mtu: u16) {
     for check in checks {
         if let Check::Echo { size, .. } = check {
@@ -99,14 +98,15 @@ pub fn fit(checks: &mut [Check], mtu: u16) {
     }
 }
 
-/// One way to each other node that has a container in a network with one of this node.
+/// Returns one container-to-container check for each other node that shares a network with this
+/// one.
 fn containers(
     state: &ClusterState,
     node: &NodeName,
     hosted: &BTreeSet<Scope>,
     interfaces: &BTreeMap<Scope, String>,
 ) -> Vec<Check> {
-    let mut ways = BTreeMap::new();
+    let mut checks = BTreeMap::new();
     for scope in hosted {
         let Some(deployment) = state.deployments.get(&scope.deployment) else {
             continue;
@@ -118,7 +118,7 @@ fn containers(
             continue;
         };
         for (to, address) in others {
-            ways.entry(to).or_insert_with(|| Check::Containers {
+            checks.entry(to).or_insert_with(|| Check::Containers {
                 to: to.clone(),
                 address,
                 from: *from,
@@ -126,11 +126,10 @@ fn containers(
             });
         }
     }
-    ways.into_values().collect()
+    checks.into_values().collect()
 }
 
-/// How what a host has differs from what the state, rendered anew, asks for: what is stale, and
-/// what is missing.
+/// Lists the stale and missing parts of the host's network configuration, compared with the state.
 pub fn differences(
     state: &ClusterState,
     node: &NodeName,
@@ -139,11 +138,11 @@ pub fn differences(
     found: &Tables,
 ) -> Vec<String> {
     let Some(wanted) = mesh::desired(state, node, &resolve) else {
-        return vec!["this node is no member".to_owned()];
+        return vec!["this node is not a member".to_owned()];
     };
     let peers = mesh::diff_peers(&wanted, &found.peers);
     let peers = peers.iter().map(|action| match action {
-        PeerAction::Set(peer) => format!("peer at {} is not as wanted", peer.endpoint),
+        PeerAction::Set(peer) => format!("peer at {} is misconfigured", peer.endpoint),
         PeerAction::Remove(key) => format!("peer {key:?} is stale"),
     });
     let routes = mesh::diff_routes(&wanted, &found.routes);
@@ -161,8 +160,8 @@ pub fn differences(
     peers.chain(routes).chain(bridges).chain(rules).collect()
 }
 
-/// The name of a replica of this node; none while nothing serves here, since a bridge without a
-/// container need not be up.
+/// Returns a DNS check for a local replica. Returns `None` if none is serving, since a bridge
+/// without containers may be down.
 fn name(state: &ClusterState, node: &NodeName, scope: &Scope) -> Option<Check> {
     let resolver = state.subnets.get(scope)?.gateway();
     let deployment = state.deployments.get(&scope.deployment)?;
@@ -180,7 +179,7 @@ fn name(state: &ClusterState, node: &NodeName, scope: &Scope) -> Option<Check> {
     })
 }
 
-/// A check and what came of it, as people read it.
+/// Formats a check and its outcome as a row for display.
 pub fn row(node: &NodeName, check: &Check, seen: &CheckOutcome) -> CheckRow {
     let (kind, target) = match check {
         Check::Echo { to, size, .. } if *size == SMALL_PROBE_BYTES => {
@@ -213,11 +212,11 @@ pub fn row(node: &NodeName, check: &Check, seen: &CheckOutcome) -> CheckRow {
             let detail = if ok {
                 format!("{name} is {address}")
             } else {
-                format!("{name} is {address}, the answer was {found}")
+                format!("expected {address} for {name}, got {found}")
             };
             (ok, detail)
         }
-        (Check::Name { .. }, CheckOutcome::Fine) => (false, "there was no answer".to_owned()),
+        (Check::Name { .. }, CheckOutcome::Fine) => (false, "no response".to_owned()),
     };
     CheckRow {
         node: node.clone(),
@@ -228,8 +227,8 @@ pub fn row(node: &NodeName, check: &Check, seen: &CheckOutcome) -> CheckRow {
     }
 }
 
-/// The row of a node that could not be asked.
-pub fn silent(node: &NodeName, reason: &str) -> CheckRow {
+/// Returns the row for a node that could not be reached.
+pub fn unreachable_row(node: &NodeName, reason: &str) -> CheckRow {
     CheckRow {
         node: node.clone(),
         check: CheckKind::Answer,
@@ -238,3 +237,6 @@ pub fn silent(node: &NodeName, reason: &str) -> CheckRow {
         detail: reason.to_owned(),
     }
 }
+
+/// The former name of [`unreachable_row`].
+pub use unreachable_row as silent;

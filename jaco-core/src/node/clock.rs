@@ -1,38 +1,40 @@
-//! How far a host's clock is from that of the leader, by the times of log entries as they arrive.
+//! Estimates the offset of a host's clock from the leader's, using the timestamps of log entries.
 //!
-//! An entry is as old as its way was long, so the quickest of several tells the most.
+//! Each sample includes the entry's delivery latency, so the fastest of several is the most
+//! accurate.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// Entries that are compared.
+/// Number of recent entries to compare.
 const SAMPLES: usize = 20;
-/// Entries of one time arrive together; later ones show that the time stands still.
-const STANDSTILL: Duration = Duration::from_secs(1);
-/// Less may be the entries' way, and harms nothing.
-const TOLERATED_SECONDS: i64 = 2;
+/// Entries with equal timestamps normally arrive together. If they keep arriving for longer than
+/// this, the log's clock has stalled.
+const CLOCK_STALLED_AFTER: Duration = Duration::from_secs(1);
+/// Smaller offsets may be delivery latency, and are harmless.
+const MAX_OFFSET_SECONDS: i64 = 2;
 
-/// The last entries that arrived.
+/// A clock offset estimator, fed with the most recent log entries.
 #[derive(Clone, Debug, Default)]
 pub struct ClockOffset {
-    /// Milliseconds from the time of an entry to that of its arrival.
+    /// Milliseconds from each entry's timestamp to its arrival.
     samples: VecDeque<i64>,
-    /// The time of the newest entry, and that of its arrival.
+    /// The timestamp of the newest entry, and its arrival time.
     newest: Option<(Timestamp, Timestamp)>,
 }
 
 impl ClockOffset {
-    /// Takes in an entry of the leader that arrives now.
+    /// Records an entry with timestamp `entry` that arrived at `now`.
     ///
-    /// The time of entries never goes back. If the leader's clock did, it stands still until that
-    /// clock has caught up, and tells nothing.
+    /// Entry timestamps never decrease. If the leader's clock was set back, they stall until it
+    /// catches up, and the samples are discarded.
     pub fn take(&mut self, entry: Timestamp, now: Timestamp) {
         if let Some((newest, at)) = self.newest
             && newest == entry
         {
-            if now.since(at) > STANDSTILL {
+            if now.since(at) > CLOCK_STALLED_AFTER {
                 self.samples.clear();
             }
             return;
@@ -45,12 +47,12 @@ impl ClockOffset {
         }
     }
 
-    /// By how many seconds the host's clock is ahead of the leader's, or behind when negative.
-    /// Zero while that is harmless, or too few entries have arrived.
+    /// Returns the seconds by which the host's clock is ahead of the leader's, or negative if it is
+    /// behind. Returns zero if the offset is harmless or there are too few samples.
     pub fn seconds(&self) -> i64 {
         let least = self.samples.iter().min().copied();
         let seconds = least.filter(|_| self.samples.len() == SAMPLES).unwrap_or(0) / 1_000;
-        if seconds.abs() < TOLERATED_SECONDS {
+        if seconds.abs() < MAX_OFFSET_SECONDS {
             0
         } else {
             seconds
@@ -66,26 +68,26 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_way_of_entries_is_not_taken_for_a_wrong_clock(
+        fn log_latency_is_not_clock_skew(
             delays in prop::collection::vec(0..60_000u64, SAMPLES - 1),
             ahead in -100..100i64,
         ) {
             let mut offset = ClockOffset::default();
             let mut entry = 1_700_000_000_000i64;
             let arrives = |entry: i64, delay| Timestamp((entry + ahead * 1_000) as u64 + delay);
-            // One of them was quick.
+            // The last entry arrives quickly.
             for delay in delays.into_iter().chain([5]) {
-                prop_assert_eq!(offset.seconds(), 0, "too early to tell");
+                prop_assert_eq!(offset.seconds(), 0, "too few samples");
                 entry += 1_000;
                 offset.take(Timestamp(entry as u64), arrives(entry, delay));
             }
-            let told = offset.seconds();
-            let is_right = match told {
-                0 => ahead.abs() <= TOLERATED_SECONDS,
-                _ => ahead.abs() >= TOLERATED_SECONDS && (told - ahead).abs() <= 1,
+            let offset_seconds = offset.seconds();
+            let is_right = match offset_seconds {
+                0 => ahead.abs() <= MAX_OFFSET_SECONDS,
+                _ => ahead.abs() >= MAX_OFFSET_SECONDS && (offset_seconds - ahead).abs() <= 1,
             };
-            prop_assert!(is_right, "{told} for {ahead}");
-            // The leader's clock is set back, so that the time of entries stands still.
+            prop_assert!(is_right, "{offset_seconds} for {ahead}");
+            // The leader's clock is set back, so entry timestamps stall.
             for delay in 70_000..70_100 {
                 offset.take(Timestamp(entry as u64), arrives(entry, delay));
                 prop_assert_eq!(offset.seconds(), 0);

@@ -1,8 +1,9 @@
-//! Containers: what this node should run, and the actions that are needed (spec 06).
+//! Computes the containers that this node should run, and the actions to get there. See
+//! `docs/concepts/containers.md`.
 //!
-//! Invariants (`tests/node_props.rs`): a container with the wanted hash and generation is not
-//! touched, unless the network that it shares is gone; after all actions nothing is left to do;
-//! each replica has at most one action.
+//! Invariants (`tests/node_props.rs`): a container with the desired hash and generation is left
+//! alone, unless the network namespace that it shares was replaced; applying all actions leaves no
+//! difference; each replica has at most one action.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,36 +27,40 @@ use crate::ports::container_runtime::{
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 
-/// A replica of this node, with its deployment at hand.
+/// A replica assigned to this node, together with its deployment.
 #[derive(Clone, Debug)]
-pub struct Desired {
+pub struct DesiredReplica {
     pub replica: Arc<Replica>,
     pub deployment: Arc<Deployment>,
 }
 
-impl Desired {
-    /// What its container is; absent only if its revision was lost, which `apply` prevents.
+/// The former name of [`DesiredReplica`].
+pub use DesiredReplica as Desired;
+
+impl DesiredReplica {
+    /// Returns the replica's service spec. `None` means that its revision is missing, which `apply`
+    /// prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
     }
 
-    /// The call that its start is a consequence of: a replica that is started much later owes that
-    /// to something else.
+    /// Returns the trace of the API call that caused this start, unless that call is too old to be
+    /// the cause.
     pub fn trace(&self, now: Timestamp) -> Option<&TraceParent> {
         let revision = self.deployment.revisions.get(&self.replica.revision)?;
         revision.recent_trace(now)
     }
 }
 
-/// One thing to do for one replica.
+/// An action on one replica's container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerAction {
-    /// Stop and remove a container: not wanted, outdated, or in its replica's way.
+    /// Stop and remove a container that is unwanted, outdated or blocking its replica.
     Remove {
         replica: ReplicaId,
         container_id: String,
     },
-    /// Make and start the replica's container.
+    /// Create and start the replica's container.
     Start { replica: ReplicaId },
 }
 
@@ -63,7 +68,7 @@ pub enum ContainerAction {
 pub use ContainerAction as Action;
 
 impl ContainerAction {
-    /// The replica it is for.
+    /// Returns the replica that the action applies to.
     pub fn replica(&self) -> &ReplicaId {
         match self {
             ContainerAction::Remove { replica, .. } | ContainerAction::Start { replica } => replica,
@@ -71,8 +76,8 @@ impl ContainerAction {
     }
 }
 
-/// The replicas that the state puts on this node, those on their way out included.
-pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, Desired> {
+/// Returns the replicas assigned to this node, including those that are draining or stopping.
+pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, DesiredReplica> {
     let mut desired = BTreeMap::new();
     for deployment in state.deployments.values() {
         for replica in deployment
@@ -80,7 +85,7 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, Des
             .values()
             .filter(|replica| replica.node == *node)
         {
-            let entry = Desired {
+            let entry = DesiredReplica {
                 replica: Arc::clone(replica),
                 deployment: Arc::clone(deployment),
             };
@@ -90,17 +95,17 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, Des
     desired
 }
 
-/// What to do now. Replicas that still wait for a dependency have no action.
+/// Returns the actions to take now. Replicas that are waiting for a dependency have none.
 pub fn diff(
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     observed: &[ObservedContainer],
 ) -> Vec<ContainerAction> {
     let mut actions = BTreeMap::new();
     let mut present = BTreeMap::new();
     for container in observed {
         let wanted = desired.get(&container.replica);
-        let stays = |wanted: &&Desired| {
-            is_wanted(wanted, container) && !is_stranded(wanted, container, observed)
+        let stays = |wanted: &&DesiredReplica| {
+            is_wanted(wanted, container) && !lost_network_peer(wanted, container, observed)
         };
         if wanted.filter(stays).is_some() {
             present.insert(&container.replica, container);
@@ -133,12 +138,12 @@ pub fn diff(
     actions.into_values().collect()
 }
 
-/// The index to report as `Command::Swept`, if the node still has to report it and runs nothing
-/// that it should not: until then a returning node gets no replicas (spec 05, Placement).
-pub fn swept(
+/// Returns the index to report in `Command::Swept`, once a returning node runs no stale containers.
+/// Until it is reported, the node gets no new replicas.
+pub fn cleanup_report_index(
     state: &ClusterState,
     node: &NodeName,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     observed: &[ObservedContainer],
 ) -> Option<u64> {
     state.nodes.get(node)?.returned?;
@@ -149,25 +154,32 @@ pub fn swept(
     observed.iter().all(wanted).then_some(state.index)
 }
 
-/// True for a container in the network of another one that is not there any more: the one that
-/// it was started beside has been replaced, or was started again since.
-fn is_stranded(wanted: &Desired, container: &ObservedContainer, all: &[ObservedContainer]) -> bool {
+/// The former name of [`cleanup_report_index`].
+pub use cleanup_report_index as swept;
+
+/// Returns true if the container whose network namespace this one shares was replaced or restarted.
+fn lost_network_peer(
+    wanted: &DesiredReplica,
+    container: &ObservedContainer,
+    all: &[ObservedContainer],
+) -> bool {
     let mode = wanted.service().map(|service| &service.network_mode);
     let Some(NetworkMode::Service(with)) = mode else {
         return false;
     };
-    let peer = beside(&wanted.deployment, &wanted.replica, with);
+    let peer = network_peer(&wanted.deployment, &wanted.replica, with);
     let peer = peer.and_then(|peer| all.iter().find(|other| other.replica == peer.id));
-    // One that has ended is the scheduler's to start again; a job has done its part.
+    // Only running containers matter: the scheduler restarts exited ones, and a job may be
+    // finished.
     container.status == ContainerStatus::Running
         && peer.is_some_and(|peer| {
             peer.status == ContainerStatus::Running && peer.started_at > container.started_at
         })
 }
 
-/// True for the very container that the replica should have, whatever became of it; one that
-/// was made but never started is made anew.
-fn is_wanted(wanted: &Desired, container: &ObservedContainer) -> bool {
+/// Returns true if this is the container the replica should have, whatever its state. A container
+/// that was created but never started is recreated.
+fn is_wanted(wanted: &DesiredReplica, container: &ObservedContainer) -> bool {
     let replica = &wanted.replica;
     replica.phase != Phase::Stopping
         && container.spec_hash == replica.spec_hash.as_str()
@@ -178,11 +190,11 @@ fn is_wanted(wanted: &Desired, container: &ObservedContainer) -> bool {
         )
 }
 
-/// Everything that the container of a replica is made from. `None` while a container that it
-/// shares its network with is not there.
+/// Builds the request to create a replica's container. Returns `None` while the replica whose
+/// network it shares is missing.
 pub fn request(
     cluster: &ClusterId,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     id: &ReplicaId,
     workloads: &Workloads,
 ) -> Option<ContainerRequest> {
@@ -221,7 +233,7 @@ pub fn request(
             (bridges::engine_name(&scope), name.clone())
         });
     spec.tuning.interface_names = interfaces.collect();
-    // Those that the service names are asked by the resolver.
+    // The resolver forwards to the service's own `dns` servers.
     if let Some(resolver) = resolver(wanted) {
         spec.dns = vec![resolver];
     }
@@ -239,7 +251,7 @@ pub fn request(
     })
 }
 
-/// A volume with the labels that make it a deployment's own.
+/// Returns `volume` with the labels that mark it as owned by the deployment.
 pub fn owned(
     cluster: &ClusterId,
     deployment: &DeploymentName,
@@ -259,7 +271,7 @@ pub fn owned(
 
 fn labels(
     cluster: &ClusterId,
-    wanted: &Desired,
+    wanted: &DesiredReplica,
     service: &ServiceSpec,
 ) -> BTreeMap<String, String> {
     let replica = &wanted.replica;
@@ -277,17 +289,16 @@ fn labels(
     labels
 }
 
-/// Where the container sends its DNS queries: to the resolver on its first network, which knows it
-/// by its address and answers for all of its networks. None for a container without an address of
-/// its own.
-fn resolver(wanted: &Desired) -> Option<String> {
+/// Returns the container's DNS server: the resolver on its first network, which identifies it by
+/// address and answers for all of its networks. Returns `None` if it has no address of its own.
+fn resolver(wanted: &DesiredReplica) -> Option<String> {
     let address = wanted.replica.address()?;
     Some(addresses::gateway(address).to_string())
 }
 
-/// The replica whose network a replica shares, when its service says `network_mode: service:`
-/// that service.
-pub(super) fn beside<'a>(
+/// Returns the local replica of `with` whose network `replica` shares through `network_mode:
+/// service:`.
+pub(super) fn network_peer<'a>(
     deployment: &'a Deployment,
     replica: &Replica,
     with: &'a ServiceName,
@@ -296,8 +307,8 @@ pub(super) fn beside<'a>(
     deployment.replicas_of(with).find(here)
 }
 
-/// Whether a replica of the deployment on the same node has the host's network.
-fn is_host_network_near(deployment: &Deployment, replica: &Replica) -> bool {
+/// Returns true if a replica of the deployment on the same node uses the host network.
+fn has_local_host_network_replica(deployment: &Deployment, replica: &Replica) -> bool {
     deployment.replicas.values().any(|other| {
         let service = deployment.service_of(other);
         let is_on_host = service.is_some_and(|it| it.network_mode == NetworkMode::Host);
@@ -305,19 +316,20 @@ fn is_host_network_near(deployment: &Deployment, replica: &Replica) -> bool {
     })
 }
 
-fn network(wanted: &Desired, service: &ServiceSpec) -> Option<ContainerNetwork> {
+fn network(wanted: &DesiredReplica, service: &ServiceSpec) -> Option<ContainerNetwork> {
     let replica = &wanted.replica;
     match &service.network_mode {
         NetworkMode::None => Some(ContainerNetwork::None),
         NetworkMode::Host => Some(ContainerNetwork::Host),
         NetworkMode::Service(with) => {
-            // One of an older revision may still be on the host's network, which nobody granted.
+            // A replica of an older revision may still be on the host network, which this revision
+            // was not granted.
             let granted = wanted.deployment.revisions.get(&replica.revision)?.granted;
-            if !granted.host && is_host_network_near(&wanted.deployment, replica) {
+            if !granted.host && has_local_host_network_replica(&wanted.deployment, replica) {
                 return None;
             }
-            let beside = beside(&wanted.deployment, replica, with)?;
-            Some(ContainerNetwork::SharedWith(beside.id.to_string()))
+            let network_peer = network_peer(&wanted.deployment, replica, with)?;
+            Some(ContainerNetwork::SharedWith(network_peer.id.to_string()))
         }
         NetworkMode::Networks => {
             let endpoints = replica.addresses.iter().map(|(network, address)| {

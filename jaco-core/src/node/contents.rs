@@ -1,8 +1,8 @@
-//! Which contents a node keeps: those that a kept revision names, and for a while those sent for a
-//! future revision (spec 02, Large contents).
+//! Decides which blobs a node keeps: those that a kept revision refers to and, for a limited time,
+//! those uploaded for a future revision.
 //!
-//! Invariant (`tests/contents_props.rs`): nothing that the state names is dropped, and a node that
-//! carries out the plan has nothing left to do.
+//! Invariants (`tests/contents_props.rs`): no blob that the state refers to is dropped; executing
+//! the plan leaves nothing to do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,34 +12,34 @@ use crate::cluster::files::ClusterFile;
 use crate::id::{DeploymentName, MemberId};
 use crate::time::Timestamp;
 
-/// How long something is kept that no revision names.
-const UNNAMED_KEPT: Duration = Duration::from_secs(3600);
-/// Bytes that are kept of it; the oldest go first.
-const MAX_UNNAMED: u64 = 256 << 20;
-/// Bytes of unused uploads that one identity may have.
-const MAX_SHARE: u64 = MAX_UNNAMED / 2;
-/// Bytes that an identity may upload even when others have used up the space: two full applies.
+/// Time for which an unreferenced blob is kept.
+const UNREFERENCED_TTL: Duration = Duration::from_secs(3600);
+/// Maximum total size of unreferenced blobs, in bytes. The oldest are dropped first.
+const MAX_UNREFERENCED_BYTES: u64 = 256 << 20;
+/// Maximum total size of one identity's unreferenced uploads, in bytes.
+const MAX_SHARE: u64 = MAX_UNREFERENCED_BYTES / 2;
+/// Bytes that an identity can upload even if others have used up the space: two full applies.
 const GUARANTEED_SHARE: u64 = 32 << 20;
 
-/// A content on this node.
+/// A blob stored on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredContent {
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// When it last came.
+    /// The time at which it was last received.
     pub since: Timestamp,
 }
 
-/// What a node does about its contents.
+/// The changes to make to a node's blob store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// To be got from another member.
+    /// The hashes of the blobs to fetch from another member.
     pub fetch: BTreeSet<String>,
-    /// To be deleted.
+    /// The hashes of the blobs to delete.
     pub drop: Vec<String>,
 }
 
-/// The contents that kept revisions of a deployment name, and that are not in the state itself.
+/// Returns the blobs that a deployment's kept revisions refer to, except those inline in the state.
 pub fn named_by(state: &ClusterState, deployment: &DeploymentName) -> BTreeSet<String> {
     let deployment = state.deployments.get(deployment).into_iter();
     let revisions = deployment.flat_map(|deployment| deployment.revisions.values());
@@ -48,7 +48,8 @@ pub fn named_by(state: &ClusterState, deployment: &DeploymentName) -> BTreeSet<S
     apart.map(|(hash, _)| hash.clone()).collect()
 }
 
-/// What kept revisions name, and what the next ones will get of the cluster's own.
+/// Returns all referenced blobs: those of kept revisions, and the newest version of each cluster
+/// secret and config.
 pub fn named(state: &ClusterState) -> BTreeSet<String> {
     let names = state.deployments.keys();
     let of_revisions = names.flat_map(|name| named_by(state, name));
@@ -57,20 +58,20 @@ pub fn named(state: &ClusterState) -> BTreeSet<String> {
     of_revisions.chain(of_cluster).collect()
 }
 
-/// What is to be done so that a node has what the state names, and little else.
+/// Returns the blobs to fetch and delete so that the node's store matches the state.
 pub fn plan(state: &ClusterState, held: &BTreeMap<String, StoredContent>, now: Timestamp) -> Plan {
     let named = named(state);
-    let mut unnamed: Vec<(&String, &StoredContent)> = held
+    let mut unreferenced: Vec<(&String, &StoredContent)> = held
         .iter()
         .filter(|(hash, _)| !named.contains(*hash))
         .collect();
-    unnamed.sort_by_key(|(hash, held)| (std::cmp::Reverse(held.since), *hash));
+    unreferenced.sort_by_key(|(hash, held)| (std::cmp::Reverse(held.since), *hash));
     let mut bytes = 0;
-    let goes = |(_, held): &(&String, &StoredContent)| {
+    let is_evicted = |(_, held): &(&String, &StoredContent)| {
         bytes += on_disk(held.size);
-        bytes > MAX_UNNAMED || now.since(held.since) >= UNNAMED_KEPT
+        bytes > MAX_UNREFERENCED_BYTES || now.since(held.since) >= UNREFERENCED_TTL
     };
-    let drop = unnamed.into_iter().filter(goes);
+    let drop = unreferenced.into_iter().filter(is_evicted);
     let drop = drop.map(|(hash, _)| hash.clone()).collect();
     let fetch = named.into_iter().filter(|hash| !held.contains_key(hash));
     Plan {
@@ -79,15 +80,16 @@ pub fn plan(state: &ClusterState, held: &BTreeMap<String, StoredContent>, now: T
     }
 }
 
-/// Whether one more content may come that no revision names yet.
+/// Returns true if there is space for another unreferenced blob of `size` bytes.
 pub fn has_room(state: &ClusterState, held: &BTreeMap<String, StoredContent>, size: u64) -> bool {
     let named = named(state);
-    let unnamed = held.iter().filter(|(hash, _)| !named.contains(*hash));
-    let bytes: u64 = unnamed.map(|(_, held)| on_disk(held.size)).sum();
-    bytes + on_disk(size) <= MAX_UNNAMED
+    let unreferenced = held.iter().filter(|(hash, _)| !named.contains(*hash));
+    let bytes: u64 = unreferenced.map(|(_, held)| on_disk(held.size)).sum();
+    bytes + on_disk(size) <= MAX_UNREFERENCED_BYTES
 }
 
-/// Returns true if an identity that has recently uploaded `sent` may upload the content `hash`.
+/// Returns true if an identity that has recently uploaded `sent` is allowed to upload the blob
+/// `hash`.
 pub fn may_upload(
     state: &ClusterState,
     held: &BTreeMap<String, StoredContent>,
@@ -106,12 +108,13 @@ pub fn may_upload(
         || (own <= MAX_SHARE && (held.contains_key(hash) || has_room(state, held, size)))
 }
 
-/// What a file takes, however little is in it.
+/// Returns the disk space that a file occupies, rounded up to at least one block.
 fn on_disk(size: u64) -> u64 {
     size.max(1).next_multiple_of(4096)
 }
 
-/// Whether a content is on so many members that no failure which the cluster outlives loses it.
+/// Returns true if a majority of the voters have a blob, so that it survives any failure that the
+/// cluster survives.
 pub fn is_safe(voters: &BTreeSet<MemberId>, having: &BTreeSet<MemberId>) -> bool {
     voters.intersection(having).count() > voters.len() / 2
 }

@@ -1,21 +1,21 @@
-//! Counters of CPU and memory.
+//! CPU and memory usage counters.
 
 use std::time::Duration;
 
 use crate::manifest::spec::Resources;
 
-/// Counters of a host or of a container, as read at one moment.
+/// A reading of the usage counters of a host or container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counters {
-    /// CPU time spent since the start, over all cores, in microseconds.
+    /// Cumulative CPU time across all cores, in microseconds.
     pub cpu_micros: u64,
-    /// Memory in use that cannot be given back at once, in bytes.
+    /// Memory in use that is not immediately reclaimable, in bytes.
     pub memory_bytes: u64,
 }
 
 impl Counters {
-    /// The use between `earlier` and now. Nothing when no time has passed, or when the CPU
-    /// counter went back: the container is then another one.
+    /// Returns the usage since the reading `earlier`. Returns `None` if no time has passed, or if
+    /// the CPU counter decreased because the container was replaced.
     pub fn since(&self, earlier: &Self, passed: Duration) -> Option<Resources> {
         let spent = self.cpu_micros.checked_sub(earlier.cpu_micros)?;
         let millis = (u128::from(spent) * 1000).checked_div(passed.as_micros())?;

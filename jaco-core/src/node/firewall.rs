@@ -1,10 +1,10 @@
-//! Isolation: the one nftables table of this node, as data (spec 07, Isolation).
+//! Network isolation: this node's nftables table as data. See `docs/concepts/networking.md`.
 //!
-//! A ruleset has the form that `nft -j list` prints, so that the loaded one can be compared with
-//! what the kernel reports.
+//! A ruleset has the form that `nft -j list` prints, so the desired one can be compared with what
+//! the kernel reports.
 //!
-//! Invariants (`tests/firewall_props.rs`): rendering a state twice gives one ruleset; a ruleset
-//! survives the way through a listing; no scope's rule accepts an address of another scope.
+//! Invariants (`tests/firewall_props.rs`): rendering is deterministic; a ruleset round-trips
+//! through a listing; no scope's rule accepts an address of another scope.
 
 mod control;
 mod expression;
@@ -29,27 +29,27 @@ use crate::error::ErrorCode;
 use crate::hash::sha256_hex;
 use crate::ports::HostError;
 
-/// Longer set names are replaced by a hash: the kernel's tools limit their length.
+/// Maximum length of a set name that the kernel's tools accept. Longer names are hashed.
 const LONGEST_NAME: usize = 63;
-/// Every /24 in use.
+/// The set of all container subnets in use.
 const POOL: &str = "jaco_pool";
-/// Where nodes have their mesh addresses.
+/// The set of the nodes' mesh addresses.
 const MESH: &str = "jaco_mesh";
-/// Address, protocol and port of every daemon.
+/// The set of the address, protocol and port of every daemon.
 const NODES: &str = "jaco_nodes";
-/// The bridges of the networks in use.
+/// The set of the bridges of all networks in use.
 const KNOWN: &str = "jaco_bridges";
-/// What no container reaches.
+/// The set of addresses that containers must not reach.
 const DENY: &str = "jaco_deny";
-/// Every interface of JACO's: the bridges, and the mesh.
+/// A pattern that matches all of JACO's interfaces: the bridges and the mesh.
 const BRIDGES: &str = "jaco-*";
-/// Bytes of a rule's comment.
+/// Maximum length of a rule's comment, in bytes.
 const LONGEST_COMMENT: usize = 120;
 
-/// The set of each scope.
+/// The name of each scope's address set.
 type SetNames<'a> = BTreeMap<&'a Scope, String>;
 
-/// What this node's table should be. `None` before the cluster exists.
+/// Returns the desired table for this node, or `None` before the cluster is initialized.
 pub fn desired(
     state: &ClusterState,
     local: &LocalFirewallInputs,
@@ -74,7 +74,7 @@ pub fn desired(
         None,
         &daemons,
     );
-    let denied = blocks::apart(local.deny.iter().copied());
+    let denied = blocks::without_covered(local.deny.iter().copied());
     let denied = denied.iter().map(|it| prefix(it.base(), it.length()));
     ruleset.interval_set(DENY, &denied.collect::<Vec<_>>());
     let bridges = bridges::interfaces(state);
@@ -82,25 +82,28 @@ pub fn desired(
     ruleset.set(KNOWN, json!("ifname"), None, &known.collect::<Vec<_>>());
     ruleset.forward(&names, &bridges);
     ruleset.input(&names, &bridges, &daemons);
-    ruleset.keep_strangers_out(&control::welcome(state, local, &resolve), local);
+    ruleset.drop_other_control_plane_traffic(
+        &control::control_plane_allow_list(state, local, &resolve),
+        local,
+    );
     ruleset.chain("output", "filter", "output", -10);
     ruleset.postrouting();
     Some(ruleset)
 }
 
 impl Ruleset {
-    /// Between containers, before the engine's rules: before it can make a container's packet
-    /// look like the node's own.
+    /// Adds the chain for forwarded traffic. It runs before Docker's rules, which could masquerade
+    /// a container's packet as the node's own.
     fn forward(&mut self, names: &SetNames<'_>, bridges: &BTreeMap<Scope, String>) {
         self.chain("forward", "filter", "forward", -10);
-        self.true_sources("forward", names, bridges);
+        self.drop_spoofed_sources("forward", names, bridges);
         let v6 = vec![ipv6(), interface("oifname", "==", BRIDGES)];
         self.rule("forward", "IPv6 to containers", v6, "drop");
         self.rule("forward", "denied", vec![from(POOL), to(DENY)], "drop");
         self.rule("forward", "replies", vec![answers()], "accept");
-        // Whatever is no reply: a reset that is forged begins no connection either.
-        let strangers = vec![to(POOL), interface("iifname", "!=", BRIDGES)];
-        self.rule("forward", "into containers", strangers, "drop");
+        // Drop everything except replies, not only new connections: a forged reset is not one.
+        let from_outside = vec![to(POOL), interface("iifname", "!=", BRIDGES)];
+        self.rule("forward", "into containers", from_outside, "drop");
         self.each_scope("forward", names);
         self.rule(
             "forward",
@@ -121,7 +124,7 @@ impl Ruleset {
         self.rule("forward", "control plane", vec![from(POOL), daemon], "drop");
     }
 
-    /// From containers to this host. Whatever else the host serves is not ours to close.
+    /// Adds the chain for traffic from containers to this host. Other host services are left open.
     fn input(
         &mut self,
         names: &SetNames<'_>,
@@ -129,14 +132,14 @@ impl Ruleset {
         daemons: &[Value],
     ) {
         self.chain("input", "filter", "input", -10);
-        self.true_sources("input", names, bridges);
-        let strangers = vec![
+        self.drop_spoofed_sources("input", names, bridges);
+        let from_outside = vec![
             to(POOL),
             interface("iifname", "!=", BRIDGES),
             interface("iifname", "!=", "lo"),
         ];
-        self.rule("input", "to gateways", strangers, "drop");
-        // Each node has the gateways of its own: nothing has to ask for them over the mesh.
+        self.rule("input", "to gateways", from_outside, "drop");
+        // Every node has its own gateways, so they are never needed over the mesh.
         let meshed = vec![to(POOL), interface("iifname", "==", INTERFACE)];
         self.rule("input", "to gateways by the mesh", meshed, "drop");
         self.rule("input", "denied", vec![from(POOL), to(DENY)], "drop");
@@ -157,9 +160,9 @@ impl Ruleset {
         );
     }
 
-    /// Drops packets with forged sources: those from a bridge must have an address of its network,
-    /// and those with an address of a network or of the mesh must come from there.
-    fn true_sources(
+    /// Drops packets with spoofed sources. Packets from a bridge must have an address in its
+    /// subnet, and container or mesh addresses must arrive on the matching interface.
+    fn drop_spoofed_sources(
         &mut self,
         chain: &str,
         names: &SetNames<'_>,
@@ -175,7 +178,7 @@ impl Ruleset {
             let forged = vec![interface("iifname", "==", bridge), foreign];
             self.rule(chain, &comment("forged by", scope), forged, "drop");
         }
-        // A bridge that has outlived its network has no true sources.
+        // A bridge whose network was removed has no valid source addresses.
         let unknown = vec![
             interface("iifname", "==", BRIDGES),
             interface("iifname", "!=", INTERFACE),
@@ -206,7 +209,8 @@ impl Ruleset {
         }
     }
 
-    /// To the outside world in the node's name, between containers in one's own.
+    /// Adds the NAT chain. Outbound traffic is masqueraded, while traffic between containers keeps
+    /// its source address.
     fn postrouting(&mut self) {
         self.chain("postrouting", "nat", "postrouting", 90);
         let outside = |set: &str| equal("!=", &payload("ip", "daddr"), &json!(format!("@{set}")));
@@ -215,21 +219,21 @@ impl Ruleset {
     }
 }
 
-/// What to do about a table.
+/// The action to take on the node's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FirewallStep {
-    /// It is as wanted.
+    /// The table is up to date.
     Nothing,
-    /// Load it: the state asks for another one, or this daemon has just started.
+    /// Load the table, because the desired one changed or the daemon has just started.
     Load,
-    /// It was as wanted and somebody changed it: load it, and tell the differences.
+    /// The table was modified externally. Reload it and report these differences.
     Repair(Vec<String>),
 }
 
 /// The former name of [`FirewallStep`].
 pub use FirewallStep as Step;
 
-/// What to do, from what is wanted, what was last verified and what is there.
+/// Decides on an action by comparing the desired, last verified and actual tables.
 pub fn step(wanted: &Ruleset, verified: Option<&Ruleset>, found: &Ruleset) -> FirewallStep {
     if wanted == found {
         FirewallStep::Nothing
@@ -240,7 +244,7 @@ pub fn step(wanted: &Ruleset, verified: Option<&Ruleset>, found: &Ruleset) -> Fi
     }
 }
 
-/// What a node reports, from the differences that were left after a load.
+/// Converts the differences that remain after a load into the isolation state to report.
 pub fn isolation(outcome: &Result<Vec<String>, HostError>) -> Isolation {
     match outcome {
         Ok(left) if left.is_empty() => Isolation::Verified,
@@ -255,8 +259,8 @@ pub fn isolation(outcome: &Result<Vec<String>, HostError>) -> Isolation {
     }
 }
 
-/// The comment of a scope's rule. The kernel refuses a table with one of more than 127 bytes, and
-/// so no name may make it longer.
+/// Returns the comment for a scope's rule. Long names are hashed, because the kernel rejects a
+/// table with a comment of more than 127 bytes.
 fn comment(what: &str, scope: &Scope) -> String {
     let text = format!("{what} {scope}").trim_start().to_owned();
     if text.len() <= LONGEST_COMMENT {
@@ -266,7 +270,7 @@ fn comment(what: &str, scope: &Scope) -> String {
     format!("{what} {}", &hash[..32]).trim_start().to_owned()
 }
 
-/// The set of each scope. Names that two scopes share after cleaning, or that are too long, are
+/// Returns the set name of each scope. Names that are too long, or collide after sanitizing, are
 /// hashed.
 fn set_names<'a>(scopes: impl Iterator<Item = &'a Scope>) -> BTreeMap<&'a Scope, String> {
     let scopes: Vec<&Scope> = scopes.collect();

@@ -1,4 +1,4 @@
-//! Where queries for outside names are sent, and what happens to the answers (spec 07, Forwarder).
+//! Forwarding of DNS queries for external names: upstream selection, failover and caching.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -6,32 +6,35 @@ use std::time::Duration;
 use crate::cluster::addresses::Pool;
 use crate::error::{Error, ErrorCode};
 
-/// An upstream that failed is asked last for this long.
-pub const HELD_BACK: Duration = Duration::from_secs(5);
+/// Time for which an upstream is tried last after it fails.
+pub const FAILED_UPSTREAM_PENALTY: Duration = Duration::from_secs(5);
 
-/// No answer is kept for longer, in seconds.
+/// The former name of [`FAILED_UPSTREAM_PENALTY`].
+pub use FAILED_UPSTREAM_PENALTY as HELD_BACK;
+
+/// Maximum time for which an answer is cached, in seconds.
 pub const MAX_CACHE_TTL_SECONDS: u32 = 300;
 
-/// How many answers are kept.
+/// Maximum number of cached answers.
 pub const MAX_CACHED_ANSWERS: usize = 10_000;
 
-/// Why a source would lead back here.
+/// The explanation for rejecting an upstream that forwards back to this resolver.
 const FORWARDING_LOOP: &str = "configuring it as an upstream would create a forwarding loop";
 
-/// Where resolvers listen.
+/// The default port of DNS servers.
 pub const DNS_PORT: u16 = 53;
 
-/// Docker's embedded resolver, which hands questions to us.
+/// Docker's embedded resolver, which forwards queries to this one.
 const DOCKER_RESOLVER: [u8; 4] = [127, 0, 0, 11];
 
-/// The upstreams of a node, in order.
+/// The upstream DNS servers of a node, in order of preference.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Upstreams {
-    /// Whom to ask.
+    /// The servers to query.
     pub servers: Vec<SocketAddr>,
-    /// Their addresses.
+    /// The IP addresses of `servers`.
     pub addresses: Vec<IpAddr>,
-    /// What an operator should know about them; one line each.
+    /// One-line warnings for the operator.
     pub warnings: Vec<String>,
 }
 
@@ -42,35 +45,36 @@ impl Upstreams {
     }
 }
 
-/// What came of asking one upstream.
+/// The outcome of querying one upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
-    /// No answer in time, no connection, or no DNS.
+    /// The query timed out, the connection failed, or the response was not DNS.
     Failed,
-    /// An answer that did not fit into a datagram.
+    /// The answer did not fit in a datagram.
     Truncated,
-    /// An answer with this response code.
+    /// The upstream answered with this response code.
     Answered(u16),
 }
 
 /// The former name of [`ForwardOutcome`].
 pub use ForwardOutcome as Outcome;
 
-/// What to do then.
+/// The next step after querying an upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// This is the answer.
+    /// Return this answer to the client.
     Final,
-    /// Ask the same upstream over TCP.
+    /// Retry the same upstream over TCP.
     OverTcp,
-    /// Ask the next one; this one failed.
+    /// Try the next upstream.
     NextUpstream,
 }
 
-/// The upstreams of a node: the configured ones, else every usable one of `/etc/resolv.conf`.
+/// Returns a node's upstreams: the configured ones, or else the usable ones in `/etc/resolv.conf`.
 ///
 /// # Errors
-/// `config_invalid` for a configured one that is no address, or that would make a loop.
+///
+/// `config_invalid` if a configured upstream is not an address or would create a loop.
 pub fn upstreams(forwarders: &[String], resolv_conf: &str, pool: Pool) -> Result<Upstreams, Error> {
     let mut upstreams = if forwarders.is_empty() {
         from_resolv_conf(resolv_conf, pool)
@@ -123,13 +127,13 @@ fn from_resolv_conf(text: &str, pool: Pool) -> Upstreams {
             },
             Err(_) => format!("\"{word}\" is not an IP address"),
         };
-        let warning = format!("dns: nameserver of /etc/resolv.conf left out: {warning}");
+        let warning = format!("dns: skipped a nameserver in /etc/resolv.conf: {warning}");
         upstreams.warnings.push(warning);
     }
     upstreams
 }
 
-/// What an address is, when asking it would come back to us.
+/// Returns a description of `address` if forwarding to it would create a loop.
 fn loops(address: IpAddr, pool: Pool) -> Option<&'static str> {
     let IpAddr::V4(address) = address.to_canonical() else {
         return None;
@@ -141,18 +145,19 @@ fn loops(address: IpAddr, pool: Pool) -> Option<&'static str> {
     }
 }
 
-/// The order in which to ask, as indices: those that failed lately come last. `failed` tells how
-/// long ago each upstream failed; `None` when it answered since.
+/// Returns the order in which to query the upstreams, as indices. Recently failed ones come last.
+///
+/// `failed` holds the time since each upstream's last failure, or `None` if it has answered since.
 pub fn order(failed: &[Option<Duration>]) -> Vec<usize> {
-    let held_back = |&at: &usize| failed[at].is_some_and(|ago| ago < HELD_BACK);
+    let held_back = |&at: &usize| failed[at].is_some_and(|ago| ago < FAILED_UPSTREAM_PENALTY);
     let mut order: Vec<usize> = (0..failed.len()).collect();
-    // The sort is stable: each half keeps the operator's order.
+    // The sort is stable, so each group keeps the configured order.
     order.sort_by_key(held_back);
     order
 }
 
-/// What an outcome means. A response code that says "not me" or "not now" moves on; that the
-/// name does not exist is an answer.
+/// Decides the next step for an outcome. NOERROR and NXDOMAIN are final, and any other response
+/// code, such as REFUSED or SERVFAIL, moves on to the next upstream.
 pub fn after(outcome: ForwardOutcome) -> Next {
     const NO_ERROR: u16 = 0;
     const NX_DOMAIN: u16 = 3;
@@ -163,16 +168,21 @@ pub fn after(outcome: ForwardOutcome) -> Next {
     }
 }
 
-/// True when an upstream that gave this outcome is held back. One that answers, whatever it
-/// says, costs no time and keeps its place: the operator's order may mean that it alone knows
-/// some names.
-pub fn is_dead(outcome: ForwardOutcome) -> bool {
+/// Returns true if this outcome should move the upstream to the end of the order.
+///
+/// An upstream that responds, even with an error, keeps its position: it causes no delay, and may
+/// be listed first because only it resolves certain names.
+pub fn should_deprioritise(outcome: ForwardOutcome) -> bool {
     outcome == ForwardOutcome::Failed
 }
 
-/// How long a final answer may be kept, in seconds; zero means not at all. `answers` are the
-/// TTLs of its records; `denial` is the lesser of TTL and minimum of the SOA record that comes
-/// with an answer that says no.
+/// The former name of [`should_deprioritise`].
+pub use should_deprioritise as is_dead;
+
+/// Returns the time to cache a final answer, in seconds. Zero means that it must not be cached.
+///
+/// `answers` are the TTLs of its records. For a negative answer, `denial` is the lesser of the SOA
+/// record's TTL and minimum.
 pub fn kept_for(answers: impl Iterator<Item = u32>, denial: Option<u32>) -> u32 {
     let shortest = answers.chain(denial).min();
     shortest.unwrap_or_default().min(MAX_CACHE_TTL_SECONDS)

@@ -1,4 +1,5 @@
-//! What a replica waits for before its container is created: `depends_on`, cluster-wide (spec 02).
+//! The conditions that must hold before a replica's container is created: `depends_on`, evaluated
+//! across the cluster.
 
 use std::sync::Arc;
 
@@ -8,12 +9,12 @@ use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, NetworkMode, Placement, ServiceSpec};
 
-/// One gate.
+/// A dependency that a replica waits for, and its current status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DependencyGate {
     pub service: ServiceName,
     pub condition: Condition,
-    /// What the service's replicas are, e.g. `running, pending`; `none` without any.
+    /// The states of the dependency's replicas, such as `running, pending`, or `none`.
     pub state: String,
     pub satisfied: bool,
 }
@@ -21,7 +22,7 @@ pub struct DependencyGate {
 /// The former name of [`DependencyGate`].
 pub use DependencyGate as Gate;
 
-/// The gates of a replica, in service order.
+/// Returns the gates of a replica, sorted by service.
 pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> {
     let Some(service) = deployment.service_of(replica) else {
         return Vec::new();
@@ -43,7 +44,7 @@ pub fn gates(deployment: &Deployment, replica: &Replica) -> Vec<DependencyGate> 
     gates
 }
 
-/// The gates that `depends_on` of a service puts before its next replica, wherever that runs.
+/// Returns the gates from a service's `depends_on`, which are the same on every node.
 pub fn declared(deployment: &Deployment, service: &ServiceSpec) -> Vec<DependencyGate> {
     let declared = service.depends_on.iter().filter(|(name, dependency)| {
         dependency.required || deployment.spec().services.contains_key(*name)
@@ -71,8 +72,8 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> De
     }
 }
 
-/// True when all replicas of a job have done its work. Those of another revision have not done
-/// the work of this one.
+/// Returns true if all replicas of a job have completed. Replicas with a different spec hash do not
+/// count.
 fn is_complete<'a>(
     deployment: &Deployment,
     name: &ServiceName,

@@ -1,59 +1,62 @@
-//! Limits the TLS handshakes in progress on a listener (spec 10, Bounds).
+//! Limits the TLS handshakes in progress on a listener.
 //!
-//! Nobody has to wait: a new handshake always starts, and if there are too many the oldest is
-//! aborted. Members have slots of their own, so that a crowd of strangers cannot keep them out.
+//! A new handshake never waits: if there are too many, the oldest is aborted. Members do not count
+//! toward the total, so a flood of untrusted clients cannot lock them out.
 //!
-//! Invariant (tests below): never more than [`PER_ADDRESS`] of one address nor [`IN_ALL`] of
-//! strangers, and a stranger's handshake never ends a member's.
+//! Invariants (tests below): there are at most [`PER_ADDRESS`] handshakes per address and
+//! [`MAX_TOTAL`] from untrusted clients; an untrusted handshake never evicts a member's.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Handshakes of one address.
+/// Maximum number of concurrent handshakes from one address.
 pub const PER_ADDRESS: usize = 16;
-/// Handshakes of all addresses that are no member's.
-pub const IN_ALL: usize = 1_024;
+/// Maximum number of concurrent handshakes from all addresses that do not belong to members.
+pub const MAX_TOTAL: usize = 1_024;
 
-/// A handshake; later ones are greater.
+/// The former name of [`MAX_TOTAL`].
+pub use MAX_TOTAL as IN_ALL;
+
+/// Identifies a handshake. Later handshakes get greater tickets.
 pub type Ticket = u64;
 
-/// The handshakes under way.
+/// The handshakes in progress on a listener.
 #[derive(Clone, Debug, Default)]
 pub struct Handshakes {
     next: Ticket,
-    under_way: BTreeMap<Ticket, (IpAddr, bool)>,
+    in_progress: BTreeMap<Ticket, (IpAddr, bool)>,
     of_address: BTreeMap<IpAddr, Vec<Ticket>>,
-    strangers: usize,
+    untrusted: usize,
 }
 
 impl Handshakes {
-    /// Lets one begin; says which one it takes the place of.
+    /// Registers a new handshake. Returns its ticket, and that of the handshake to abort, if any.
     pub fn begin(&mut self, address: IpAddr, is_member: bool) -> (Ticket, Option<Ticket>) {
         let address = address.to_canonical();
         let same = self.of_address.get(&address);
         let oldest = same.filter(|same| same.len() >= PER_ADDRESS);
-        let mut given_up = oldest.and_then(|same| same.first().copied());
-        if given_up.is_none() && !is_member && self.strangers >= IN_ALL {
-            let mut strangers = self.under_way.iter().filter(|(_, (_, member))| !member);
-            given_up = strangers.next().map(|(ticket, _)| *ticket);
+        let mut evicted = oldest.and_then(|same| same.first().copied());
+        if evicted.is_none() && !is_member && self.untrusted >= MAX_TOTAL {
+            let mut untrusted = self.in_progress.iter().filter(|(_, (_, member))| !member);
+            evicted = untrusted.next().map(|(ticket, _)| *ticket);
         }
-        if let Some(ticket) = given_up {
+        if let Some(ticket) = evicted {
             self.end(ticket);
         }
         self.next += 1;
         let ticket = self.next;
-        self.under_way.insert(ticket, (address, is_member));
+        self.in_progress.insert(ticket, (address, is_member));
         self.of_address.entry(address).or_default().push(ticket);
-        self.strangers += usize::from(!is_member);
-        (ticket, given_up)
+        self.untrusted += usize::from(!is_member);
+        (ticket, evicted)
     }
 
-    /// Notes the end of one, however it ended; harmless when it was given up.
+    /// Removes a finished handshake. Does nothing if it was already evicted.
     pub fn end(&mut self, ticket: Ticket) {
-        let Some((address, is_member)) = self.under_way.remove(&ticket) else {
+        let Some((address, is_member)) = self.in_progress.remove(&ticket) else {
             return;
         };
-        self.strangers -= usize::from(!is_member);
+        self.untrusted -= usize::from(!is_member);
         if let Some(same) = self.of_address.get_mut(&address) {
             same.retain(|other| *other != ticket);
             if same.is_empty() {
@@ -62,14 +65,14 @@ impl Handshakes {
         }
     }
 
-    /// How many are under way.
+    /// Returns the number of handshakes in progress.
     pub fn len(&self) -> usize {
-        self.under_way.len()
+        self.in_progress.len()
     }
 
-    /// Whether none is under way.
+    /// Returns true if no handshake is in progress.
     pub fn is_empty(&self) -> bool {
-        self.under_way.is_empty()
+        self.in_progress.is_empty()
     }
 }
 
@@ -83,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn strangers_are_bounded_and_end_no_members_handshake(
+        fn untrusted_handshakes_never_evict_members(
             acts in proptest::collection::vec((0..40u32, 0..4u32), 1..3_000),
         ) {
             let mut handshakes = Handshakes::default();
@@ -95,10 +98,10 @@ mod tests {
                     continue;
                 }
                 let from = Ipv4Addr::from(address).into();
-                let (ticket, given_up) = handshakes.begin(from, is_member);
-                if let Some(given_up) = given_up {
-                    prop_assert!(given_up < ticket);
-                    prop_assert!(is_member || !members.contains(&given_up));
+                let (ticket, evicted) = handshakes.begin(from, is_member);
+                if let Some(evicted) = evicted {
+                    prop_assert!(evicted < ticket);
+                    prop_assert!(is_member || !members.contains(&evicted));
                 }
                 if is_member {
                     members.push(ticket);
@@ -110,17 +113,17 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_gives_up_its_own_oldest() {
+    fn untrusted_handshakes_evict_their_own_oldest() {
         let mut handshakes = Handshakes::default();
         let address = |n: usize| Ipv4Addr::from(u32::try_from(n).unwrap_or(0)).into();
         let (member, _) = handshakes.begin(address(0), true);
         let (first, _) = handshakes.begin(address(1), false);
-        for n in 2..=IN_ALL {
+        for n in 2..=MAX_TOTAL {
             assert_eq!(handshakes.begin(address(n), false).1, None);
         }
         assert_eq!(handshakes.begin(address(9_999), false).1, Some(first));
         assert_eq!(handshakes.begin(address(10_000), true).1, None);
-        assert!(handshakes.under_way.contains_key(&member));
-        assert_eq!(handshakes.len(), IN_ALL + 2);
+        assert!(handshakes.in_progress.contains_key(&member));
+        assert_eq!(handshakes.len(), MAX_TOTAL + 2);
     }
 }

@@ -1,7 +1,7 @@
-//! Decides whether a replica counts as running: the `running` rule of spec 06.
+//! Decides whether a replica counts as running. See `docs/concepts/containers.md`.
 //!
-//! Probe results are lost when the daemon restarts. A replica that was running before therefore
-//! stays so until its ports have been probed again.
+//! Probe results are lost when the daemon restarts, so a replica that was running keeps that state
+//! until its ports have been probed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,27 +12,30 @@ use crate::manifest::spec::{DeploymentSpec, Protocol, ServiceSpec};
 use crate::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::time::Timestamp;
 
-/// Running for so long counts as healthy where nothing better can be asked.
-pub const SETTLED_AFTER: Duration = Duration::from_secs(5);
+/// Uptime after which a container counts as healthy if no better signal is available.
+pub const ASSUMED_HEALTHY_AFTER: Duration = Duration::from_secs(5);
 
-/// How often a port is probed while its replica starts.
+/// The former name of [`ASSUMED_HEALTHY_AFTER`].
+pub use ASSUMED_HEALTHY_AFTER as SETTLED_AFTER;
+
+/// Interval between port probes while a replica is starting.
 pub const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How often a port that did not listen in time is probed: it may open later.
+/// Interval between probes of a port that did not open in time, since it may open later.
 pub const SILENT_PORT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How many probes in a row must be answered.
+/// Number of consecutive successful probes required.
 pub const PROBES_IN_A_ROW: u32 = 2;
 
-/// Probes of one container's ports.
+/// The probe history of a container, by port.
 pub type Probes = BTreeMap<u16, ProbeHistory>;
 
-/// How a port has answered so far.
+/// The recent probe results for one port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProbeHistory {
-    /// Answered in a row, up to now.
+    /// The current number of consecutive successes.
     pub hits: u32,
-    /// Refused in a row, up to now.
+    /// The current number of consecutive failures.
     pub misses: u32,
 }
 
@@ -40,7 +43,7 @@ pub struct ProbeHistory {
 pub use ProbeHistory as Probe;
 
 impl ProbeHistory {
-    /// Takes in one more probe.
+    /// Records the result of a probe.
     pub fn note(&mut self, answered: bool) {
         *self = if answered {
             Self {
@@ -55,20 +58,21 @@ impl ProbeHistory {
         };
     }
 
-    /// True when it has answered often enough; there is no need to ask again.
+    /// Returns true if enough probes have succeeded that no more are needed.
     pub fn is_settled(self) -> bool {
         self.hits >= PROBES_IN_A_ROW
     }
 }
 
-/// True for a container whose ports must be probed: until all of them accept connections.
+/// Returns true if the container's ports must still be probed, because not all of them accept
+/// connections yet.
 pub fn needs_probe(replica: &Replica, container: &ObservedContainer) -> bool {
     let open = !replica.is_serving() || !replica.observed.silent_ports().is_empty();
     container.status == ContainerStatus::Running && container.health.is_none() && open
 }
 
-/// The TCP ports that a replica must answer on: those routed and those published by `spec`, which
-/// is that of the replica's own revision (`Deployment::spec_of`).
+/// Returns the TCP ports that a replica must listen on: those routed or published by `spec`, which
+/// must be the replica's own revision (`Deployment::spec_of`).
 pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
     let routed = spec
         .routes
@@ -86,7 +90,7 @@ pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
         .collect()
 }
 
-/// What a replica is, from its container and the probes of its ports.
+/// Derives a replica's observation from its container and the probes of its ports.
 pub fn assess(
     replica: &Replica,
     service: &ServiceSpec,
@@ -98,7 +102,7 @@ pub fn assess(
     let before = &replica.observed;
     let known = before.container_id.as_deref() == Some(container.id.as_str())
         && before.generation == replica.generation;
-    // What serves goes on serving when its daemon starts again and has asked no port yet.
+    // A serving replica keeps serving after a daemon restart, before any port has been probed.
     let served = known && before.state == ReplicaState::Running;
     let (state, cause) = match container.status {
         ContainerStatus::Running => running(container, ports, probes, served, now),
@@ -139,7 +143,7 @@ fn running(
         Some(HealthStatus::Unhealthy) => {
             return (
                 ReplicaState::Degraded,
-                Some(plain("its health check fails")),
+                Some(plain("its health check is failing")),
             );
         }
         Some(HealthStatus::Unchecked) if served => return (ReplicaState::Running, None),
@@ -155,11 +159,11 @@ fn running(
     let up_for = container
         .started_at
         .map_or(Duration::ZERO, |started| now.since(started));
-    if up_for < SETTLED_AFTER && !served {
+    if up_for < ASSUMED_HEALTHY_AFTER && !served {
         return (ReplicaState::Starting, None);
     }
-    // A port that was not asked often enough yet, as after a restart of the daemon, is not
-    // accused.
+    // Report a port only after enough failed probes, which may not exist yet after a daemon
+    // restart.
     let refuses = |port: &&u16| probe(port).misses >= PROBES_IN_A_ROW;
     let silent: Vec<String> = ports.iter().filter(refuses).map(u16::to_string).collect();
     (
@@ -185,9 +189,10 @@ fn exited(service: &ServiceSpec, container: &ObservedContainer) -> (ReplicaState
         code: Some(ErrorCode::ContainerExited),
         message: match (container.oom_killed, container.exit_code) {
             (true, _) => "the container ran out of memory".to_owned(),
-            (false, 0) => "the container exited with code 0; if its work is done then, write \
-                           `restart: on-failure`"
-                .to_owned(),
+            (false, 0) => {
+                "the container exited with code 0; if that is expected, set `restart: on-failure`"
+                    .to_owned()
+            }
             (false, code) => format!("the container exited with code {code}"),
         },
         details: BTreeMap::from([

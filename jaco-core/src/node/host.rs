@@ -1,55 +1,56 @@
-//! What a node says of its host: what is or soon will be in JACO's way there.
+//! Detects host problems that affect JACO or soon will, for the node's report.
 
 use std::collections::BTreeMap;
 
 use crate::ports::container_runtime::Disk;
 
-/// Each container that watches files takes one, and so do many programs of the host.
+/// Minimum number of inotify instances. Each container that watches files uses one, as do many host
+/// programs.
 const INOTIFY_INSTANCES: u64 = 256;
 
-/// Visitors' connections share them with everything else that the daemon opens.
+/// Minimum open file limit, which client connections share with everything else in the daemon.
 const OPEN_FILES: u64 = 65_536;
 
-/// Percent of a disk.
+/// The percentage of free disk space below which a disk counts as full.
 const LOW: u64 = 10;
 
-/// The names of the limits that are disks.
+/// The names of the disk space problems.
 const DATA_DISK: &str = "data_disk";
 const ENGINE_DISK: &str = "engine_disk";
 
 /// The problem with Docker's nftables backend.
-pub const ON_NFTABLES: &str = "Docker's firewall backend is nftables, which keeps containers of \
-                               internal networks on different nodes apart";
+pub const ON_NFTABLES: &str = "Docker's firewall backend is nftables, which blocks traffic \
+    between nodes on internal networks";
 /// The remedy for [`ON_NFTABLES`].
 pub const USE_IPTABLES: &str =
-    "write `\"firewall-backend\": \"iptables\"` to /etc/docker/daemon.json, and restart Docker";
+    "set `\"firewall-backend\": \"iptables\"` in /etc/docker/daemon.json, and restart Docker";
 
-/// What was measured; absent where the host did not say.
+/// Measurements of a host. A value is `None` if it could not be read.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HostLimits {
-    /// The disk of the data directory.
+    /// The disk that holds JACO's data directory.
     pub data: Option<Disk>,
-    /// The disk of the engine.
+    /// The disk that holds Docker's data.
     pub engine: Option<Disk>,
-    /// Files that the daemon may open.
+    /// The daemon's open file limit.
     pub files: Option<u64>,
-    /// `fs.inotify.max_user_instances`.
+    /// The value of `fs.inotify.max_user_instances`.
     pub inotify: Option<u64>,
-    /// Docker uses its nftables firewall backend.
+    /// True if Docker uses its nftables firewall backend.
     pub is_engine_on_nftables: bool,
-    /// The `docker` command is missing.
+    /// True if the `docker` command is missing.
     pub lacks_docker: bool,
-    /// The daemon cannot open the lock file of iptables-legacy.
+    /// True if the daemon cannot open the lock file of iptables-legacy.
     pub is_iptables_locked: bool,
-    /// Seconds by which the host's clock is ahead of the leader's; negative when it is behind.
+    /// Seconds by which the host's clock is ahead of the leader's, or negative if it is behind.
     pub clock_offset: i64,
 }
 
-/// The limits that are too low, each by its name with what to do. The text does not change with
-/// every byte, because nodes report every change.
+/// Returns the host's problems by name, each with advice. The texts omit exact sizes, because every
+/// change triggers a new node report.
 pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
     let is_full = |disk: Disk| (disk.size - disk.used.min(disk.size)) * 100 < disk.size * LOW;
-    let full = |what: &str, cure: &str| format!("{what} has less than {LOW} % left; {cure}");
+    let full = |what: &str, cure: &str| format!("{what} has less than {LOW} % free; {cure}");
     let seconds = limits.clock_offset.unsigned_abs();
     let side = if limits.clock_offset > 0 {
         "ahead of"
@@ -68,7 +69,7 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         (
             DATA_DISK,
             limits.data.is_some_and(is_full),
-            full("the disk of JACO's data directory", "free space there"),
+            full("the disk of JACO's data directory", "free up space on it"),
         ),
         (
             ENGINE_DISK,
@@ -97,14 +98,15 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         (
             "open_files",
             limits.files.is_some_and(|files| files < OPEN_FILES),
-            format!("jacod may open fewer than {OPEN_FILES} files; set LimitNOFILE in its unit"),
+            format!("jacod's open file limit is below {OPEN_FILES}; set LimitNOFILE in its unit"),
         ),
         (
             "inotify",
             limits.inotify.is_some_and(|it| it < INOTIFY_INSTANCES),
             format!(
                 "programs that watch files may fail; run `sysctl -w \
-                 fs.inotify.max_user_instances={INOTIFY_INSTANCES}`, and keep it in /etc/sysctl.d"
+                 fs.inotify.max_user_instances={INOTIFY_INSTANCES}`, and persist it in \
+                 /etc/sysctl.d"
             ),
         ),
     ];
@@ -114,7 +116,7 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Whether a limit in a node's report is a disk that fills up.
+/// Returns true if a problem name in a node's report refers to disk space.
 pub fn is_disk(limit: &str) -> bool {
     [DATA_DISK, ENGINE_DISK].contains(&limit)
 }
@@ -124,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_known_to_be_low_is_told() {
+    fn unknown_disk_space_is_not_reported() {
         let names = |limits: HostLimits| problems(&limits).into_keys().collect::<Vec<_>>();
         assert!(names(HostLimits::default()).is_empty());
         let disk = |used| Some(Disk { used, size: 100 });

@@ -1,7 +1,8 @@
-//! The route table of one node: domains, paths and published ports with their upstreams.
+//! The route table of a node: domains, paths and published ports with their upstreams. See
+//! `docs/concepts/ingress.md`.
 //!
-//! Invariants (`tests/ingress_props.rs`): the longest path on a segment boundary wins; only
-//! serving replicas are named, each at the port that its own revision gives.
+//! Invariants (`tests/ingress_props.rs`): the longest path that matches on a segment boundary wins;
+//! only serving replicas are listed, each at the port of its own revision.
 
 mod upstreams;
 
@@ -21,32 +22,32 @@ use crate::time::Timestamp;
 pub use upstreams::Upstream;
 use upstreams::{DeploymentUpstreams, Frontend};
 
-/// The default time for a replica to begin its response.
+/// The default timeout for a replica to start its response.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Everything that a node's ingress serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteTable {
-    /// Routes by domain; each list in match order, longest path first.
+    /// The routes of each domain in match order, longest path first.
     pub domains: BTreeMap<Domain, Vec<Route>>,
-    /// Published ports.
+    /// The published ports, by host port and protocol.
     pub ports: BTreeMap<(u16, Protocol), PortRoute>,
-    /// What visitors get over TLS, by domain.
+    /// The TLS certificates to serve, by domain.
     pub certificates: BTreeMap<Domain, Arc<Issued>>,
-    /// Answers at the challenge path, by token.
+    /// The ACME challenge responses, by token.
     pub challenges: BTreeMap<String, String>,
     /// The addresses of the members' hosts. Traffic of their containers reaches other nodes from
     /// these addresses, so they are never trusted as load balancers.
     pub members: BTreeSet<IpAddr>,
 }
 
-/// One route of a domain.
+/// An HTTP route of a domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Empty for the catch-all.
+    /// The path prefix, or empty to match every path.
     pub path: String,
     pub strip_path: bool,
-    /// From the end of a request until its response begins; absent for the default.
+    /// Maximum time from the end of a request to the start of its response, if not the default.
     pub response_timeout: Option<Duration>,
     pub tls: bool,
     pub deployment: DeploymentName,
@@ -54,14 +55,14 @@ pub struct Route {
     pub upstreams: Arc<Vec<Upstream>>,
 }
 
-/// One published port.
+/// A published port and its upstreams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortRoute {
     pub deployment: DeploymentName,
     pub service: ServiceName,
-    /// Replicas are told the client's address by the PROXY protocol.
+    /// True if the client's address is sent to replicas using the PROXY protocol.
     pub proxy_protocol: bool,
-    /// Open on this node's loopback only.
+    /// True if the port is opened only on this node's loopback address.
     pub is_local: bool,
     pub upstreams: Arc<Vec<Upstream>>,
 }
@@ -76,7 +77,7 @@ pub struct InFlight {
 }
 
 impl RouteTable {
-    /// The route for a host and a path; the port of the host must be stripped already.
+    /// Finds the route for a host and path. `host` must not include a port.
     pub fn find(&self, host: &str, path: &str) -> Option<&Route> {
         let routes = match self.domains.get(host) {
             Some(routes) => routes,
@@ -88,18 +89,18 @@ impl RouteTable {
         routes.iter().find(|route| covers(&route.path, path))
     }
 
-    /// True when some domain is routed, so that the HTTP listener is needed.
+    /// Returns true if any domain is routed, so the HTTP listener is needed.
     pub fn needs_http(&self) -> bool {
         !self.domains.is_empty()
     }
 
-    /// True when some domain has a certificate, so that the TLS listener is needed.
+    /// Returns true if any domain has a certificate, so the TLS listener is needed.
     pub fn needs_https(&self) -> bool {
         !self.certificates.is_empty()
     }
 }
 
-/// True when `prefix` matches on a segment boundary: `/api` covers `/api` and `/api/x`.
+/// Returns true if `prefix` matches on a segment boundary: `/api` covers `/api` and `/api/x`.
 pub fn covers(prefix: &str, path: &str) -> bool {
     match path.strip_prefix(prefix) {
         Some(rest) => prefix.is_empty() || rest.is_empty() || rest.starts_with('/'),
@@ -107,8 +108,8 @@ pub fn covers(prefix: &str, path: &str) -> bool {
     }
 }
 
-/// The path that prefixes are matched on: with its dot segments resolved, however they are
-/// written. `None` for one that leads above the root.
+/// Returns the path to match prefixes against, with plain and percent-encoded dot segments
+/// resolved. Returns `None` if the path escapes the root.
 pub fn matched_path(path: &str) -> Option<Cow<'_, str>> {
     let may_hide = |segment: &str| {
         let plain = segment.len() <= 6 && segment.starts_with(['.', '%']);
@@ -136,7 +137,7 @@ pub fn matched_path(path: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(format!("/{}{end}", segments.join("/"))))
 }
 
-/// How many dots a segment is, when it is `.` or `..` with each dot as it is or as `%2e`.
+/// Returns 1 for a `.` segment and 2 for `..`, where each dot can also be written as `%2e`.
 fn dots(segment: &str) -> Option<usize> {
     let mut rest = segment;
     let mut count = 0;
@@ -154,7 +155,8 @@ fn dots(segment: &str) -> Option<usize> {
     (1..=2).contains(&count).then_some(count)
 }
 
-/// What this node serves: every route and published port, with the replicas that it can dial.
+/// Builds this node's route table: every route and published port, with the replicas that it can
+/// reach.
 pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
     let mut table = RouteTable::default();
     let members = state.nodes.values().flat_map(|node| node.addresses());
@@ -175,18 +177,18 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
     table
 }
 
-/// A member that hears no leader for so long may have been removed without knowing.
-const ALONE_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// Time without a leader after which a member must assume that it may have been removed.
+const MAX_TIME_WITHOUT_LEADER: Duration = Duration::from_secs(24 * 3600);
 
-/// Whether a member must stop serving the cluster's domains (spec 10, Between members). Without a
-/// majority the state's clock stands still, even across restarts.
+/// Returns true if a member has been cut off for so long that it must stop serving the cluster's
+/// domains. The state's clock does not advance without a quorum, even across restarts.
 pub fn is_cut_off(state: &ClusterState, hears_leader: bool, now: Timestamp) -> bool {
-    !hears_leader && state.cluster.is_some() && now.since(state.clock) >= ALONE_LIMIT
+    !hears_leader && state.cluster.is_some() && now.since(state.clock) >= MAX_TIME_WITHOUT_LEADER
 }
 
 impl RouteTable {
-    /// Without certificates, and without replicas for what is served over TLS: it must not be
-    /// served in the clear instead.
+    /// Removes the certificates, and the upstreams of TLS routes so that they are not served in
+    /// clear text instead.
     #[must_use]
     pub fn without_tls(mut self) -> Self {
         self.certificates.clear();

@@ -1,62 +1,62 @@
-//! How long the drivers of a node wait: between two checks, and after a step that failed.
+//! The intervals, timeouts and retry delays of a node's drivers.
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// How often a driver checks everything although nothing woke it.
+/// Interval at which a driver reconciles even if nothing has changed.
 pub const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
-/// State changes within this time are planned together.
+/// Window in which state changes are batched into one plan.
 pub const PLAN_DEBOUNCE: Duration = Duration::from_millis(20);
-/// How often a node checks whether it leads, which does not show in the state.
+/// Interval at which a node checks whether it is the leader, which the state does not show.
 pub const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(200);
-/// How often the leader compares the raft group with the members.
+/// Interval at which the leader compares the raft group with the members.
 pub const MEMBERSHIP_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a node checks what it has to report about itself.
+/// Interval at which a node checks whether its report has changed.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-/// The same while the cluster does not know the node yet.
+/// The report interval until the cluster has the node's first report.
 pub const FIRST_REPORT_INTERVAL: Duration = Duration::from_millis(200);
-/// How often a node looks at the limits of its host.
+/// Interval at which a node checks the limits of its host.
 pub const HOST_INTERVAL: Duration = Duration::from_secs(60);
-/// Containers are listed no more often than this: the engine sends several events for each.
+/// Minimum interval between container listings, since Docker sends several events per container.
 pub const CONTAINERS_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a node checks whether images can be removed.
+/// Interval at which a node checks for images to prune.
 pub const IMAGES_INTERVAL: Duration = Duration::from_secs(600);
-/// How often the leader looks for problems, and for messages that are due.
+/// Interval at which the leader checks for problems and pending notifications.
 pub const NOTIFY_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a node checks whether a backup is due.
+/// Interval at which a node checks whether a backup is due.
 pub const BACKUP_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a backup may take. A network file system can keep its users waiting for ever.
+/// Maximum duration of a backup. A network file system can block indefinitely.
 pub const BACKUP_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// Changes of the packet filter by others within this time are repaired together.
+/// Window in which external firewall changes are batched into one repair.
 pub const FIREWALL_DEBOUNCE: Duration = Duration::from_millis(100);
 
-/// After the engine did not answer, or refused to remove a container.
+/// Retry delay after Docker did not respond or failed to remove a container.
 pub const ENGINE_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// After no member had the contents that are missing.
+/// Retry delay after no member could supply the missing blobs.
 pub const CONTENTS_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// After the packet filter could not be loaded.
+/// Retry delay after the firewall rules failed to load.
 pub const FIREWALL_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// After keys could not be replaced.
+/// Retry delay after a key rotation step failed.
 pub const KEYS_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// After the mesh could not be changed.
+/// Retry delay after the mesh could not be updated.
 pub const MESH_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long visitors wait for the mesh when a daemon starts.
+/// Maximum time for which clients wait for the mesh when a daemon starts.
 pub const MESH_RESTORE_TIMEOUT: Duration = Duration::from_secs(1);
-/// After a bridge could not be changed.
+/// Retry delay after a bridge could not be updated.
 pub const BRIDGES_RETRY_AFTER: Duration = Duration::from_millis(500);
-/// After a command that must not be lost was not committed.
+/// Retry delay for a command that must eventually be committed.
 pub const WRITE_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Between two looks for volumes that nothing can need any more.
+/// Interval at which a node checks for obsolete volumes.
 pub const OBSOLETE_VOLUMES_INTERVAL: Duration = Duration::from_secs(10);
-/// After a report was not committed.
+/// Retry delay after a report was not committed.
 pub const REPORT_RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// How often a node checks whether clients still use a replica that is to be stopped.
+/// Interval at which a node checks whether clients still use a draining replica.
 pub const IN_USE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a driver waits for something that is due: at most [`RESYNC_INTERVAL`].
+/// Returns the time that a driver should sleep until `due`, capped at [`RESYNC_INTERVAL`].
 pub fn wait(due: Option<Timestamp>, now: Timestamp) -> Duration {
     due.map_or(RESYNC_INTERVAL, |due| due.since(now).min(RESYNC_INTERVAL))
 }
@@ -69,7 +69,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_driver_wakes_when_something_is_due_and_at_the_next_resync(
+        fn driver_wakes_when_due_or_at_next_resync(
             now in 0..u64::from(u32::MAX),
             due in proptest::option::of(0..u64::from(u32::MAX)),
         ) {

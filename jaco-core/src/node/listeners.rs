@@ -1,36 +1,34 @@
-//! How many file descriptors the listeners may use, and when one that could not open is retried
-//! (spec 08, TCP and UDP ports; spec 10, Bounds).
+//! File descriptor budgets for listeners, and back-off for listeners that fail to open.
 //!
-//! Invariants (tests below): all together leave [`CONTROL_PLANE`] descriptors; a listener that
-//! cannot open waits longer each time, up to [`MAX_RETRY_DELAY`].
+//! Invariants (tests below): the budgets together leave [`CONTROL_PLANE`] descriptors free; the
+//! retry delay grows with each failure, up to [`MAX_RETRY_DELAY`].
 
 use std::time::Duration;
 
 use crate::backoff::Backoff;
 
-/// Descriptors that neither visitors nor callers of the API take: the log, the engine, the packet
-/// filter and the other members need them.
+/// Descriptors reserved for the raft log, Docker, the firewall and connections to other members.
 pub const CONTROL_PLANE: usize = 512;
-/// More callers than this are no operators.
+/// Maximum number of API connections, which is far more than operators need.
 const API: usize = 1_024;
 /// Listening sockets of one published port on one ingress worker: IPv4 and IPv6.
 const SOCKETS_PER_PORT: usize = 2;
-/// The longest that a listener waits before it tries again.
+/// Maximum delay before retrying a listener that failed to open.
 pub const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// How many of each a daemon has at once.
+/// The maximum numbers of concurrent connections of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// Connections to the API.
+    /// The limit for connections to the API.
     pub api: usize,
-    /// Connections of visitors. Each may need another one to a replica.
+    /// The limit for ingress client connections. Each may need a second one to a replica.
     pub visitors: usize,
-    /// Flows of UDP; each has a socket.
+    /// The limit for UDP flows, each of which has a socket.
     pub flows: usize,
 }
 
 impl ConnectionLimits {
-    /// What so many descriptors have room for.
+    /// Derives the limits from the daemon's open file limit.
     pub fn of(descriptors: usize) -> Self {
         let free = descriptors.saturating_sub(CONTROL_PLANE);
         let api = (free / 8).min(API);
@@ -42,7 +40,7 @@ impl ConnectionLimits {
         }
     }
 
-    /// The share of one of several ingress workers.
+    /// Returns the share of each of `workers` ingress workers.
     pub fn per_worker(self, workers: usize) -> Self {
         Self {
             visitors: (self.visitors / workers).max(1),
@@ -51,8 +49,8 @@ impl ConnectionLimits {
         }
     }
 
-    /// Returns how many published ports a worker with this share opens. A quarter of its
-    /// descriptors stays for connections.
+    /// Returns the maximum number of published ports for a worker with this share. A quarter of its
+    /// descriptors is reserved for connections.
     pub fn max_ports(self) -> usize {
         self.ingress_descriptors() / 4 * 3 / SOCKETS_PER_PORT
     }
@@ -60,7 +58,7 @@ impl ConnectionLimits {
     /// Returns the share of a worker after subtracting the listening sockets of published ports.
     pub fn with_ports(self, ports: usize) -> Self {
         let sockets = ports.min(self.max_ports()) * SOCKETS_PER_PORT;
-        // The same proportions as in `of`.
+        // Subtract in the same proportions that `of` uses.
         let eighth = sockets.div_ceil(8);
         Self {
             visitors: self.visitors.saturating_sub(3 * eighth).max(1),
@@ -74,7 +72,7 @@ impl ConnectionLimits {
     }
 }
 
-/// How long a listener that failed to open so many times in a row waits: 1 s, 2 s, 4 s, …
+/// Returns the retry delay for a listener after `failures` consecutive failures: 1 s, 2 s, 4 s, …
 pub fn retry_after(failures: u32) -> Duration {
     Backoff::new(Duration::from_secs(1), MAX_RETRY_DELAY).delay(failures)
 }
@@ -84,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_comes_the_control_plane_has_its_descriptors() {
+    fn control_plane_keeps_reserved_descriptors() {
         for descriptors in [1_024, 4_096, 20_000, 1 << 20, usize::MAX] {
             let room = ConnectionLimits::of(descriptors);
             let taken = room.api + 2 * room.visitors + room.flows;
@@ -95,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn listening_sockets_count_against_the_open_file_limit() {
+    fn listening_sockets_count_toward_open_file_limit() {
         for (descriptors, workers) in [(1_024, 2), (20_000, 4), (1 << 20, 64)] {
             let share = ConnectionLimits::of(descriptors).per_worker(workers);
             for ports in [0, 1, 100, 5_000, 60_000] {
@@ -108,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_cannot_open_backs_off() {
+    fn failed_listener_backs_off() {
         let waits: Vec<u64> = (1..9).map(|it| retry_after(it).as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(retry_after(u32::MAX), MAX_RETRY_DELAY);

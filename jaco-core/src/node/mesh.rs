@@ -1,7 +1,8 @@
-//! Mesh: the peers and routes through which this node reaches replicas on other nodes (spec 07).
+//! The WireGuard peers and routes through which this node reaches replicas on other nodes. See
+//! `docs/concepts/networking.md`.
 //!
-//! Invariants (`tests/mesh_props.rs`): an address is reached through exactly one peer, and
-//! never through the mesh when it is on this node; carrying out a diff leaves nothing to do.
+//! Invariants (`tests/mesh_props.rs`): each remote address is reached through exactly one peer, and
+//! no local address through the mesh; applying a diff leaves no difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -15,51 +16,51 @@ use crate::cluster::state::ClusterState;
 use crate::id::{MeshKey, NodeName};
 use crate::manifest::spec::NetworkMode;
 
-/// The mesh interface's name.
+/// The name of the mesh interface.
 pub const INTERFACE: &str = "jaco-wg";
-/// The largest packet of the mesh, in bytes, where the hosts' network takes 1,500; the bridges have
-/// the same limit.
+/// The MTU of the mesh and the bridges when the hosts' network has an MTU of 1,500 bytes.
 pub const MTU: u16 = 1420;
 /// The smallest MTU of any link (RFC 8200).
 const MIN_MTU: u16 = 1280;
 /// Bytes that WireGuard, UDP and IPv4 or IPv6 add to a packet.
 const IPV4_OVERHEAD: u16 = 60;
 const IPV6_OVERHEAD: u16 = 80;
-/// WireGuard pads packets to a multiple of this; in user space, up to [`MTU`].
+/// WireGuard pads packets to a multiple of this. The userspace implementation pads up to [`MTU`].
 const PADDING: u16 = 16;
-/// Seconds between packets that keep a way through firewalls open.
+/// Seconds between keepalive packets, which keep firewall state alive.
 pub const KEEPALIVE: u16 = 25;
 
-/// What this node's end of the mesh should be.
+/// The desired mesh configuration of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DesiredMesh {
     /// The node's own /32.
     pub address: Ipv4Addr,
     pub peers: BTreeMap<MeshKey, Peer>,
-    /// What is let through the engine's own rules, and what is not.
+    /// The rules to add to Docker's own iptables chains.
     pub engine_rules: Vec<EngineRule>,
 }
 
 /// The former name of [`DesiredMesh`].
 pub use DesiredMesh as Mesh;
 
-/// Another node.
+/// A WireGuard peer: another node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     pub key: MeshKey,
-    /// Where its WireGuard listens.
+    /// The address on which the peer's WireGuard listens.
     pub endpoint: SocketAddr,
-    /// What is behind it: its own mesh address and those of its replicas.
+    /// The addresses routed to the peer: its mesh address and those of its replicas.
     pub allowed: BTreeSet<Ipv4Addr>,
 }
 
-/// A rule among the engine's own. These also protect while the table of the packet filter, which
-/// contains them and more, is missing.
+/// A rule in Docker's own chains. These rules provide basic isolation even while JACO's nftables
+/// table, which is stricter, is missing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EngineRule {
-    /// Between hosts this goes through unchanged; networks, as `a.b.c.d/n`.
+    /// Pass traffic between these networks (`a.b.c.d/n`) across hosts unchanged.
     Accept { from: String, to: String },
-    /// What a bridge brings comes from these addresses, and goes to no others of the pool.
+    /// Require traffic from a bridge to come from this range, and to reach no other address of the
+    /// pool.
     Confine {
         bridge: String,
         first: Ipv4Addr,
@@ -69,7 +70,7 @@ pub enum EngineRule {
 }
 
 impl DesiredMesh {
-    /// The /32s that are routed into the mesh.
+    /// Returns the /32s that are routed into the mesh.
     pub fn routes(&self) -> BTreeSet<Ipv4Addr> {
         let peers = self.peers.values();
         peers
@@ -78,24 +79,24 @@ impl DesiredMesh {
     }
 }
 
-/// One thing to do about peers.
+/// A change to the mesh's peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerAction {
-    /// Add a peer, or make it like this.
+    /// Add or update a peer.
     Set(Peer),
-    /// Forget a peer.
+    /// Remove the peer with this key.
     Remove(MeshKey),
 }
 
-/// One thing to do about routes into the mesh.
+/// A change to the routes into the mesh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RouteAction {
     Add(Ipv4Addr),
     Remove(Ipv4Addr),
 }
 
-/// This node's mesh; `None` when it is no member (any more). A node whose host is a name is no
-/// peer until `resolve` knows the name.
+/// Returns the desired mesh of this node, or `None` if it is not a member. Peers whose hostname
+/// does not resolve are omitted.
 pub fn desired(
     state: &ClusterState,
     node: &NodeName,
@@ -151,7 +152,7 @@ pub fn mtu(paths: impl Iterator<Item = (IpAddr, u32)>) -> u16 {
     }
 }
 
-/// True when packets from one node reach replicas on the other, as far as the state shows.
+/// Returns true if, according to the state, node `from` can reach the replicas on node `to`.
 pub fn reaches(state: &ClusterState, from: &NodeName, to: &NodeName) -> bool {
     let meshed = |name: &NodeName| {
         let node = state.nodes.get(name)?;
@@ -161,9 +162,9 @@ pub fn reaches(state: &ClusterState, from: &NodeName, to: &NodeName) -> bool {
     from == to || meshed(from).is_some() && meshed(to) == Some(NodeCondition::Reachable)
 }
 
-/// Where nodes dial a replica: at its first address or, when it has its host's network, at the mesh
-/// address of its node.
-pub fn dialled_at(
+/// Returns the address at which to dial a replica: its first address or, if it uses the host
+/// network, its node's mesh address.
+pub fn dial_address(
     state: &ClusterState,
     deployment: &Deployment,
     replica: &Replica,
@@ -173,18 +174,22 @@ pub fn dialled_at(
         return replica.address();
     }
     let node = state.nodes.get(&replica.node)?;
-    // Without its mesh interface the address is nobody's, and would be dialled on the internet.
+    // Without a mesh interface no node has this address, so the connection would leave for the
+    // Internet.
     node.report.as_ref()?.mesh.as_ref()?;
     Some(node.mesh_address)
 }
 
-/// The address of the host of `host:port`.
+/// The former name of [`dial_address`].
+pub use dial_address as dialled_at;
+
+/// Resolves the host part of `host:port`.
 pub(super) fn resolved(address: &str, resolve: &impl Fn(&str) -> Option<IpAddr>) -> Option<IpAddr> {
     let (host, _) = address.rsplit_once(':')?;
     resolve(host.trim_matches(['[', ']']))
 }
 
-/// Every /16 that addresses were taken from, and the pool of mesh addresses.
+/// Returns every /16 that subnets were allocated from, and the mesh pool.
 fn pools(state: &ClusterState) -> Option<(BTreeSet<Pool>, MeshPool)> {
     let cluster = state.cluster.as_ref()?;
     let taken = state.subnets.values();
@@ -193,8 +198,8 @@ fn pools(state: &ClusterState) -> Option<(BTreeSet<Pool>, MeshPool)> {
     Some((pools, cluster.mesh_pool))
 }
 
-/// Containers to containers, and nodes to containers. Which containers may talk is decided by
-/// the firewall, which sees the packet too; none leaves its own network in either case.
+/// Returns rules that let containers and nodes reach containers. The firewall also sees each packet
+/// and decides which containers can communicate. Both confine a container to its own network.
 fn engine_rules<'a>(
     pools: &BTreeSet<Pool>,
     mesh: MeshPool,
@@ -221,8 +226,8 @@ fn engine_rules<'a>(
     engine_rules
 }
 
-/// What turns the observed peers into the wanted ones; removals first, since an address belongs
-/// to one peer at a time.
+/// Returns the actions that turn the observed peers into the desired ones. Removals come first,
+/// since an address can belong to only one peer at a time.
 pub fn diff_peers(desired: &DesiredMesh, observed: &[Peer]) -> Vec<PeerAction> {
     let gone = observed
         .iter()
@@ -233,7 +238,7 @@ pub fn diff_peers(desired: &DesiredMesh, observed: &[Peer]) -> Vec<PeerAction> {
         .values()
         .filter(|peer| !observed.contains(peer))
         .collect();
-    // A peer that only loses addresses goes before those that may gain them.
+    // Update peers that only lose addresses before those that may gain them.
     let gains = |peer: &Peer| {
         let before = observed.iter().find(|seen| seen.key == peer.key);
         !before.is_some_and(|before| peer.allowed.is_subset(&before.allowed))
@@ -243,7 +248,7 @@ pub fn diff_peers(desired: &DesiredMesh, observed: &[Peer]) -> Vec<PeerAction> {
         .collect()
 }
 
-/// What turns the observed routes into the wanted ones.
+/// Returns the actions that turn the observed routes into the desired ones.
 pub fn diff_routes(desired: &DesiredMesh, observed: &BTreeSet<Ipv4Addr>) -> Vec<RouteAction> {
     let wanted = desired.routes();
     let stale = observed.difference(&wanted).copied();

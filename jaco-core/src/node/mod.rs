@@ -1,7 +1,7 @@
-//! What one node should run, route and filter, derived from the state, and how to get there.
+//! Derives from the state what one node should run, route and filter, and how to get there.
 //!
-//! Where something on the host must change, a module has `desired(state, node)` and
-//! `diff(desired, observed)`. Both are pure; an empty diff means that nothing is to be done.
+//! Modules that change the host provide `desired(state, node)` and `diff(desired, observed)`. Both
+//! are pure, and an empty diff means that the host is up to date.
 
 pub mod advertise;
 pub mod backlog;

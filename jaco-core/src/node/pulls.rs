@@ -1,5 +1,5 @@
-//! When an image is pulled, and when a failed pull is retried: after 1 s, 2 s, 4 s … 1 h, starting
-//! over for a new revision (spec 06).
+//! Decides when to pull an image. Failed pulls back off from 1 s to 1 h, and a new revision resets
+//! the back-off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,52 +11,52 @@ use crate::time::Timestamp;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(3600));
 
-/// The failures of pulls on one node, by image.
+/// The failed pulls on one node, by image.
 #[derive(Clone, Debug, Default)]
 pub struct PullFailures {
     failures: BTreeMap<String, PullFailure>,
-    /// What they were pulled with.
+    /// The credentials that the pulls used.
     credentials: RegistryCredentials,
 }
 
-/// A pull that failed.
+/// The latest failure to pull an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullFailure {
     pub attempt: u32,
     pub next_retry_at: Timestamp,
     pub reason: String,
-    /// The newest revision that asked; a newer one does not wait.
+    /// The newest revision that requested the image. A newer revision bypasses the back-off.
     pub revision: u64,
 }
 
 /// The former name of [`PullFailure`].
 pub use PullFailure as Failure;
 
-/// What a container's start has to do about its image.
+/// The action to take for an image before starting a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fetch {
-    /// It is there.
+    /// The image is already present.
     Nothing,
-    /// Have the engine pull it.
+    /// Pull the image now.
     Pull,
-    /// A pull for this revision has failed, for this reason, and is not due again.
+    /// A pull for this revision failed with this reason, and its retry is not due yet.
     Wait(String),
-    /// It is not there and may not be pulled.
+    /// The image is missing, and the pull policy forbids pulling it.
     Refuse,
 }
 
-/// An image as a replica needs it, and what is known of it on its node.
+/// An image that a replica needs, and its status on the node.
 #[derive(Clone, Copy, Debug)]
 pub struct ImageNeed<'a> {
-    /// Its reference.
+    /// The image reference.
     pub image: &'a str,
-    /// When it is pulled.
+    /// The effective pull policy.
     pub policy: PullPolicy,
-    /// The replica's revision.
+    /// The revision of the replica.
     pub revision: u64,
-    /// The newest revision that it was pulled for since the daemon began; zero for none.
+    /// The newest revision that the image was pulled for since the daemon started, or zero.
     pub pulled_for: u64,
-    /// True when the engine was seen to have it.
+    /// True if Docker is known to have the image.
     pub is_here: bool,
 }
 
@@ -64,17 +64,19 @@ pub struct ImageNeed<'a> {
 pub use ImageNeed as Need;
 
 impl PullFailures {
-    /// Forgets all failures if credentials have changed: the lack of one may have been the reason.
-    pub fn pull_with(&mut self, credentials: &RegistryCredentials) {
+    /// Updates the credentials. If they changed, clears all failures, since missing credentials may
+    /// have caused them.
+    pub fn set_credentials(&mut self, credentials: &RegistryCredentials) {
         if !self.credentials.ptr_eq(credentials) && self.credentials != *credentials {
             self.failures.clear();
         }
         self.credentials = credentials.clone();
     }
 
-    /// What is to be done now. A policy of `always` means once a revision, not once a replica.
+    /// Decides what to do for an image now. The policy `always` pulls once per revision, not per
+    /// replica.
     pub fn fetch(&self, need: ImageNeed<'_>, now: Timestamp) -> Fetch {
-        // What was pulled may have been removed from the node since.
+        // Check presence too, since a pulled image may have been removed from the node.
         let new_enough = need.policy != PullPolicy::Always || need.pulled_for >= need.revision;
         if need.is_here && new_enough {
             return Fetch::Nothing;
@@ -82,20 +84,20 @@ impl PullFailures {
         if need.policy == PullPolicy::Never {
             return Fetch::Refuse;
         }
-        // Another replica's turn may just have failed; all of them wait for the next try.
+        // Replicas share the back-off, so a failure for one makes all of them wait.
         match self.held(need.image, need.revision, now) {
             Some(failure) => Fetch::Wait(failure.reason.clone()),
             None => Fetch::Pull,
         }
     }
 
-    /// The failure that holds an image back now, if one does.
+    /// Returns the failure whose back-off currently blocks pulling `image`, if any.
     pub fn held(&self, image: &str, revision: u64, now: Timestamp) -> Option<&PullFailure> {
         let failure = self.failures.get(image)?;
         (failure.revision >= revision && failure.next_retry_at > now).then_some(failure)
     }
 
-    /// Records a failure and when to try again.
+    /// Records a failed pull and schedules the next attempt.
     pub fn failed(&mut self, image: &str, revision: u64, reason: &str, now: Timestamp) {
         let before = self
             .failures
@@ -111,7 +113,7 @@ impl PullFailures {
         self.failures.insert(image.to_owned(), failure);
     }
 
-    /// Forgets the failures of an image that is there now.
+    /// Clears the failures of an image after a successful pull.
     pub fn succeeded(&mut self, image: &str) {
         self.failures.remove(image);
     }
@@ -122,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_up_to_an_hour_and_a_new_revision_starts_over() {
+    fn pull_backoff_doubles_and_resets_on_new_revision() {
         let mut book = PullFailures::default();
         let mut waits = Vec::new();
         for _ in 0..14 {

@@ -1,5 +1,5 @@
-//! Images that a node pulls for replacements of its replicas. The scheduler stops an old replica
-//! only when its node has the new image.
+//! Images that a node pre-pulls for the replacements of its replicas. The scheduler stops an old
+//! replica only once its node has the new image.
 
 use crate::cluster::deployment::{Deployment, Phase, Replacement, Replica};
 use crate::cluster::succession::successor;

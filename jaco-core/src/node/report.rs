@@ -1,10 +1,9 @@
-//! What a node reports about its replicas: one observation for each, from the engine's view and the
-//! node's own work in progress.
+//! Builds a node's observations of its replicas from Docker's state and the work in progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::containers::Desired;
+use super::containers::DesiredReplica;
 use super::gates;
 use super::health::{self, Probes};
 use super::intervals::RESYNC_INTERVAL;
@@ -22,50 +21,53 @@ use crate::ports::container_runtime::{
 };
 use crate::time::Timestamp;
 
-/// What the node is doing for a replica right now.
+/// The operation that the node is currently performing for a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Work {
-    /// Fetching its image.
+pub enum ReplicaActivity {
+    /// Pulling the replica's image.
     Pulling(PullProgress),
-    /// Making and starting its container.
+    /// Creating and starting the replica's container.
     Starting,
-    /// Waiting until this volume has been filled.
+    /// Waiting until this volume has been restored.
     AwaitingVolume(String),
-    /// Stopping and removing its container.
+    /// Stopping and removing the replica's container.
     Removing,
 }
 
-/// Everything besides the state that an observation is made from.
+/// The former name of [`ReplicaActivity`].
+pub use ReplicaActivity as Work;
+
+/// The node-local inputs for building observations.
 #[derive(Clone, Debug, Default)]
 pub struct LocalReportInputs {
-    /// Containers by replica.
+    /// The observed containers, by replica.
     pub containers: BTreeMap<ReplicaId, ObservedContainer>,
-    /// Work in progress.
-    pub work: BTreeMap<ReplicaId, Work>,
-    /// Probes by container id.
+    /// The operations in progress, by replica.
+    pub work: BTreeMap<ReplicaId, ReplicaActivity>,
+    /// The port probe results, by container id.
     pub probes: BTreeMap<String, Probes>,
-    /// Pulls that failed.
+    /// The failed image pulls.
     pub pulls: PullFailures,
-    /// Replicas that are paused while a volume of theirs is copied.
+    /// Replicas that are paused while one of their volumes is copied.
     pub paused: BTreeSet<ReplicaId>,
-    /// The last start of each replica that the engine refused.
+    /// The last start of each replica that Docker rejected.
     pub refused: BTreeMap<ReplicaId, StartRefusal>,
-    /// Images that were fetched ahead, each with the newest revision that it was fetched for.
+    /// Pre-pulled images, each with the newest revision that it was pulled for.
     pub fetched: BTreeMap<String, u64>,
-    /// Since when no event of the engine was missed; none while it does not answer.
+    /// The time since which no Docker event has been missed, or `None` while Docker is unreachable.
     pub watched_since: Option<Timestamp>,
-    /// Paths of unnamed volumes by replica.
+    /// The mount paths of anonymous volumes, by replica.
     pub unnamed: BTreeMap<ReplicaId, BTreeSet<String>>,
 }
 
 /// The former name of [`LocalReportInputs`].
 pub use LocalReportInputs as Local;
 
-/// A start that the engine refused.
+/// A container start that Docker rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartRefusal {
-    /// One of a deployment that was deleted and comes again has the name and the generation of
-    /// the one before it.
+    /// Distinguishes replicas of a deleted and re-created deployment, which reuse ids and
+    /// generations.
     placed_at: Timestamp,
     generation: u64,
     error: RuntimeError,
@@ -75,7 +77,7 @@ pub struct StartRefusal {
 pub use StartRefusal as Refusal;
 
 impl LocalReportInputs {
-    /// Remembers that the engine refused a replica's start.
+    /// Records that Docker rejected a replica's start.
     pub fn note_refusal(&mut self, replica: &Replica, error: RuntimeError) {
         let refusal = StartRefusal {
             placed_at: replica.placed_at,
@@ -85,14 +87,14 @@ impl LocalReportInputs {
         self.refused.insert(replica.id.clone(), refusal);
     }
 
-    /// True if an image was fetched for this revision or a later one.
+    /// Returns true if an image was pulled for this revision or a later one.
     fn has_fetched(&self, image: &str, revision: u64) -> bool {
         self.fetched
             .get(image)
             .is_some_and(|newest| *newest >= revision)
     }
 
-    /// Why the engine refused this very container.
+    /// Returns Docker's error if it rejected this placement and generation of the replica.
     fn refusal(&self, replica: &Replica) -> Option<&RuntimeError> {
         let refusal = self.refused.get(&replica.id)?;
         let same =
@@ -101,9 +103,9 @@ impl LocalReportInputs {
     }
 }
 
-/// The observations that differ from what the state holds.
+/// Returns the observations that differ from those in the state.
 pub fn changes(
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     local: &LocalReportInputs,
     now: Timestamp,
 ) -> Vec<Observed> {
@@ -122,9 +124,9 @@ pub fn changes(
     changed.collect()
 }
 
-/// Repeats the reports on replicas with unnamed volumes. A new leader needs them if it ran an older
-/// version before, which ignored them.
-pub fn repeated(desired: &BTreeMap<ReplicaId, Desired>) -> Vec<Observed> {
+/// Returns the current observations of replicas with anonymous volumes. A new leader needs them
+/// again if it previously ran an older version, which ignored those volumes.
+pub fn repeated(desired: &BTreeMap<ReplicaId, DesiredReplica>) -> Vec<Observed> {
     let kept = desired
         .values()
         .filter(|wanted| !wanted.replica.observed.volumes.is_empty());
@@ -137,8 +139,12 @@ pub fn repeated(desired: &BTreeMap<ReplicaId, Desired>) -> Vec<Observed> {
     repeated.collect()
 }
 
-/// The state of the image of a replica's replacement.
-fn replacement(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Option<Replacement> {
+/// Returns the state of the image for a replica's replacement.
+fn replacement(
+    wanted: &DesiredReplica,
+    local: &LocalReportInputs,
+    now: Timestamp,
+) -> Option<Replacement> {
     let next = replacement::next(&wanted.deployment, &wanted.replica)?;
     let (image, revision) = (next.container.reference(), wanted.deployment.current);
     let failure = local.pulls.held(&image, revision, now);
@@ -149,10 +155,10 @@ fn replacement(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> O
     })
 }
 
-/// True when the end of a container's log belongs to this change: it has just failed, and may be
-/// removed with its log at any time.
-pub fn has_failed(desired: &BTreeMap<ReplicaId, Desired>, seen: &Observed) -> bool {
-    let is_service = |it: &Desired| !it.replica.service.is_one_off();
+/// Returns true if an observation should include the container's last log lines, because it has
+/// just failed and may be removed at any time.
+pub fn has_failed(desired: &BTreeMap<ReplicaId, DesiredReplica>, seen: &Observed) -> bool {
+    let is_service = |it: &DesiredReplica| !it.replica.service.is_one_off();
     let failed = matches!(
         seen.observation.state,
         ReplicaState::Failed | ReplicaState::Degraded
@@ -162,9 +168,9 @@ pub fn has_failed(desired: &BTreeMap<ReplicaId, Desired>, seen: &Observed) -> bo
         && desired.get(&seen.replica).is_some_and(is_service)
 }
 
-/// The report on a container that is about to be removed because the cluster went back from its
-/// revision, if it neither failed nor became healthy. The end of its log belongs to it.
-pub fn never_healthy(wanted: &Desired) -> Option<Observed> {
+/// Returns an observation for a container that a rollback is about to remove before it failed or
+/// became healthy, so that its last log lines can be attached.
+pub fn never_healthy(wanted: &DesiredReplica) -> Option<Observed> {
     let replica = &wanted.replica;
     let ran = matches!(
         replica.observed.state,
@@ -172,7 +178,7 @@ pub fn never_healthy(wanted: &Desired) -> Option<Observed> {
     );
     let is_due = replica.phase == Phase::Stopping
         && ran
-        && !replica.is_well()
+        && !replica.is_healthy()
         && wanted.deployment.has_failed(replica.revision);
     is_due.then(|| Observed {
         deployment: replica.deployment.clone(),
@@ -182,8 +188,12 @@ pub fn never_healthy(wanted: &Desired) -> Option<Observed> {
     })
 }
 
-/// What the node sees of one replica; `None` when there is nothing new to say.
-fn observe(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Option<Observation> {
+/// Returns the node's observation of one replica, or `None` if there is nothing new to report.
+fn observe(
+    wanted: &DesiredReplica,
+    local: &LocalReportInputs,
+    now: Timestamp,
+) -> Option<Observation> {
     let replica = &wanted.replica;
     let container = local.containers.get(&replica.id);
     let work = local.work.get(&replica.id);
@@ -195,7 +205,7 @@ fn observe(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Optio
         return None;
     }
     match work {
-        Some(Work::Pulling(progress)) => {
+        Some(ReplicaActivity::Pulling(progress)) => {
             return Some(plain(
                 replica,
                 ReplicaState::Pulling,
@@ -203,12 +213,14 @@ fn observe(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Optio
                 now,
             ));
         }
-        Some(Work::Starting) => return Some(plain(replica, ReplicaState::Starting, None, now)),
-        Some(Work::AwaitingVolume(volume)) => {
+        Some(ReplicaActivity::Starting) => {
+            return Some(plain(replica, ReplicaState::Starting, None, now));
+        }
+        Some(ReplicaActivity::AwaitingVolume(volume)) => {
             let cause = Some(awaited_volume(volume));
             return Some(plain(replica, ReplicaState::Pending, cause, now));
         }
-        Some(Work::Removing) => return None,
+        Some(ReplicaActivity::Removing) => return None,
         None => {}
     }
     let service = wanted.service()?;
@@ -223,11 +235,11 @@ fn observe(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Optio
         let probes = local.probes.get(&container.id).unwrap_or(&none);
         let seen =
             ours.then(|| health::assess(replica, service, container, &ports, probes, now))?;
-        if seen.state == ReplicaState::Completed && is_lasting(service) {
-            // Nothing is known of how it ended until the engine is watched.
+        if seen.state == ReplicaState::Completed && may_be_long_running(service) {
+            // How it exited is unknown until Docker's events are being watched.
             let watched_since = local.watched_since?;
             if container.finished_at < Some(watched_since) {
-                return Some(ended_with_its_engine(seen));
+                return Some(exited_unobserved(seen));
             }
         }
         return Some(seen);
@@ -251,17 +263,17 @@ fn observe(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> Optio
     Some(plain(replica, ReplicaState::Pending, cause, now))
 }
 
-/// True for a service that may be a server although exit code 0 completes it.
-fn is_lasting(service: &ServiceSpec) -> bool {
+/// Returns true for a service that may be long-running even though exit code 0 completes it.
+fn may_be_long_running(service: &ServiceSpec) -> bool {
     service.kind == ServiceKind::Service && service.restart.condition == RestartCondition::OnFailure
 }
 
-/// A server that was stopped by a reboot or by a restart of its engine may have exit code 0 too.
-/// Whatever the node did not see end is started again.
-fn ended_with_its_engine(seen: Observation) -> Observation {
+/// Marks a container that exited unobserved as failed, so that it is restarted. A server stopped by
+/// a reboot or a Docker restart can also exit with code 0.
+fn exited_unobserved(seen: Observation) -> Observation {
     let cause = Cause {
         code: Some(ErrorCode::ContainerExited),
-        message: "the container ended with its engine or its host".to_owned(),
+        message: "the container stopped when Docker or the host shut down".to_owned(),
         details: BTreeMap::new(),
     };
     Observation {
@@ -293,7 +305,7 @@ fn plain(
 fn awaited_volume(volume: &str) -> Cause {
     Cause {
         code: None,
-        message: format!("waits until volume {volume} has been filled"),
+        message: format!("waiting for volume {volume} to be restored"),
         details: BTreeMap::from([(AWAITED_VOLUME.to_owned(), volume.to_owned())]),
     }
 }
@@ -336,7 +348,7 @@ fn pull_failed(image: &str, failure: &PullFailure) -> Cause {
     }
 }
 
-fn gated(wanted: &Desired) -> Option<Cause> {
+fn gated(wanted: &DesiredReplica) -> Option<Cause> {
     let gates = gates::gates(&wanted.deployment, &wanted.replica);
     let closed: Vec<String> = gates
         .iter()
@@ -345,15 +357,15 @@ fn gated(wanted: &Desired) -> Option<Cause> {
         .collect();
     (!closed.is_empty()).then(|| Cause {
         code: None,
-        message: format!("waits for {}", closed.join(", ")),
+        message: format!("waiting for {}", closed.join(", ")),
         details: BTreeMap::new(),
     })
 }
 
-/// Images to fetch for replicas that are to replace those of this node, each with the service that
-/// needs it and the revision. Those that failed are left out until they are due.
+/// Returns the images to pre-pull for replacements of this node's replicas, each with its service
+/// and revision. Images that are backing off are omitted.
 pub fn to_fetch<'a>(
-    desired: &'a BTreeMap<ReplicaId, Desired>,
+    desired: &'a BTreeMap<ReplicaId, DesiredReplica>,
     local: &LocalReportInputs,
     now: Timestamp,
 ) -> BTreeMap<String, (&'a ServiceSpec, u64)> {
@@ -367,18 +379,18 @@ pub fn to_fetch<'a>(
     next.collect()
 }
 
-/// How long the node waits before it checks its containers again, if nothing wakes it.
+/// Returns the time until the node should check its containers again, if no event arrives.
 pub fn next_check(
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     local: &LocalReportInputs,
     now: Timestamp,
 ) -> Duration {
-    let starts = |wanted: &Desired| wanted.replica.state() == ReplicaState::Starting;
+    let starts = |wanted: &DesiredReplica| wanted.replica.state() == ReplicaState::Starting;
     if !local.work.is_empty() || desired.values().any(starts) {
         return health::PROBE_INTERVAL;
     }
-    // Of an image that nobody waits for any more, an old failure wakes nobody.
-    let held = |wanted: &Desired| {
+    // Ignore stale failures of images that no replica needs.
+    let held = |wanted: &DesiredReplica| {
         let next = replacement::next(&wanted.deployment, &wanted.replica);
         let (service, revision) = match next {
             Some(next) => (next, wanted.deployment.current),
@@ -393,16 +405,16 @@ pub fn next_check(
     };
     let retry = desired.values().filter_map(held).min();
     let retry = retry.map(|at| at.since(now).max(health::PROBE_INTERVAL));
-    let silent = |wanted: &Desired| !wanted.replica.observed.silent_ports().is_empty();
+    let silent = |wanted: &DesiredReplica| !wanted.replica.observed.silent_ports().is_empty();
     let silent = desired.values().any(silent);
     let ask_again = silent.then_some(health::SILENT_PORT_PROBE_INTERVAL);
     let due = retry.into_iter().chain(ask_again);
     due.fold(RESYNC_INTERVAL, Duration::min)
 }
 
-/// True when nothing local holds a start back: no failed pull that still waits, and no refusal
-/// of this very generation, which only the scheduler may try again.
-pub fn may_start(wanted: &Desired, local: &LocalReportInputs, now: Timestamp) -> bool {
+/// Returns true if nothing local blocks a start: no pull is backing off, and Docker has not
+/// rejected this generation, which only the scheduler can retry.
+pub fn may_start(wanted: &DesiredReplica, local: &LocalReportInputs, now: Timestamp) -> bool {
     let replica = &wanted.replica;
     if local.refusal(replica).is_some() {
         return false;

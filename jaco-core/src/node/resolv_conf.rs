@@ -1,23 +1,24 @@
-//! `/etc/resolv.conf` of containers. With a file of their own they ask the node's resolver
-//! directly: the engine's would answer host names itself and, depending on its version and on
-//! `ndots`, pass no service name on.
+//! Generates `/etc/resolv.conf` for containers, so that they query the node's resolver directly.
+//!
+//! Docker's embedded resolver would answer hostnames itself and, depending on its version and on
+//! `ndots`, would not forward service names.
 
 use crate::manifest::spec::ContainerSpec;
 
-/// Where containers have the file.
+/// The path of the file in a container.
 pub const PATH: &str = "/etc/resolv.conf";
 
-/// Docker's default: names without a dot are queried as they are before the search domains.
+/// Docker's default: names without a dot are queried verbatim before the search domains.
 const NDOTS: &str = "ndots:0";
 
-/// The file of a container. `host` is that of its host, whose search domains hold for a container
-/// that names none, as with Docker.
+/// Returns the file for a container. As with Docker, the search domains in the host's file `host`
+/// apply if the container sets none.
 pub fn text(spec: &ContainerSpec, host: &str) -> String {
     let mut search: Vec<&str> = match spec.dns_search.as_slice() {
         [] => search_domains(host),
         own => own.iter().map(String::as_str).collect(),
     };
-    // A single dot is how a service asks for none.
+    // A single dot means no search domains.
     search.retain(|domain| *domain != ".");
     let mut options: Vec<&str> = spec.dns_opt.iter().map(String::as_str).collect();
     if !options.iter().any(|option| option.starts_with("ndots:")) {
@@ -30,7 +31,7 @@ pub fn text(spec: &ContainerSpec, host: &str) -> String {
     lines.map(|line| line + "\n").collect()
 }
 
-/// Those of the last line that names some, as in resolv.conf(5).
+/// Returns the domains of the last `search` or `domain` line, as in resolv.conf(5).
 fn search_domains(text: &str) -> Vec<&str> {
     let lines = text.lines().rev().map(str::split_whitespace);
     let mut found = lines.filter_map(|mut words| {
@@ -57,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_gives_its_search_domains_but_not_its_options() {
+    fn host_search_domains_are_inherited_but_not_options() {
         let expected = "nameserver 10.42.0.1\nsearch a.example b.example\noptions ndots:0\n";
         assert_eq!(text(&spec(|_| ()), HOST), expected);
         let expected = "nameserver 10.42.0.1\noptions ndots:0\n";
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_the_service_stand() {
+    fn service_settings_override_the_host() {
         let own = spec(|spec| {
             spec.dns_search = vec!["c.example".to_owned()];
             spec.dns_opt = vec!["ndots:1".to_owned(), "timeout:3".to_owned()];

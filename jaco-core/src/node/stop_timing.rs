@@ -1,31 +1,31 @@
-//! How a container's stop is paced (spec 06).
+//! The timeouts for stopping a container.
 
 use std::time::Duration;
 
-/// The engine's own grace period, for containers that set none.
+/// Docker's default grace period, for containers that set none.
 const DEFAULT_GRACE: Duration = Duration::from_secs(10);
-/// How long the engine may take beyond the grace period: it ends with a kill, which the kernel
-/// carries out at once unless something hangs.
-const OVERDUE: Duration = Duration::from_secs(20);
+/// Extra time that Docker gets after the grace period. It ends with a kill, which is immediate
+/// unless something hangs.
+const STOP_TIMEOUT_MARGIN: Duration = Duration::from_secs(20);
 
-/// The pace of one stop.
+/// The timeouts for stopping one container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StopTiming {
-    /// Between the stop signal and the kill; hooks before the stop have as long.
+    /// The time between the stop signal and the kill. `pre_stop` hooks get the same time.
     pub grace: Duration,
-    /// When a stop that has not ended is given up, and the container removed by force.
+    /// The time after which the stop is abandoned and the container is removed by force.
     pub limit: Duration,
 }
 
 impl StopTiming {
-    /// For a container with this stop timeout, in seconds as the engine tells it. A negative one
-    /// would have the engine wait for ever, which a drain cannot.
+    /// Derives the timeouts from a container's stop timeout, in seconds as Docker reports it. A
+    /// negative value would wait indefinitely and block drains, so it is replaced by the default.
     pub fn of(stop_timeout: Option<i64>) -> Self {
         let grace = stop_timeout.and_then(|seconds| u64::try_from(seconds).ok());
         let grace = grace.map_or(DEFAULT_GRACE, Duration::from_secs);
         Self {
             grace,
-            limit: grace.saturating_add(OVERDUE),
+            limit: grace.saturating_add(STOP_TIMEOUT_MARGIN),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Decides when a loop of the daemon is failing or stuck, and when the daemon restarts because of
-//! it (`docs/operations/restarts.md`).
+//! Decides when a loop of the daemon is failing or stuck, and when the daemon must restart as a
+//! result. See `docs/operations/restarts.md`.
 //!
-//! Deadlines count calls of [`Supervision::tick`], not wall time. A suspended process or a clock
-//! that jumps therefore cannot make a healthy loop look stuck.
+//! Deadlines count calls of [`Supervision::tick`], not wall time, so a suspended process or a clock
+//! jump cannot make a healthy loop look stuck.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,14 +23,14 @@ pub const TASK_DEADLINE: Duration = Duration::from_secs(1_800);
 
 /// The longest delay before a failed pass is retried, unless its loop starts with a longer one.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// A loop that has failed for this long is reported.
+/// Time after which a continuously failing loop is reported.
 const FAILING_AFTER: Duration = Duration::from_secs(60);
-/// A crash is reported, and delays further restarts, for this long.
+/// Time for which a crash is reported and delays further restarts.
 const CRASH_WINDOW: Duration = Duration::from_secs(3_600);
 /// The number of consecutive crashes of one loop that restart the daemon immediately.
 const IMMEDIATE_RESTARTS: u32 = 2;
-/// A bug that the state triggers recurs after every restart. The delay keeps the ingress and the
-/// API available, so that an operator can change that state.
+/// The back-off between restarts. A bug triggered by the state recurs after every restart, and the
+/// delay keeps the ingress and API available so that an operator can change that state.
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
 /// The maximum number of characters of an error in a node's report.
 const MAX_ERROR_CHARS: usize = 200;
@@ -41,14 +41,14 @@ const MAX_ERROR_CHARS: usize = 200;
 #[non_exhaustive]
 pub enum Crash {
     Panicked,
-    /// It made no progress within its deadline.
+    /// The loop made no progress within its deadline.
     Hung,
-    /// It returned, although it should run forever.
+    /// The loop returned, although it should run forever.
     Ended,
 }
 
 impl Crash {
-    /// Returns the word used in logs and metrics.
+    /// Returns the name used in logs and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Panicked => "panicked",
@@ -65,7 +65,7 @@ pub struct CrashRecord {
     pub counts: BTreeMap<Crash, u64>,
     last: Crash,
     last_at: Timestamp,
-    /// Crashes that each followed the previous one within the window.
+    /// The number of consecutive crashes, each within `CRASH_WINDOW` of the previous one.
     consecutive: u32,
 }
 
@@ -79,13 +79,13 @@ impl CrashRecord {
 /// The status of one loop, or of all tasks of one kind.
 #[derive(Clone, Debug, Default)]
 pub struct LoopStatus {
-    /// Completed passes, including failed ones.
+    /// The number of completed passes, including failed ones.
     pub passes: u64,
-    /// Failed passes.
+    /// The number of failed passes.
     pub errors: u64,
-    /// Failed passes since the last successful one.
+    /// The number of failed passes since the last successful one.
     pub consecutive_errors: u32,
-    /// The end of the last pass.
+    /// The time at which the last pass ended.
     pub last_run: Option<Timestamp>,
     /// The error of the last pass, if it failed.
     pub last_error: Option<String>,
@@ -123,7 +123,7 @@ pub struct PassId {
 pub struct OverduePass {
     /// The name of its loop.
     pub name: &'static str,
-    /// The replica, domain or receiver of a task; empty for a loop.
+    /// The replica, domain or receiver that a task works on. Empty for a loop.
     pub subject: String,
 }
 
@@ -137,7 +137,7 @@ pub struct Supervision {
 }
 
 impl Supervision {
-    /// Starts with the crashes that earlier processes recorded.
+    /// Creates the supervisor with the crashes that earlier processes recorded.
     pub fn new(crashes: BTreeMap<String, CrashRecord>) -> Self {
         Self {
             crashes,
@@ -183,7 +183,7 @@ impl Supervision {
         self.update(id, |pass| pass.suspensions += 1);
     }
 
-    /// Ends one suspension.
+    /// Ends a suspension started by [`Self::suspend`].
     pub fn resume(&mut self, id: PassId) {
         self.update(id, |pass| {
             pass.suspensions = pass.suspensions.saturating_sub(1);
@@ -198,7 +198,7 @@ impl Supervision {
         }
     }
 
-    /// Forgets a pass that has completed or was cancelled.
+    /// Removes a pass that has completed or was cancelled.
     pub fn end(&mut self, id: PassId) {
         self.loops
             .entry(id.name)
@@ -295,8 +295,8 @@ impl Supervision {
 
     /// Returns the problems for `jaco doctor`, in the format of `NodeReport::host`.
     ///
-    /// Errors are omitted while Docker is down: several loops fail then, and the cause has a
-    /// finding of its own. Panic messages are omitted because they may contain secrets.
+    /// Errors are omitted while Docker is down, since several loops fail then and the cause is
+    /// reported separately. Panic messages are omitted because they may contain secrets.
     pub fn problems(&self, is_engine_up: bool, now: Timestamp) -> BTreeMap<String, String> {
         let mut problems = BTreeMap::new();
         let mut add = |name: &str, problem: String| {
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn failing_loop_backs_off_and_never_restarts_the_daemon() {
+    fn failing_loop_backs_off_without_daemon_restart() {
         let mut supervision = Supervision::default();
         for (is_new, delay) in [(true, 2), (false, 4), (false, 5)] {
             assert_eq!(
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn crash_is_reported_for_an_hour_even_with_a_wrong_clock() {
+    fn crash_is_reported_for_an_hour_despite_clock_skew() {
         let mut supervision = Supervision::default();
         supervision.crash("dns", Crash::Panicked, NOW);
         let supervision = restarted(&supervision);

@@ -1,5 +1,4 @@
-//! Load balancers that are trusted to report a visitor's address (spec 08;
-//! `ingress.trusted_proxies` in spec 11).
+//! Load balancers that are trusted to report a client's address (`ingress.trusted_proxies`).
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,27 +10,28 @@ use serde::{Deserialize, Deserializer};
 use super::blocks::Block;
 use crate::error::{Error, ErrorCode};
 
-/// One entry of `ingress.trusted_proxies`: an address or a block, or that with what it says first.
+/// An entry of `ingress.trusted_proxies`: an address or block, optionally with a PROXY header
+/// policy.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct TrustedProxy {
     /// An address, or a block like `10.0.0.0/8`.
     pub from: String,
-    /// Whether a PROXY header comes in front of its connections.
+    /// The policy for PROXY headers on its connections.
     #[serde(default)]
     pub proxy: ProxyHeaderPolicy,
 }
 
-/// Whether a trusted balancer says in a PROXY header whom a connection is for.
+/// The policy for PROXY protocol headers from a trusted load balancer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProxyHeaderPolicy {
-    /// A connection without one is closed.
+    /// Connections without a header are closed.
     Required,
-    /// One that is there is read.
+    /// A header is read if present.
     #[default]
     Optional,
-    /// None is read: what looks like one is a malformed request.
+    /// PROXY headers are not read, so sending one makes the request malformed.
     Off,
 }
 
@@ -66,19 +66,20 @@ impl<'de> Deserialize<'de> for TrustedProxy {
     }
 }
 
-/// Who is trusted, and how each introduces its connections.
+/// The trusted load balancers and their PROXY header policies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrustedPeers {
     blocks: Vec<(Block, ProxyHeaderPolicy)>,
-    /// Where containers are: none of them is a load balancer.
+    /// The container and mesh networks, which are never trusted.
     never: Vec<Block>,
 }
 
 impl TrustedPeers {
-    /// Reads the values of `ingress.trusted_proxies`.
+    /// Parses the values of `ingress.trusted_proxies`.
     ///
     /// # Errors
-    /// `config_invalid` for the first that names neither an address nor a block.
+    ///
+    /// `config_invalid` for the first entry that is neither an address nor a block.
     pub fn read(list: &[TrustedProxy]) -> Result<Self, Error> {
         let block = |(index, entry): (usize, &TrustedProxy)| -> Result<_, Error> {
             let text = &entry.from;
@@ -97,7 +98,7 @@ impl TrustedPeers {
         })
     }
 
-    /// The same, but for the addresses of containers and of the mesh.
+    /// Excludes `networks`, those of containers and the mesh, from the trusted addresses.
     #[must_use]
     pub fn without(mut self, networks: &[String]) -> Self {
         self.never
@@ -105,8 +106,8 @@ impl TrustedPeers {
         self
     }
 
-    /// How a peer introduces its connections; none for one that is not trusted. Where blocks
-    /// overlap, the smallest counts.
+    /// Returns the PROXY header policy for a peer, or `None` if it is not trusted. If blocks
+    /// overlap, the most specific one applies.
     pub fn preamble(&self, address: IpAddr) -> Option<ProxyHeaderPolicy> {
         if self.never.iter().any(|block| block.contains(address)) {
             return None;
@@ -117,7 +118,7 @@ impl TrustedPeers {
         smallest.map(|(_, preamble)| *preamble)
     }
 
-    /// True for an address in one of the blocks.
+    /// Returns true if `address` is trusted.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.preamble(address).is_some()
     }

@@ -1,7 +1,7 @@
-//! The unnamed volumes of a node: those of `volumes: [/path]`, and those that images declare.
+//! The anonymous volumes of a node: those from `volumes: [/path]` and those that images declare.
 //!
-//! Each belongs to one replica. When that is gone, the next one of its service on this node gets
-//! the volume, as `docker compose` passes it on when it makes a container again.
+//! Each belongs to one replica. When that replica is removed, the next one of its service on this
+//! node inherits the volume, as when `docker compose` recreates a container.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,41 +20,41 @@ use crate::ports::container_runtime::{ContainerRequest, EngineVolume};
 use crate::ports::volume_store::LocalVolume;
 use crate::time::Timestamp;
 
-/// The record of a node's unnamed volumes, kept on its disk.
+/// The record of a node's anonymous volumes, stored on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnnamedVolumes {
     volumes: Vec<UnnamedVolume>,
 }
 
-/// One unnamed volume.
+/// An anonymous volume on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnnamedVolume {
     pub deployment: DeploymentName,
     pub service: ServiceName,
-    /// Where containers have it.
+    /// The mount path in containers.
     pub path: String,
     pub engine_name: String,
-    /// The engine named it, for a container that an earlier version made.
+    /// True if Docker named it, because an earlier JACO version created its container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_adopted: bool,
-    /// The replica that has it, or had it last.
+    /// The replica that uses it, or last did.
     pub replica: ReplicaId,
-    /// When that got it.
+    /// The time at which it was assigned to that replica.
     pub since: Timestamp,
-    /// Its service left the manifests; a rollback may bring it back.
+    /// True if its service was removed from the manifests. A rollback may restore the service.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_retired: bool,
 }
 
 impl UnnamedVolume {
-    /// Its name in commands: `db:/var/lib/db`.
+    /// Returns the name by which commands refer to it, such as `db:/var/lib/db`.
     pub fn key(&self) -> String {
         unnamed_key(&self.service, &self.path)
     }
 }
 
-/// The paths of a service's unnamed volumes that outlive a container: of its manifests, and of its
-/// image where nothing else is mounted.
+/// Returns the paths of a service's anonymous volumes that outlive a container: those in its
+/// manifests, and those of its image where nothing else is mounted.
 pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
     let mounts = &service.container.mounts;
     let declared = mounts
@@ -69,12 +69,12 @@ pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
 }
 
 impl UnnamedVolumes {
-    /// Returns all volumes.
+    /// Returns all recorded volumes.
     pub fn all(&self) -> &[UnnamedVolume] {
         &self.volumes
     }
 
-    /// The paths of each replica's.
+    /// Returns the mount paths of each replica's volumes.
     pub fn by_replica(&self) -> BTreeMap<ReplicaId, BTreeSet<String>> {
         let mut paths: BTreeMap<ReplicaId, BTreeSet<String>> = BTreeMap::new();
         for volume in &self.volumes {
@@ -84,7 +84,7 @@ impl UnnamedVolumes {
         paths
     }
 
-    /// The paths at which a replica has one.
+    /// Returns the mount paths of one replica's volumes.
     pub fn paths_of(&self, replica: &ReplicaId) -> BTreeSet<String> {
         let own = self.volumes.iter().filter(|it| it.replica == *replica);
         own.map(|it| it.path.clone()).collect()
@@ -135,7 +135,7 @@ impl UnnamedVolumes {
     /// Assigns volumes at these paths to a replica: its own, those of a replica that has left this
     /// node, or new ones.
     pub fn assign(&mut self, state: &ClusterState, replica: &Replica, paths: &BTreeSet<String>) {
-        // A replica of a deployment that was deleted may have had the same id.
+        // A replica of a deleted deployment may have had the same id.
         let own = self
             .volumes
             .iter_mut()
@@ -195,7 +195,7 @@ impl UnnamedVolumes {
             }
             let spec = VolumeSpec {
                 engine_name: volume.engine_name.clone(),
-                // Without our labels, and never to be made again.
+                // An adopted volume lacks our labels and must never be re-created.
                 external: volume.is_adopted,
                 ..VolumeSpec::default()
             };
@@ -231,14 +231,14 @@ impl UnnamedVolumes {
         self.volumes.iter().filter(is_obsolete).cloned().collect()
     }
 
-    /// Forgets a volume that the engine does not have any more.
+    /// Removes a volume that no longer exists in Docker from the record.
     pub fn forget(&mut self, engine_name: &str) {
         self.volumes.retain(|it| it.engine_name != engine_name);
     }
 }
 
 fn new(replica: &Replica, path: &str, now: Timestamp) -> UnnamedVolume {
-    // Ids come again after a deployment was deleted; times do not.
+    // Include the placement time, because ids are reused after a deployment is deleted.
     let origin = format!("{} {} {path}", replica.id, replica.placed_at.0);
     let (deployment, service) = (&replica.deployment, &replica.service);
     let hash = &sha256_hex(origin.as_bytes())[..12];
@@ -254,8 +254,8 @@ fn new(replica: &Replica, path: &str, now: Timestamp) -> UnnamedVolume {
     }
 }
 
-/// True if the deployment of a volume was deleted, according to the audit log. A deployment may
-/// also be missing because the state was restored from an older backup.
+/// Returns true if the audit log shows that a volume's deployment was deleted. Being absent is not
+/// enough, since the state may have been restored from an older backup.
 fn is_deleted(state: &ClusterState, volume: &UnnamedVolume) -> bool {
     let events = state.audit.iter().rev();
     let mut later = events.take_while(|event| event.at >= volume.since);

@@ -1,13 +1,12 @@
-//! CPU and memory in use, and visitors served: reads the kernel's files and makes a node's report
-//! (spec 05, Rebalancing under pressure).
+//! Parses the kernel's CPU and memory counters, and builds a node's usage and traffic report.
 //!
-//! No reader panics: a file with unexpected content gives nothing (`tests/usage_props.rs`).
+//! The parsers never panic, and return `None` for unexpected content (`tests/usage_props.rs`).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::containers::Desired;
+use super::containers::DesiredReplica;
 pub use super::counters::Counters;
 use crate::cluster::Command;
 use crate::cluster::traffic::{Responses, Traffic};
@@ -15,25 +14,26 @@ use crate::cluster::usage::MeasuredUsage;
 use crate::id::{NodeName, ReplicaId};
 use crate::time::Timestamp;
 
-/// One tick of `/proc/stat`, in microseconds: the kernel shows 100 a second on all platforms.
+/// The length of a `/proc/stat` tick in microseconds. The kernel reports 100 per second on all
+/// platforms.
 const TICK_MICROS: u64 = 10_000;
 
-/// Routes in one report.
+/// Maximum number of routes in one report.
 const MAX_ROUTES: usize = 200;
 
-/// What a node read at one moment.
+/// A reading of a node's counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
     pub at: Timestamp,
     pub host: Counters,
-    /// By the engine's id: a container that was made anew is another one.
+    /// The counters of each container by Docker id, so that a re-created one starts fresh.
     pub containers: BTreeMap<String, Counters>,
-    /// What the ingress has served since the daemon started, by route.
+    /// The responses that the ingress has served since the daemon started, by route.
     pub routes: BTreeMap<String, Responses>,
 }
 
-/// The containers of a node that are worth measuring: those that serve.
-pub fn measured(desired: &BTreeMap<ReplicaId, Desired>) -> Vec<&str> {
+/// Returns the ids of the containers to measure, which are those of serving replicas.
+pub fn measured(desired: &BTreeMap<ReplicaId, DesiredReplica>) -> Vec<&str> {
     let serving = desired
         .values()
         .filter(|wanted| wanted.replica.is_serving());
@@ -41,10 +41,10 @@ pub fn measured(desired: &BTreeMap<ReplicaId, Desired>) -> Vec<&str> {
     ids.collect()
 }
 
-/// What a node has to say of the time between two samples; nothing when no time has passed.
+/// Builds the usage report for the time between two samples, or `None` if no time has passed.
 pub fn report(
     node: &NodeName,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     [earlier, later]: [&Sample; 2],
     interval: Duration,
 ) -> Option<Command> {
@@ -72,8 +72,8 @@ pub fn report(
     })
 }
 
-/// What was served between two moments. Of very many routes only the busiest are told: every member
-/// keeps the report.
+/// Returns the responses served between two samples. Only the busiest routes are included, since
+/// every member stores the report.
 fn served(
     earlier: &BTreeMap<String, Responses>,
     later: &BTreeMap<String, Responses>,
@@ -89,7 +89,7 @@ fn served(
     served.into_iter().collect()
 }
 
-/// From cgroup v2: `cpu.stat`, `memory.current` and `memory.stat`.
+/// Parses the cgroup v2 files `cpu.stat`, `memory.current` and `memory.stat`.
 pub fn cgroup_v2(cpu_stat: &str, memory_current: &str, memory_stat: &str) -> Option<Counters> {
     Some(Counters {
         cpu_micros: keyed(cpu_stat, "usage_usec")?,
@@ -97,7 +97,7 @@ pub fn cgroup_v2(cpu_stat: &str, memory_current: &str, memory_stat: &str) -> Opt
     })
 }
 
-/// From cgroup v1: `cpuacct.usage`, `memory.usage_in_bytes` and `memory.stat`.
+/// Parses the cgroup v1 files `cpuacct.usage`, `memory.usage_in_bytes` and `memory.stat`.
 pub fn cgroup_v1(cpuacct: &str, memory_usage: &str, memory_stat: &str) -> Option<Counters> {
     let nanos: u64 = cpuacct.trim().parse().ok()?;
     Some(Counters {
@@ -106,7 +106,7 @@ pub fn cgroup_v1(cpuacct: &str, memory_usage: &str, memory_stat: &str) -> Option
     })
 }
 
-/// From `/proc/stat` and `/proc/meminfo`.
+/// Parses the host's `/proc/stat` and `/proc/meminfo`.
 pub fn proc(stat: &str, meminfo: &str) -> Option<Counters> {
     let total = keyed(meminfo, "MemTotal:")?;
     let available = keyed(meminfo, "MemAvailable:")?;
@@ -116,8 +116,8 @@ pub fn proc(stat: &str, meminfo: &str) -> Option<Counters> {
     })
 }
 
-/// User, nice, system, irq, softirq and steal: idle and iowait are not use, and guest time is
-/// in user time already.
+/// Sums user, nice, system, irq, softirq and steal time. Idle and iowait do not count, and guest
+/// time is already included in user time.
 fn busy_ticks(stat: &str) -> Option<u64> {
     let all = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let ticks: Vec<u64> = all
@@ -132,13 +132,13 @@ fn busy_ticks(stat: &str) -> Option<u64> {
         .try_fold(0_u64, u64::checked_add)
 }
 
-/// Page cache that the kernel drops when asked is not use.
+/// Returns the memory usage minus the page cache that the kernel can reclaim.
 fn without_cache(usage: &str, stat: &str, key: &str) -> Option<u64> {
     let usage: u64 = usage.trim().parse().ok()?;
     Some(usage.saturating_sub(keyed(stat, key)?))
 }
 
-/// The first number after `key` at the beginning of a line.
+/// Returns the first number on the line that starts with `key`.
 fn keyed(text: &str, key: &str) -> Option<u64> {
     text.lines().find_map(|line| {
         let mut words = line.split_whitespace();

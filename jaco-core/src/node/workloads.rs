@@ -1,7 +1,7 @@
-//! What workloads may use on a node, and the defaults for those that set no limits (spec 10).
+//! The host access that a node allows, and the default limits for its containers.
 //!
 //! The defaults keep one workload from exhausting the host: processes and logs are limited, and raw
-//! sockets are available only to those that ask for them.
+//! sockets must be requested explicitly.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,22 @@ use serde::{Deserialize, Serialize};
 use crate::manifest::host_access::Allowed;
 use crate::manifest::spec::{ContainerSpec, Logging};
 
-/// The key `workloads` of the daemon's configuration.
+/// The `workloads` section of the daemon's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Workloads {
-    /// Host directories that may be mounted. Paths below them start only in existing revisions.
+    /// Host directories that can be mounted. Paths below them are allowed only in existing
+    /// revisions.
     pub allow_binds: Vec<String>,
-    /// Devices, by their path on the host.
+    /// Allowed devices, by their path on the host.
     pub allow_devices: Vec<String>,
-    /// Runtimes of the engine.
+    /// Allowed container runtimes.
     pub allow_runtimes: Vec<String>,
-    /// Processes of a container that sets no limit.
+    /// The process limit for containers that set none.
     pub pids_limit: i64,
-    /// Bytes of a log file, as the engine's `json-file` driver takes them: `10m`.
+    /// Maximum size of a log file, in the format of Docker's `json-file` driver, such as `10m`.
     pub log_max_size: String,
-    /// Log files that are kept.
+    /// Number of log files to keep per container.
     pub log_max_file: u32,
 }
 
@@ -42,7 +43,7 @@ impl Default for Workloads {
 }
 
 impl Workloads {
-    /// What is wrong with a value, with the key that it stands at.
+    /// Returns the key and an error message for each invalid value.
     pub fn violations(&self) -> Vec<(&'static str, String)> {
         let mut found = Vec::new();
         for (key, paths) in [
@@ -53,7 +54,7 @@ impl Workloads {
             found.extend(relative.map(|path| (key, format!("\"{path}\" is not an absolute path"))));
         }
         if self.pids_limit < 1 {
-            let message = format!("{} is not a number of processes", self.pids_limit);
+            let message = format!("process limit must be at least 1, got {}", self.pids_limit);
             found.push(("workloads.pids_limit", message));
         }
         let size = self.log_max_size.trim_end_matches(['k', 'm', 'g']);
@@ -61,14 +62,14 @@ impl Workloads {
             return found;
         }
         let message = format!(
-            "\"{}\" in {} files is not a size like 10m in 1 file or more",
+            "log size must be a size such as 10m and the file count at least 1, got \"{}\" and {}",
             self.log_max_size, self.log_max_file
         );
         found.push(("workloads.log_max_size", message));
         found
     }
 
-    /// What every workload may have of this host.
+    /// Returns the host access that is allowed for every workload.
     pub fn allowed(&self) -> Allowed {
         Allowed {
             allow_binds: self.allow_binds.clone(),
@@ -77,7 +78,7 @@ impl Workloads {
         }
     }
 
-    /// A container's spec with what it leaves to JACO.
+    /// Fills in JACO's defaults for the settings that a container's spec leaves unset.
     pub fn complete(&self, mut spec: ContainerSpec) -> ContainerSpec {
         if !(spec.privileged || asks_for_raw_sockets(&spec)) {
             spec.cap_drop.push("NET_RAW".to_owned());
@@ -99,7 +100,7 @@ impl Workloads {
     }
 }
 
-/// Adds the capability, or drops it along with all others.
+/// Returns true if the spec adds or drops `NET_RAW` explicitly, by name or with `ALL`.
 fn asks_for_raw_sockets(spec: &ContainerSpec) -> bool {
     let is_named = |names: &[String], wanted: &[&str]| {
         names.iter().any(|name| {
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_manifest_leaves_open_has_an_end() {
+    fn containers_get_default_limits() {
         let spec = complete(|_| {});
         assert_eq!(spec.limits.pids, Some(4_096));
         assert_eq!(spec.cap_drop, ["NET_RAW"]);
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_manifest_says_stands() {
+    fn explicit_limits_override_defaults() {
         let spec = complete(|spec| {
             spec.limits.pids = Some(-1);
             spec.cap_add = vec!["cap_net_raw".to_owned()];

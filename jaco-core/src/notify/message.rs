@@ -1,17 +1,17 @@
-//! What receivers get: JSON for programs, text for people (`docs/operations/notifications.md`).
+//! Formats notifications as JSON or text. See `docs/operations/notifications.md`.
 
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cluster::incidents::{Incident, ProblemKind, ReceiverKind, Told};
+use crate::cluster::incidents::{Incident, NotifiedState, ProblemKind, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
-use crate::time::{Timestamp, in_words};
+use crate::time::{Timestamp, format_duration};
 
-/// Characters of the first incident in a mail's subject.
+/// Maximum number of characters of the first incident in an email's subject.
 const MAX_SUBJECT: usize = 100;
 
-/// The body for a webhook. Fields are added, never renamed.
+/// The body of a webhook request. Fields can be added but must never be renamed.
 #[derive(Serialize)]
 struct Message<'a> {
     cluster: &'a str,
@@ -24,7 +24,7 @@ struct Message<'a> {
 #[derive(Serialize)]
 struct Row<'a> {
     id: u64,
-    state: Told,
+    state: NotifiedState,
     kind: ProblemKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<&'a NodeName>,
@@ -37,21 +37,24 @@ struct Row<'a> {
     over_at: Option<Timestamp>,
 }
 
-/// The message that shows whether a receiver can be reached.
+/// Returns the body of a test message, which checks that a receiver is reachable.
 pub fn test(state: &ClusterState, kind: ReceiverKind, now: Timestamp) -> String {
-    let text = "a test; notifications of this cluster arrive here";
+    let text = "test message; notifications from this cluster will arrive here";
     body(state, kind, text, Vec::new(), now)
 }
 
-/// The message that tells of these incidents.
-pub(super) fn tell(
+/// Returns the body of a message that reports these incidents.
+pub(super) fn incident_report(
     state: &ClusterState,
     kind: ReceiverKind,
-    news: &[(u64, &Incident, Told)],
+    changes: &[(u64, &Incident, NotifiedState)],
     now: Timestamp,
 ) -> String {
-    let lines: Vec<String> = news.iter().map(|(_, incident, _)| line(incident)).collect();
-    let rows = news.iter().map(|(number, incident, told)| Row {
+    let lines: Vec<String> = changes
+        .iter()
+        .map(|(_, incident, _)| line(incident))
+        .collect();
+    let rows = changes.iter().map(|(number, incident, told)| Row {
         id: *number,
         state: *told,
         kind: incident.topic.kind,
@@ -81,7 +84,7 @@ fn body(
     };
     match kind {
         ReceiverKind::Slack => {
-            // Its three characters with a meaning, as its documentation wants them.
+            // Escape Slack's three control characters, as its documentation requires.
             let text = text.replace('&', "&amp;");
             let text = text.replace('<', "&lt;").replace('>', "&gt;");
             json!({ "text": text }).to_string()
@@ -104,7 +107,7 @@ fn body(
                 text,
                 incidents,
             };
-            serde_json::to_string(&message).expect("texts and numbers are JSON")
+            serde_json::to_string(&message).expect("strings and numbers always serialize")
         }
     }
 }
@@ -116,8 +119,8 @@ fn line(incident: &Incident) -> String {
     match incident.over_at {
         None => format!("PROBLEM: {problem}. What to do: {}", incident.advice),
         Some(at) => {
-            let lasted = in_words(at.since(incident.began_at));
-            format!("OVER after {lasted}: {problem}")
+            let lasted = format_duration(at.since(incident.began_at));
+            format!("RESOLVED after {lasted}: {problem}")
         }
     }
 }

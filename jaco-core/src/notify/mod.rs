@@ -1,8 +1,9 @@
-//! Decides who is told of which incidents, and when (`docs/operations/notifications.md`).
+//! Decides which receivers to notify of which incidents, and when. See
+//! `docs/operations/notifications.md`.
 //!
-//! Invariants (`tests/notify_props.rs`): each receiver learns of the beginning and of the end of
-//! each incident, whoever leads and whatever fails on the way; twice only if a leader was lost
-//! between a message and its record.
+//! Invariant (`tests/notify_props.rs`): each receiver is notified when each incident is opened and
+//! resolved, despite leader changes and failed deliveries. A message is duplicated only if a leader
+//! is lost between sending and recording it.
 
 mod message;
 mod watch;
@@ -10,50 +11,56 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use message::test;
-pub use watch::{BEGINS_AFTER, ENDS_AFTER, Watch};
+pub use watch::{OPEN_AFTER, RESOLVE_AFTER, Watch};
 
 use crate::cluster::command::Command;
-use crate::cluster::incidents::{Receiver, Told};
+use crate::cluster::incidents::{NotifiedState, Receiver};
 use crate::cluster::state::ClusterState;
 use crate::id::ReceiverName;
 use crate::ports::webhook::WebhookReply;
 use crate::time::Timestamp;
 
-/// Incidents that are told in one message. Chats cut off long ones.
-const TOLD_AT_ONCE: usize = 20;
-/// Characters of the reason why a message was not taken.
-const MAX_REFUSAL: usize = 200;
-/// Bytes of a receiver's own word for a refusal.
-const MAX_WORD: usize = 64;
+/// The former name of [`RESOLVE_AFTER`].
+pub use RESOLVE_AFTER as ENDS_AFTER;
 
-/// A message that is due.
+/// The former name of [`OPEN_AFTER`].
+pub use OPEN_AFTER as BEGINS_AFTER;
+
+/// Maximum number of incidents per message, since chat services truncate long ones.
+const MAX_INCIDENTS_PER_MESSAGE: usize = 20;
+/// Maximum length of a delivery error, in characters.
+const MAX_ERROR_CHARS: usize = 200;
+/// Maximum length of an error code in a receiver's response, in bytes.
+const MAX_ERROR_CODE_BYTES: usize = 64;
+
+/// A message that is ready to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     pub receiver: ReceiverName,
-    /// Sealed; hex.
+    /// The receiver's address, encrypted and hex-encoded.
     pub address_sealed: String,
-    /// What to send there: JSON, or the text of a mail after its subject.
+    /// The payload: JSON, or an email's subject line followed by its text.
     pub body: String,
     of: Timestamp,
-    told: BTreeMap<u64, Told>,
+    notified: BTreeMap<u64, NotifiedState>,
 }
 
-/// The messages to send now, at most one to each receiver. `busy` are those that one is being sent
-/// to.
+/// Returns the messages to send now, at most one per receiver. `busy` lists the receivers with a
+/// delivery in progress.
 pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) -> Vec<Delivery> {
     let receivers = state.notifications.receivers.iter();
     let ready = receivers.filter(|(name, it)| !busy.contains(*name) && it.is_ready(now));
     let delivery = |(name, receiver): (&ReceiverName, &Receiver)| {
-        let owed = state.notifications.owed(name);
-        let owed: Vec<_> = owed.take(TOLD_AT_ONCE).collect();
+        let owed = state.notifications.undelivered(name);
+        let owed: Vec<_> = owed.take(MAX_INCIDENTS_PER_MESSAGE).collect();
         (!owed.is_empty()).then(|| Delivery {
             receiver: name.clone(),
             address_sealed: receiver.address_sealed.clone(),
-            body: message::tell(state, receiver.kind, &owed, now),
+            body: message::incident_report(state, receiver.kind, &owed, now),
             of: receiver.updated_at,
-            told: owed
+            notified: owed
                 .iter()
-                .map(|(number, _, told)| (*number, *told))
+                .map(|(number, _, state)| (*number, *state))
                 .collect(),
         })
     };
@@ -61,29 +68,30 @@ pub fn due(state: &ClusterState, busy: &BTreeSet<ReceiverName>, now: Timestamp) 
 }
 
 impl Delivery {
-    /// What to commit once it was sent, or could not be.
+    /// Returns the command that records the result of this delivery.
     pub fn outcome(self, sent: Result<(), String>) -> Command {
         Command::Notified {
             receiver: self.receiver,
             of: self.of,
-            told: self.told,
-            refusal: sent.err().map(|reason| first_words(&reason)),
+            told: self.notified,
+            refusal: sent.err().map(|reason| first_line(&reason)),
         }
     }
 }
 
-/// What is kept of a refusal: a server may answer with a whole page.
-fn first_words(reason: &str) -> String {
+/// Truncates an error to its first line, since a server may respond with an entire page.
+fn first_line(reason: &str) -> String {
     let line = reason.lines().next().unwrap_or_default();
-    line.chars().take(MAX_REFUSAL).collect()
+    line.chars().take(MAX_ERROR_CHARS).collect()
 }
 
-/// Whether a receiver has taken a message.
+/// Converts a webhook's reply to the result of the delivery.
 ///
 /// # Errors
-/// Why not, in words that never hold the address: pages of errors often repeat it, so that only a
-/// single word such as Slack's `channel_is_archived` is passed on.
-pub fn verdict(reply: Result<WebhookReply, String>) -> Result<(), String> {
+///
+/// Returns a reason that never contains the address. Error pages often echo it, so the body is
+/// included only if it is a single code such as Slack's `channel_is_archived`.
+pub fn delivery_result(reply: Result<WebhookReply, String>) -> Result<(), String> {
     let WebhookReply { status, text } = reply?;
     if (200..300).contains(&status) {
         return Ok(());
@@ -91,32 +99,38 @@ pub fn verdict(reply: Result<WebhookReply, String>) -> Result<(), String> {
     let word = text.trim();
     let is_plain = word.chars().all(|c| c.is_ascii_lowercase() || c == '_');
     Err(
-        if is_plain && word.contains('_') && word.len() <= MAX_WORD {
-            format!("it answers {status}, {word}")
+        if is_plain && word.contains('_') && word.len() <= MAX_ERROR_CODE_BYTES {
+            format!("server returned {status} ({word})")
         } else {
-            format!("it answers {status}")
+            format!("server returned {status}")
         },
     )
 }
+
+/// The former name of [`delivery_result`].
+pub use delivery_result as verdict;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_told_without_the_address_that_a_page_of_errors_repeats() {
+    fn delivery_error_never_contains_the_address() {
         let answers = |status, text: &str| {
             let text = text.to_owned();
-            verdict(Ok(WebhookReply { status, text })).err()
+            delivery_result(Ok(WebhookReply { status, text })).err()
         };
         assert_eq!(answers(204, ""), None);
-        let archived = Some("it answers 410, channel_is_archived".to_owned());
+        let archived = Some("server returned 410 (channel_is_archived)".to_owned());
         assert_eq!(answers(410, "channel_is_archived\n"), archived);
         for page in ["Cannot POST /T0/B0/secret", "secret", "<html>", ""] {
-            assert_eq!(answers(404, page), Some("it answers 404".to_owned()));
+            assert_eq!(answers(404, page), Some("server returned 404".to_owned()));
         }
-        assert_eq!(verdict(Err("silent".to_owned())), Err("silent".to_owned()));
+        assert_eq!(
+            delivery_result(Err("silent".to_owned())),
+            Err("silent".to_owned())
+        );
         let page = "550 no such user\n".repeat(1_000);
-        assert_eq!(first_words(&page), "550 no such user");
+        assert_eq!(first_line(&page), "550 no such user");
     }
 }

@@ -1,9 +1,9 @@
-//! Decides which problems have become incidents, and which incidents are over.
+//! Decides when problems open incidents, and when incidents are resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::command::{Begun, Command};
+use crate::cluster::command::{Command, OpenedIncident};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
@@ -12,28 +12,28 @@ use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
 use crate::view::doctor::{self, Finding};
 
-/// How long a problem lasts before anybody is told. A daemon that restarts and a leader that
-/// changes wake nobody.
-pub const BEGINS_AFTER: Duration = Duration::from_secs(30);
-/// How long it stays away before it is over.
-pub const ENDS_AFTER: Duration = Duration::from_secs(10);
-/// Characters of a problem's text: reasons may hold whole answers of others.
+/// Time for which a problem must persist before it opens an incident. Daemon restarts and leader
+/// changes stay below it.
+pub const OPEN_AFTER: Duration = Duration::from_secs(30);
+/// Time for which a problem must be absent before its incident is resolved.
+pub const RESOLVE_AFTER: Duration = Duration::from_secs(10);
+/// Maximum length of a problem's description in characters, since it may quote entire responses.
 const MAX_TEXT: usize = 500;
 
-/// What a leader remembers between two looks. A new one begins anew, which delays messages and
-/// loses none.
+/// The leader's in-memory state between checks. A new leader starts afresh, which delays messages
+/// but loses none.
 #[derive(Clone, Debug, Default)]
 pub struct Watch {
-    /// Problems that are no incident yet, and since when they are seen.
+    /// Problems that are not incidents yet, with the time at which each was first seen.
     new: BTreeMap<Topic, Timestamp>,
-    /// Open incidents without a problem, and since when.
+    /// Open incidents whose problem has disappeared, with the time at which it did.
     gone: BTreeMap<Topic, Timestamp>,
 }
 
 impl Watch {
-    /// Compares what is wrong with the open incidents. Returns what to commit; nothing while
-    /// nothing has changed for long enough, or nobody is to be told.
-    pub fn look(
+    /// Compares the current problems with the open incidents, and returns the command that opens
+    /// and resolves incidents. Returns `None` if no change is due or there are no receivers.
+    pub fn check(
         &mut self,
         state: &ClusterState,
         consensus: &ConsensusStatus,
@@ -45,8 +45,8 @@ impl Watch {
             return None;
         }
         let problems = doctor::problems(state, consensus).into_iter();
-        let told = problems.filter(|problem| problem.topic.kind.is_told());
-        let mut new: BTreeMap<Topic, Finding> = told
+        let notifiable = problems.filter(|problem| problem.topic.kind.is_notifiable());
+        let mut new: BTreeMap<Topic, Finding> = notifiable
             .map(|problem| (problem.topic, problem.finding))
             .collect();
         let mut gone = BTreeMap::new();
@@ -63,8 +63,8 @@ impl Watch {
         let mut begun = Vec::new();
         for (topic, finding) in new {
             let at = self.new[&topic];
-            if now.since(at) >= BEGINS_AFTER {
-                begun.push(Begun {
+            if now.since(at) >= OPEN_AFTER {
+                begun.push(OpenedIncident {
                     topic,
                     problem: finding.problem.chars().take(MAX_TEXT).collect(),
                     advice: finding.advice,
@@ -73,14 +73,14 @@ impl Watch {
             }
         }
         let over = gone.iter();
-        let over = over.filter(|(topic, _)| now.since(self.gone[*topic]) >= ENDS_AFTER);
+        let over = over.filter(|(topic, _)| now.since(self.gone[*topic]) >= RESOLVE_AFTER);
         let over: BTreeSet<u64> = over.map(|(_, number)| *number).collect();
-        let is_news = !begun.is_empty() || !over.is_empty();
-        is_news.then_some(Command::Incidents { begun, over })
+        let has_changes = !begun.is_empty() || !over.is_empty();
+        has_changes.then_some(Command::Incidents { begun, over })
     }
 }
 
-/// Since when each of these is so. A clock that was set back counts from now.
+/// Returns the time at which each topic was first seen. Times in the future are reset to `now`.
 fn since<'a>(
     known: &BTreeMap<Topic, Timestamp>,
     topics: impl Iterator<Item = &'a Topic>,
@@ -90,15 +90,15 @@ fn since<'a>(
     topics.map(|topic| (topic.clone(), at(topic))).collect()
 }
 
-/// Whether the state would show the problem if it still were there. A full disk is not cleared
-/// because its node is lost.
+/// Returns true if the state would still show the problem if it persisted. For example, a full disk
+/// does not count as resolved just because its node is lost.
 fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
     use ProblemKind::{DockerDown, NodeLost, ReplicaGivenUp, RolloutFailed};
     let node = topic.node.as_ref().and_then(|name| state.nodes.get(name));
     match (node.map(|node| node.status()), topic.kind) {
         (Some(NodeStatus::Unreachable), kind) => kind == NodeLost,
         (Some(NodeStatus::DockerUnreachable), kind) => matches!(kind, NodeLost | DockerDown),
-        // The next rollout may fail like the one before.
+        // Wait for the rollout in progress, which may fail like the previous one.
         (None, RolloutFailed | ReplicaGivenUp) => {
             let name = topic.subject.split('/').next().unwrap_or_default();
             let deployment = state.deployments.get(&DeploymentName::new(name));

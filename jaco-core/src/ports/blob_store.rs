@@ -1,4 +1,4 @@
-//! Files on this node's disk that are addressed by their hash.
+//! Content-addressed storage on this node's disk.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use super::container_runtime::Disk;
 use crate::node::contents::StoredContent;
 
-/// Sealed blobs, by hex SHA-256. Every method fails if the disk does.
+/// Encrypted blobs, by hex SHA-256. Every method returns an error if the disk fails.
 #[async_trait]
 pub trait BlobStore: Send + Sync + 'static {
     /// Stores a blob and returns its hash. Stores nothing on failure.
@@ -17,7 +17,7 @@ pub trait BlobStore: Send + Sync + 'static {
     /// Returns a blob if it is stored. Fails if it is damaged.
     async fn get(&self, hash: &str) -> io::Result<Option<Vec<u8>>>;
 
-    /// Lists all blobs.
+    /// Lists all stored blobs by hash.
     async fn list(&self) -> io::Result<BTreeMap<String, StoredContent>>;
 
     /// Marks a blob as just received, so that it is not deleted before a revision uses it.
@@ -26,7 +26,7 @@ pub trait BlobStore: Send + Sync + 'static {
     /// Deletes a blob. A missing blob is not an error.
     async fn remove(&self, hash: &str) -> io::Result<()>;
 
-    /// Seals all blobs with the newest state key. They remain readable after a failure.
+    /// Re-encrypts all blobs with the newest state key. They remain readable after a failure.
     async fn reseal(&self) -> io::Result<()>;
 }
 
@@ -35,12 +35,13 @@ pub trait DataDisk: Send + Sync + 'static {
     /// Returns the path of the data directory, for messages.
     fn path(&self) -> String;
 
-    /// Returns its size and usage, if they can be read.
+    /// Returns the disk's size and usage, if they can be read.
     fn usage(&self) -> Option<Disk>;
 
-    /// Checks that `bytes` can be written and still leave room for the raft log.
+    /// Checks that `bytes` can be written while leaving room for the raft log.
     ///
     /// # Errors
-    /// If the disk is full or read-only.
+    ///
+    /// Fails if the disk is full or read-only.
     fn require_room(&self, bytes: u64) -> io::Result<()>;
 }

@@ -1,4 +1,4 @@
-//! Engine networks with fixed subnets (spec 07, Bridges).
+//! Docker networks with fixed subnets.
 
 use async_trait::async_trait;
 
@@ -6,16 +6,16 @@ use super::RuntimeError;
 use crate::id::ClusterId;
 use crate::node::bridges::{Bridge, ObservedBridge};
 
-/// Creates and removes the cluster's networks in this node's engine. All calls are idempotent.
+/// Creates and removes the cluster's Docker networks on this node. All calls are idempotent.
 #[async_trait]
 pub trait BridgeNetworks: Send + Sync + 'static {
-    /// Every engine network of the cluster on this node.
+    /// Lists the cluster's Docker networks on this node.
     async fn observe(&self, cluster: &ClusterId) -> Result<Vec<ObservedBridge>, RuntimeError>;
 
-    /// Creates the network unless it exists. One that exists with other settings is an error.
+    /// Creates the network if it does not exist. Fails if it exists with different settings.
     async fn ensure(&self, bridge: &Bridge) -> Result<(), RuntimeError>;
 
-    /// Removes a network by its engine name. A missing network is no error; one that still has
-    /// containers is.
+    /// Removes a network by its Docker name. Succeeds if it does not exist; fails if containers are
+    /// attached.
     async fn remove(&self, engine_name: &str) -> Result<(), RuntimeError>;
 }

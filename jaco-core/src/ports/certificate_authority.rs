@@ -1,4 +1,4 @@
-//! A certificate authority that speaks ACME (RFC 8555), with HTTP-01 validation.
+//! An ACME (RFC 8555) certificate authority with HTTP-01 validation.
 
 use async_trait::async_trait;
 
@@ -7,8 +7,8 @@ use crate::cluster::certs::{AccountKey, Challenge, Stage};
 use crate::id::Domain;
 use crate::time::Timestamp;
 
-/// A client for any ACME directory. Methods do not retry after a refusal, and end within minutes.
-/// Dropping a future does not undo what it has started at the CA.
+/// A client for any ACME directory. Methods do not retry after a rejection, and return within
+/// minutes. Dropping a future does not undo its effects at the CA.
 #[async_trait]
 pub trait CertificateAuthority: Send + Sync + 'static {
     /// Creates an account and agrees to the CA's terms. The returned credentials are secret.
@@ -17,8 +17,8 @@ pub trait CertificateAuthority: Send + Sync + 'static {
     /// Places an order for one domain.
     async fn order(&self, credentials: &[u8], domain: &Domain) -> Result<PlacedOrder, Refusal>;
 
-    /// The same for a certificate that takes the place of `replaced`, a chain of the same account:
-    /// such orders do not count towards the limits of some CAs.
+    /// Places an order that replaces the chain `replaced` of the same account. Some CAs exempt such
+    /// orders from their rate limits.
     async fn order_again(
         &self,
         credentials: &[u8],
@@ -29,11 +29,11 @@ pub trait CertificateAuthority: Send + Sync + 'static {
         self.order(credentials, domain).await
     }
 
-    /// Generates the private key for a certificate, PEM.
+    /// Generates a PEM private key for a certificate.
     fn new_key(&self) -> Result<String, Refusal>;
 
-    /// Continues an order from its present state: tells the CA that the challenge is ready, unless
-    /// it knows, and fetches the certificate for `key`.
+    /// Resumes an order from its current state: marks the challenge as ready if necessary, and
+    /// fetches the certificate for `key`.
     async fn complete(
         &self,
         credentials: &[u8],
@@ -49,39 +49,39 @@ pub trait CertificateAuthority: Send + Sync + 'static {
 /// An order that a CA accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedOrder {
-    /// Where it is.
+    /// The URL of the order at the CA.
     pub url: String,
-    /// The challenge to answer; absent if the CA has validated the domain before.
+    /// The challenge to serve, or `None` if the CA has already validated the domain.
     pub challenge: Option<Challenge>,
 }
 
 /// The progress of an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The certificate chain, PEM, and the details of its leaf.
+    /// The CA issued this PEM chain with this leaf certificate.
     Issued { chain: String, leaf: Leaf },
-    /// The CA has not finished; ask again later.
+    /// The CA has not finished yet, so poll again later.
     Pending,
 }
 
-/// Why a request to a CA failed.
+/// A failed request to a CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Refusal {
-    /// Where.
+    /// The stage at which the request failed.
     pub stage: Stage,
-    /// In its words.
+    /// The CA's error message.
     pub reason: String,
-    /// The CA's rate limit was reached.
+    /// True if the CA's rate limit was reached.
     pub rate_limited: bool,
-    /// The CA wants no new attempt before this time.
+    /// The earliest retry time requested by the CA.
     pub retry_at: Option<Timestamp>,
-    /// The CA does not know the account, or no longer.
+    /// True if the CA does not recognize the account.
     pub unknown_account: bool,
 }
 
 impl Refusal {
-    /// Creates a refusal that is neither a rate limit nor about the account.
+    /// Creates an error that is unrelated to rate limits and the account.
     pub fn new(stage: Stage, reason: impl Into<String>) -> Self {
         Self {
             stage,

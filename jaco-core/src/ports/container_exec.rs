@@ -1,4 +1,4 @@
-//! Commands in the containers of this node (spec 09, `exec`).
+//! Runs commands in this node's containers (`jaco exec`).
 
 use async_trait::async_trait;
 
@@ -9,7 +9,7 @@ use crate::id::ReplicaId;
 /// Runs commands in containers.
 #[async_trait]
 pub trait ContainerExec: Send + Sync + 'static {
-    /// Starts a command in a replica's container. It gets `input` until that ends.
+    /// Starts a command in a replica's container, and feeds it `input` until that ends.
     async fn exec(
         &self,
         replica: &ReplicaId,
@@ -18,39 +18,39 @@ pub trait ContainerExec: Send + Sync + 'static {
     ) -> Result<Box<dyn ExecOutputs>, RuntimeError>;
 }
 
-/// What a caller is connected to.
+/// The process that a caller connects to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Process {
-    /// A new one in the container of a replica.
+    /// A new process in the replica's container.
     #[default]
     New,
-    /// The container's own, from its start. Only the first caller gets it.
+    /// The container's main process, from its start. Only the first caller can attach.
     Own,
-    /// Whichever listens on this port of the container, over TCP.
+    /// The process that listens on this TCP port of the container.
     Listening(u16),
 }
 
-/// What is to be run, and how.
+/// A request to run or attach to a process in a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExecRequest {
     pub process: Process,
-    /// For a new process.
+    /// The command line, for [`Process::New`].
     pub command: Vec<String>,
-    /// Gives it a terminal.
+    /// The size of the terminal to allocate, if any.
     pub terminal: Option<TerminalSize>,
-    /// Name or number; that of the container when absent.
+    /// A user name or id. Defaults to the container's user.
     pub user: Option<String>,
 }
 
-/// What a command gets.
+/// An input event for a running command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecInput {
     Data(Vec<u8>),
-    /// Its terminal has another size now.
+    /// The terminal was resized.
     Resize(TerminalSize),
 }
 
-/// What a command gives. The exit code comes last.
+/// An output event of a running command. The exit code comes last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecOutput {
     Stdout(Vec<u8>),
@@ -58,16 +58,16 @@ pub enum ExecOutput {
     Exit(i64),
 }
 
-/// The input of a command.
+/// The input stream of a command.
 #[async_trait]
 pub trait ExecInputs: Send + 'static {
-    /// The next piece; `None` at the end.
+    /// Returns the next input event, or `None` at the end.
     async fn next(&mut self) -> Option<ExecInput>;
 }
 
-/// The output of a command.
+/// The output stream of a command.
 #[async_trait]
 pub trait ExecOutputs: Send {
-    /// The next piece; `None` after the exit code.
+    /// Returns the next output event, or `None` after the exit code.
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>>;
 }

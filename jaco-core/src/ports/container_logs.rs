@@ -9,8 +9,8 @@ use crate::time::Timestamp;
 /// Opens the log of a container.
 #[async_trait]
 pub trait ContainerLogs: Send + Sync + 'static {
-    /// The log of a replica's container, oldest line first. With `follow` it continues until the
-    /// container ends.
+    /// Opens the log of a replica's container, oldest line first. With `follow`, it continues until
+    /// the container exits.
     async fn open(
         &self,
         replica: &ReplicaId,
@@ -18,27 +18,27 @@ pub trait ContainerLogs: Send + Sync + 'static {
     ) -> Result<Box<dyn LogLines>, RuntimeError>;
 }
 
-/// Which lines to read.
+/// Options that select the lines of a log to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogOptions {
     pub follow: bool,
     pub since: Option<Timestamp>,
-    /// The last so many lines; all when absent.
+    /// The number of most recent lines to read, or `None` for all.
     pub tail: Option<u32>,
 }
 
-/// A log being read.
+/// A stream of log lines.
 #[async_trait]
 pub trait LogLines: Send {
-    /// The next line; `None` at the end.
+    /// Returns the next line, or `None` at the end.
     async fn next(&mut self) -> Option<Result<LogLine, RuntimeError>>;
 }
 
-/// One line.
+/// A line of a container's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
     pub at: Option<Timestamp>,
     pub stderr: bool,
-    /// Without its line end; bytes that are not UTF-8 are replaced.
+    /// The text without its line ending. Invalid UTF-8 is replaced.
     pub text: String,
 }

@@ -1,4 +1,4 @@
-//! The engine that runs containers on this node (spec 06).
+//! The container engine on this node.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,53 +16,53 @@ use crate::node::usage::Counters;
 use crate::secret::Secret;
 use crate::time::Timestamp;
 
-/// Starts, lists and removes containers. Never shows or touches containers without the cluster's
-/// label. All calls are idempotent; a canceled call may still have taken effect.
+/// Starts, lists and removes containers. Ignores containers without the cluster's label. All calls
+/// are idempotent, and a cancelled call may still have taken effect.
 #[async_trait]
 pub trait ContainerRuntime: Send + Sync + 'static {
-    /// The engine's version, architecture and capacity.
+    /// Returns the engine's version, architecture and capacity.
     async fn describe(&self) -> Result<Engine, RuntimeError>;
 
-    /// Every container of the cluster on this node, in any state.
+    /// Lists the cluster's containers on this node, in any state.
     async fn observe(&self, cluster: &ClusterId) -> Result<Vec<ObservedContainer>, RuntimeError>;
 
-    /// True when the engine has the image.
+    /// Returns true if the engine has the image.
     async fn has_image(&self, image: &str) -> Result<bool, RuntimeError>;
 
-    /// The paths of the volumes that an image declares.
+    /// Returns the paths of the volumes that an image declares.
     async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError> {
         let _ = image;
         Ok(Vec::new())
     }
 
-    /// The volumes that the engine named, of containers that were made before JACO named them all.
+    /// Lists the engine-named volumes of containers that predate JACO naming all volumes.
     async fn engine_volumes(&self, cluster: &ClusterId) -> Result<Vec<EngineVolume>, RuntimeError> {
         let _ = cluster;
         Ok(Vec::new())
     }
 
-    /// The digest of the index that the registry has under this image name now. Fails quickly if
-    /// the registry does not respond.
+    /// Returns the digest of the index that `image` currently resolves to in its registry. Fails
+    /// quickly if the registry does not respond.
     async fn registry_digest(
         &self,
         image: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<String, RuntimeError>;
 
-    /// Has the registry check a login.
+    /// Verifies a login with its registry.
     async fn check_login(&self, login: &RegistryLogin) -> Result<(), RuntimeError>;
 
-    /// Every image that the engine has.
+    /// Lists all images in the engine.
     async fn images(&self) -> Result<Vec<LocalImage>, RuntimeError>;
 
-    /// Removes a name from an image, and the image with its last name. Fails if that is the last
-    /// name of an image that a container uses. A missing name is no error.
+    /// Removes a name from an image, and the image itself with its last name. Fails for the last
+    /// name of an image that is in use. Succeeds if the name does not exist.
     async fn remove_image(&self, name: &str) -> Result<(), RuntimeError>;
 
-    /// The disk on which the engine stores images.
+    /// Returns the usage of the disk on which the engine stores images.
     async fn disk(&self) -> Result<Disk, RuntimeError>;
 
-    /// True if the engine uses its nftables firewall backend instead of iptables.
+    /// Returns true if the engine uses its nftables firewall backend instead of iptables.
     async fn is_on_nftables(&self) -> Result<bool, RuntimeError> {
         Ok(false)
     }
@@ -76,37 +76,37 @@ pub trait ContainerRuntime: Send + Sync + 'static {
         progress: &(dyn Fn(PullProgress) + Send + Sync),
     ) -> Result<(), RuntimeError>;
 
-    /// Loads images from an archive as `docker save` writes it. One that breaks off is an error.
+    /// Loads images from a `docker save` archive. Fails if the archive is truncated.
     async fn load(&self, archive: Box<dyn Archive>) -> Result<(), RuntimeError>;
 
     /// Creates a container with its volumes and files, starts it and returns the engine's id. If
     /// only the start fails, the container remains, so that the next observation shows why.
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError>;
 
-    /// The CPU time and memory that a running container has used.
+    /// Returns the CPU and memory counters of a running container.
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError>;
 
-    /// Stops a container with its own signal and grace period, and removes it with the volumes
-    /// that are of no use without it. A missing container is no error.
+    /// Stops a container using its stop signal and grace period, then removes it and its disposable
+    /// volumes. Succeeds if the container does not exist.
     async fn remove(&self, container_id: &str) -> Result<(), RuntimeError>;
 
-    /// Subscribes to changes of the cluster's containers; active when this returns.
+    /// Subscribes to changes of the cluster's containers. The subscription is active on return.
     async fn watch(&self, cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError>;
 }
 
-/// A user of a registry.
+/// The credentials for a registry.
 #[derive(Clone, Debug)]
 pub struct RegistryLogin {
-    /// The address under which the engine knows the registry.
+    /// The server address that the engine uses for the registry.
     pub server: String,
     pub username: String,
     pub password: Secret,
 }
 
-/// A tar archive on its way.
+/// A streamed tar archive.
 #[async_trait]
 pub trait Archive: Send + 'static {
-    /// The next bytes; `None` at the end, and why when it breaks off.
+    /// Returns the next chunk, `None` at the end, or an error if the stream is interrupted.
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>>;
 }
 
@@ -117,16 +117,16 @@ pub trait RuntimeEvents: Send {
     async fn changed(&mut self) -> Result<(), RuntimeError>;
 }
 
-/// How full a disk is, in bytes.
+/// The usage of a disk, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Disk {
     pub used: u64,
-    /// Without what is kept for the superuser.
+    /// The total size, excluding space reserved for the superuser.
     pub size: u64,
 }
 
 impl Disk {
-    /// The disk with the larger share in use.
+    /// Returns the disk with the larger share in use.
     #[must_use]
     pub fn fuller(self, other: Self) -> Self {
         let is_fuller = u128::from(self.used) * u128::from(other.size)
@@ -144,52 +144,52 @@ pub struct PullProgress {
     pub bytes: u64,
 }
 
-/// Everything that one container is made from.
+/// Everything needed to create one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerRequest {
-    /// The container's name.
+    /// The name of the container.
     pub name: ReplicaId,
-    /// Compose labels merged with JACO's.
+    /// The compose labels merged with JACO's.
     pub labels: BTreeMap<String, String>,
-    /// What it is.
+    /// The container's settings, with JACO's defaults filled in.
     pub spec: ContainerSpec,
     /// The rights with which its revision was applied.
     pub granted: Granted,
-    /// What it is attached to.
+    /// The networks to attach it to.
     pub network: ContainerNetwork,
-    /// Somebody will attach to it, and is to miss nothing (`container_exec::Process::Own`).
+    /// True if a client will attach and must not miss any output (`container_exec::Process::Own`).
     pub is_attached: bool,
-    /// The size of its terminal at the start.
+    /// The initial size of its terminal, if it has one.
     pub terminal: Option<TerminalSize>,
     /// Named volumes by compose key, with JACO's labels. Missing ones are created, unless external.
     pub volumes: BTreeMap<String, VolumeSpec>,
-    /// Contents of the spec's file trees by content hash.
+    /// The blobs of the spec's file trees, by hash.
     pub contents: BTreeMap<String, Content>,
 }
 
-/// How a container is networked.
+/// The network configuration of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerNetwork {
-    /// Attached to engine networks, in this order.
+    /// Attach to these Docker networks, in this order.
     Endpoints(Vec<Endpoint>),
-    /// Loopback only.
+    /// Provide only a loopback interface.
     None,
-    /// Everything that the host has.
+    /// Use the host's network.
     Host,
-    /// The namespace of another container, by its engine id or name.
+    /// Share the network namespace of the container with this id or name.
     SharedWith(String),
 }
 
-/// One attachment.
+/// A container's attachment to one network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The engine network's name.
+    /// The Docker name of the network.
     pub network: String,
     /// The container's fixed address on it.
     pub address: Ipv4Addr,
 }
 
-/// A volume that the engine made and named for a container.
+/// An anonymous volume that the engine created and named for a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineVolume {
     pub replica: ReplicaId,
@@ -197,11 +197,12 @@ pub struct EngineVolume {
     pub name: String,
 }
 
-/// A container as the engine shows it.
+/// A container as reported by the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedContainer {
     pub id: String,
-    /// From its labels. If they are missing or invalid this is empty, and the container is removed.
+    /// The replica id from its labels. Empty if they are missing or invalid, in which case the
+    /// container is removed.
     pub replica: ReplicaId,
     pub spec_hash: String,
     pub generation: u64,
@@ -209,10 +210,10 @@ pub struct ObservedContainer {
     pub health: Option<HealthStatus>,
     pub started_at: Option<Timestamp>,
     pub finished_at: Option<Timestamp>,
-    /// Meaningful when exited.
+    /// The exit code. Meaningful only once the container has exited.
     pub exit_code: i64,
     pub oom_killed: bool,
-    /// The engine's error message, e.g. why a start failed.
+    /// The engine's error message, such as the reason why a start failed.
     pub error: String,
 }
 
@@ -234,36 +235,36 @@ pub enum HealthStatus {
     Starting,
     Healthy,
     Unhealthy,
-    /// Not checked since the container was paused. The engine shows it as unhealthy.
+    /// No check has run since the container was paused. The engine reports this as unhealthy.
     Unchecked,
 }
 
-/// Why a call to the engine failed.
+/// An error from the container engine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuntimeError {
-    /// The engine does not answer.
-    #[error("the engine does not answer: {0}")]
+    /// The engine is not responding.
+    #[error("Docker is not responding: {0}")]
     Unreachable(String),
-    /// The image could not be fetched.
+    /// The image could not be pulled.
     #[error("{0}")]
     Pull(String),
     /// An external volume does not exist.
     #[error("external volume \"{0}\" does not exist on this node")]
     ExternalVolumeMissing(String),
-    /// The container asks for more access to its host than was granted.
+    /// The container requests more host access than was granted.
     #[error("{0}")]
     Denied(String),
     /// A volume with this name exists and does not belong to the deployment.
-    #[error("volume \"{0}\" exists and was not made for this deployment")]
+    #[error("volume \"{0}\" exists and does not belong to this deployment")]
     VolumeNotOwned(String),
-    /// Any other refusal, in the engine's words.
+    /// The engine rejected the request with this message.
     #[error("{0}")]
     Refused(String),
 }
 
 impl RuntimeError {
-    /// The error code for this error. An unreachable engine is a state of the node; a replica shows
-    /// it as `docker_error`.
+    /// Returns the error code. An unreachable engine has its own node status, so on a replica it is
+    /// just `docker_error`.
     pub fn code(&self) -> ErrorCode {
         match self {
             RuntimeError::Unreachable(_) | RuntimeError::Refused(_) => ErrorCode::DockerError,

@@ -1,6 +1,6 @@
-//! The operations behind the API. The API server calls this port; the daemon implements it.
+//! The operations behind the API. The API server calls this port, and the daemon implements it.
 //!
-//! One trait per subject: a new call changes one of them, and one file that implements it.
+//! There is one trait per subject, so a new call changes one trait and one implementing file.
 //! Operations that only combine these calls are in [`crate::use_cases`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,19 +45,20 @@ impl<T> ControlPlane for T where
 {
 }
 
-/// Reads the state, contents and logs.
+/// Reads the state, blobs and logs.
 #[async_trait]
 pub trait StateCalls: Send + Sync + 'static {
-    /// This daemon's hostname.
+    /// Returns this daemon's hostname.
     fn node(&self) -> NodeName;
 
-    /// The state: the local copy, or one that has everything committed before the call.
+    /// Returns the local copy of the state. If `consistent` is set, it includes everything
+    /// committed before the call.
     async fn state(&self, consistent: bool) -> Result<Arc<ClusterState>, Error>;
 
-    /// What this daemon knows about the raft group; empty until it is a member.
+    /// Returns this daemon's view of the raft group, which is empty until it is a member.
     fn consensus(&self) -> ConsensusStatus;
 
-    /// The nodes that this one cannot connect to now.
+    /// Returns the nodes that this one currently cannot connect to.
     async fn unreachable_nodes(&self) -> BTreeSet<NodeName> {
         BTreeSet::new()
     }
@@ -65,10 +66,10 @@ pub trait StateCalls: Send + Sync + 'static {
     /// Waits until the state is newer than `index`.
     async fn changed_after(&self, index: u64);
 
-    /// The bytes of these contents, without those that this node lacks.
+    /// Returns the bytes of these blobs, omitting those that this node lacks.
     async fn contents(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>>;
 
-    /// Runs a command in a replica's container, wherever that is.
+    /// Runs a command in a replica's container on any node.
     async fn exec(
         &self,
         replica: &ReplicaId,
@@ -76,7 +77,7 @@ pub trait StateCalls: Send + Sync + 'static {
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, RuntimeError>;
 
-    /// The log of one replica, wherever it runs.
+    /// Opens the log of a replica on any node.
     async fn logs(
         &self,
         replica: &ReplicaId,
@@ -88,9 +89,9 @@ pub trait StateCalls: Send + Sync + 'static {
 #[async_trait]
 pub trait ClusterCalls: Send + Sync + 'static {
     /// Creates a cluster with this node as its only member.
-    async fn form(&self, name: String) -> Result<Formed, Error>;
+    async fn form(&self, name: String) -> Result<CreatedCluster, Error>;
 
-    /// Makes this daemon a member of the cluster that issued the join token.
+    /// Joins this daemon to the cluster that issued the join token.
     async fn join(&self, request: JoinRequest) -> Result<(), Error>;
 
     /// Admits another host: checks its token and signs its certificate.
@@ -103,11 +104,11 @@ pub trait ClusterCalls: Send + Sync + 'static {
         invitation: JoinTokenRequest,
     ) -> Result<IssuedJoinToken, Error>;
 
-    /// The images on every node. With `prune`, removes at once what would be removed later, and
-    /// lists only that.
+    /// Lists the images on every node. With `prune`, immediately removes the unused ones and lists
+    /// only those.
     async fn images(&self, prune: bool) -> Result<ImageList, Error>;
 
-    /// Has a registry check a user's password, and stores it for all nodes.
+    /// Verifies a login with its registry, and stores it for all nodes.
     async fn log_in_to_registry(
         &self,
         caller: &Caller,
@@ -116,11 +117,11 @@ pub trait ClusterCalls: Send + Sync + 'static {
         password: Secret,
     ) -> Result<(), Error>;
 
-    /// The whole state and the contents that it names, sealed, as an archive.
+    /// Returns an encrypted archive of the state and the blobs that it refers to.
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error>;
 
-    /// Tries out where backups are to go, and stores the schedule once one can be kept there. The
-    /// plan gets the secret key, which a store needs, sealed.
+    /// Checks that the destination is writable, then stores the backup schedule. For a bucket,
+    /// `secret_key` is encrypted and added to the plan.
     async fn schedule_backups(
         &self,
         caller: &Caller,
@@ -128,7 +129,7 @@ pub trait ClusterCalls: Send + Sync + 'static {
         secret_key: Secret,
     ) -> Result<(), Error>;
 
-    /// Has every node check its network. A node that does not respond gets a failed row.
+    /// Runs the network checks on every node. A node that does not respond gets a failed row.
     async fn check_network(&self) -> Result<NetworkCheck, Error>;
 }
 
@@ -148,8 +149,8 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error>;
 
-    /// Which of these contents the caller must send before it can apply the deployment: those that
-    /// this node lacks, and those that belong to others.
+    /// Returns the blobs that the caller must upload before applying the deployment: missing ones,
+    /// and ones that it has no right to reference.
     async fn missing(
         &self,
         caller: &Caller,
@@ -157,10 +158,10 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         hashes: BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Error>;
 
-    /// Stores a content for later applies of the same caller.
+    /// Stores an uploaded blob for later applies by the same caller.
     async fn send(&self, caller: &Caller, bytes: Vec<u8>) -> Result<(), Error>;
 
-    /// Sets a secret or config of the cluster.
+    /// Sets a cluster secret or config.
     async fn set_file(
         &self,
         caller: &Caller,
@@ -169,7 +170,7 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         bytes: Vec<u8>,
     ) -> Result<(), Error>;
 
-    /// Checks manifests and, unless it is a dry run, commits them.
+    /// Validates manifests and, unless this is a dry run, commits them.
     async fn deploy(
         &self,
         caller: &Caller,
@@ -177,10 +178,10 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         options: DeployOptions,
     ) -> Result<AppliedRevision, Error>;
 
-    /// The hashes of the parts of images that this node has from earlier pushes.
+    /// Returns the hashes of the image chunks that this node has cached from earlier pushes.
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error>;
 
-    /// Gives an image to the nodes that lack it.
+    /// Sends an image to the nodes that lack it.
     async fn push_image(
         &self,
         image: PushedImage,
@@ -188,7 +189,7 @@ pub trait DeploymentCalls: Send + Sync + 'static {
     ) -> Result<ImagePush, Error>;
 
     /// Pins each image of a deployment to the digest that an apply would choose, and returns
-    /// notices for the operator. Asks registries only if the caller may deploy.
+    /// notices for the operator. Queries registries only if the caller is allowed to deploy.
     async fn pin_images(
         &self,
         caller: &Caller,
@@ -198,13 +199,13 @@ pub trait DeploymentCalls: Send + Sync + 'static {
     ) -> Vec<String>;
 }
 
-/// Copies, fills and removes volumes, on the nodes that have them.
+/// Backs up, restores and removes volumes on the nodes that hold them.
 #[async_trait]
 pub trait VolumeCalls: Send + Sync + 'static {
-    /// The volumes on every node.
+    /// Lists the volumes on every node.
     async fn volumes(&self) -> Result<VolumeList, Error>;
 
-    /// Everything in a volume.
+    /// Returns the contents of a volume as an archive.
     async fn read_volume(
         &self,
         caller: &Caller,
@@ -212,7 +213,8 @@ pub trait VolumeCalls: Send + Sync + 'static {
         options: BackupOptions,
     ) -> Result<Box<dyn Archive>, Error>;
 
-    /// Fills a new or an empty volume that no replica uses. The archive may be sealed.
+    /// Restores an archive into a new or empty volume that no replica uses. The archive can be
+    /// encrypted.
     async fn fill_volume(
         &self,
         caller: &Caller,
@@ -220,14 +222,14 @@ pub trait VolumeCalls: Send + Sync + 'static {
         archive: Box<dyn Archive>,
     ) -> Result<VolumeRow, Error>;
 
-    /// Removes a volume that no replica uses, with all that is in it.
+    /// Removes a volume that no replica uses, including its data.
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error>;
 }
 
-/// Reaches those who are told of incidents.
+/// Adds and tests the receivers of incident notifications.
 #[async_trait]
 pub trait NotifyCalls: Send + Sync + 'static {
-    /// Sends a test message, and stores the address once that was taken.
+    /// Sends a test message, and stores the receiver if it is delivered.
     async fn add_receiver(
         &self,
         caller: &Caller,
@@ -240,74 +242,77 @@ pub trait NotifyCalls: Send + Sync + 'static {
     async fn test_receivers(&self, name: Option<ReceiverName>) -> Result<ReceiverTests, Error>;
 }
 
-/// How a volume is copied.
+/// Options for backing up a volume.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BackupOptions {
-    /// The containers that mount it are not paused meanwhile.
+    /// If true, the containers that mount the volume are not paused during the copy.
     pub live: bool,
-    /// Compressed, and sealed with the state key.
+    /// If true, the archive is compressed and encrypted with the state key.
     pub sealed: bool,
 }
 
-/// The archive of an image on its way, without what the daemon has of it.
+/// A streamed image archive in which chunks that the daemon has cached are sent by hash.
 #[async_trait]
 pub trait Parts: Send + 'static {
-    /// The next part; `None` at the end, and why when it breaks off.
+    /// Returns the next chunk, `None` at the end, or an error if the stream is interrupted.
     async fn next(&mut self) -> Option<Result<Part, String>>;
 }
 
-/// Options of a deployment.
+/// Options for applying a deployment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DeployOptions {
-    /// Commits nothing.
+    /// If true, nothing is committed.
     pub dry_run: bool,
-    /// Resolves the tags of images again.
+    /// If true, image tags are resolved to digests again.
     pub pull: bool,
 }
 
-/// A cluster that was just formed. Shown once.
+/// A newly created cluster. Its token is shown only once.
 #[derive(Clone, Debug)]
-pub struct Formed {
+pub struct CreatedCluster {
     pub cluster_id: String,
     pub token: Secret,
     pub state_key_path: String,
 }
 
-/// How to join.
+/// The former name of [`CreatedCluster`].
+pub use CreatedCluster as Formed;
+
+/// A request for this daemon to join a cluster.
 #[derive(Clone, Debug)]
 pub struct JoinRequest {
-    /// `host:port` of a member's API.
+    /// The `host:port` of a member's API.
     pub peer: String,
     pub token: Secret,
-    /// PEM; pins the CA in place of the token's hash.
+    /// A PEM certificate that pins the CA instead of the hash in the token.
     pub ca_cert: Option<String>,
 }
 
-/// What a host sends to be admitted.
+/// A joining host's request to be admitted.
 #[derive(Clone, Debug)]
 pub struct AdmissionRequest {
-    /// The host's address; absent if the request did not come over the network.
+    /// The host's address, or `None` for a local request.
     pub from: Option<IpAddr>,
     pub secret: Secret,
     pub hostname: NodeName,
     pub csr: String,
     pub api_address: String,
     pub cluster_address: String,
-    /// Of its JACO; empty from one that did not say yet.
+    /// The host's JACO version. Empty for older builds that did not send it.
     pub version: String,
 }
 
-/// What an admitted host receives.
+/// The response to an admitted host.
 #[derive(Clone)]
 pub struct Admission {
     pub cluster_id: String,
     pub member: u64,
-    /// Its certificate, then the CA's; PEM.
+    /// The host's PEM certificate, followed by the CA's.
     pub chain: String,
     pub state_key: Vec<u8>,
 }
 
-/// A join token as asked for.
+/// A request for a join token.
 #[derive(Clone, Debug)]
 pub struct JoinTokenRequest {
     pub node: Option<NodeName>,
@@ -315,11 +320,11 @@ pub struct JoinTokenRequest {
     pub ttl: std::time::Duration,
 }
 
-/// A join token as given.
+/// A newly issued join token.
 #[derive(Clone, Debug)]
 pub struct IssuedJoinToken {
     pub token: Secret,
-    /// `host:port` of this node's API.
+    /// The `host:port` of this node's API.
     pub peer: String,
     pub expires_at: Timestamp,
 }

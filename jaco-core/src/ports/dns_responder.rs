@@ -1,22 +1,22 @@
-//! The DNS server of the containers on this node (spec 07, DNS).
+//! The DNS server for the containers on this node.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use crate::node::dns::Zones;
 
-/// Answers on the gateway address of every bridge, over UDP and TCP. Opens the listeners that the
-/// zones need and closes all others; a bridge need not be up yet.
+/// Serves DNS on the gateway address of every bridge, over UDP and TCP. Opens the listeners that
+/// the zones need, even if a bridge is not up yet, and closes all others.
 pub trait DnsResponder: Send + Sync + 'static {
     /// Replaces the zones. Queries that wait for an upstream are not affected.
     fn publish(&self, zones: Arc<Zones>);
 
-    /// True if an address was part of an answer within the last [`TTL`](crate::node::dns::TTL), so
-    /// that a client may still keep it.
+    /// Returns true if an address was in an answer within the last [`TTL`](crate::node::dns::TTL),
+    /// so a client may still have it cached.
     fn was_named(&self, _address: Ipv4Addr) -> bool {
         false
     }
 
-    /// Listeners that could not be opened, with the reason, by address.
+    /// Returns the address and error of each listener that failed to open.
     fn failed_listeners(&self) -> Vec<(String, String)>;
 }

@@ -1,4 +1,4 @@
-//! The packet filter of this host (spec 07, Isolation).
+//! The host's firewall.
 
 use async_trait::async_trait;
 
@@ -8,13 +8,13 @@ use crate::node::firewall::Ruleset;
 /// One table of the kernel's packet filter. All calls are idempotent.
 #[async_trait]
 pub trait Firewall: Send + Sync + 'static {
-    /// Replaces the whole table in one transaction.
+    /// Replaces the entire table in one transaction.
     async fn replace(&self, ruleset: &Ruleset) -> Result<(), HostError>;
 
-    /// The table as the kernel has it; empty when there is none.
+    /// Reads the table from the kernel. Returns an empty ruleset if it does not exist.
     async fn observe(&self) -> Result<Ruleset, HostError>;
 
-    /// Waits until anybody changes the packet filter. Never returns where the kernel does not
-    /// report changes, so callers also check regularly.
+    /// Waits for any change to the packet filter. Never returns if the kernel does not report
+    /// changes, so callers must also poll.
     async fn changed(&self);
 }

@@ -7,10 +7,10 @@ use async_trait::async_trait;
 
 use super::HostError;
 
-/// Asks the node's upstream resolvers.
+/// A client for the node's upstream DNS resolvers.
 #[async_trait]
 pub trait HostLookup: Send + Sync + 'static {
-    /// The IPv4 and IPv6 addresses of a name; empty if it has none or does not exist. An error if
-    /// no resolver answers.
+    /// Returns the IPv4 and IPv6 addresses of a name, or an empty set if it has none or does not
+    /// exist. Fails if no resolver responds.
     async fn addresses(&self, name: &str) -> Result<BTreeSet<IpAddr>, HostError>;
 }

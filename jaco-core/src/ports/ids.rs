@@ -1,18 +1,18 @@
-//! Random values. The core never draws them; it receives them in commands.
+//! Random values. The core never generates them, and receives them in commands instead.
 
-/// Draws from a cryptographic source.
+/// A cryptographically secure source of random values.
 pub trait Ids: Send + Sync + 'static {
-    /// Fills with random bytes.
+    /// Fills `bytes` with random data.
     fn fill(&self, bytes: &mut [u8]);
 
-    /// A secret of 32 bytes, as lower-case hex.
+    /// Generates a secret of 32 bytes, in lower-case hex.
     fn secret(&self) -> String {
         let mut bytes = [0; 32];
         self.fill(&mut bytes);
         crate::hash::hex(&bytes)
     }
 
-    /// A random (version 4) UUID.
+    /// Generates a random (version 4) UUID.
     fn uuid(&self) -> String {
         let mut bytes = [0; 16];
         self.fill(&mut bytes);

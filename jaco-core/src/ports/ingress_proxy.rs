@@ -1,4 +1,4 @@
-//! The proxy that visitors reach (spec 08).
+//! The proxy that external clients connect to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,20 +17,20 @@ pub trait IngressProxy: Send + Sync + 'static {
     /// Replaces the table. Requests and TCP connections in progress keep the one they started with.
     fn publish(&self, table: Arc<RouteTable>);
 
-    /// The requests and connections in progress to a replica that left the table.
+    /// Returns the requests and connections in progress to a replica that has left the table.
     fn in_flight(&self, _replica: &ReplicaId) -> InFlight {
         InFlight::default()
     }
 
-    /// Listeners that could not be opened, with the reason, by address.
+    /// Returns the address and error of each listener that failed to open.
     fn failed_listeners(&self) -> Vec<(String, String)>;
 
-    /// The responses of each route, by domain and path, since the start. Counts of a route that
-    /// leaves the table and comes back may begin anew.
+    /// Returns the responses of each route since startup, by domain and path. A route's counters
+    /// may reset if it leaves the table and returns.
     fn responses(&self) -> BTreeMap<String, Responses>;
 
-    /// Called before the daemon ends. Lets requests in progress finish, for at most `grace`, then
-    /// accepts no more connections. If a service manager keeps the sockets, visitors wait in their
-    /// queues for the next daemon.
+    /// Shuts down gracefully: waits up to `grace` for requests in progress, then stops accepting
+    /// connections. If a service manager holds the sockets, clients queue there for the next
+    /// daemon.
     async fn leave(&self, grace: Duration);
 }

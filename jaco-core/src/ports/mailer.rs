@@ -1,31 +1,32 @@
-//! Sends mail.
+//! Delivery of email.
 
 use async_trait::async_trait;
 
 use crate::secret::Secret;
 
-/// One mail, in plain text.
+/// A plain-text email.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
-    /// `smtps://<user>:<password>@<host>:<port>`, or `smtp://` where TLS begins later.
+    /// The server, as `smtps://<user>:<password>@<host>:<port>`, or `smtp://` for STARTTLS.
     pub server: Secret,
-    /// Nothing is sent to a server that does not encrypt.
+    /// If true, nothing is sent over an unencrypted connection.
     pub needs_tls: bool,
-    /// A mail address.
+    /// The sender's address.
     pub from: String,
-    /// Mail addresses.
+    /// The recipients' addresses.
     pub to: Vec<String>,
-    /// One line.
+    /// The subject, as a single line.
     pub subject: String,
     pub text: String,
 }
 
-/// Hands mails to a server.
+/// Submits emails to an SMTP server.
 #[async_trait]
 pub trait Mailer: Send + Sync + 'static {
-    /// Returns within seconds, once the server has taken the mail for all recipients.
+    /// Sends an email. Returns within seconds, once the server has accepted it for all recipients.
     ///
     /// # Errors
-    /// Why it has not, in words without the password.
+    ///
+    /// Returns a reason that never contains the password.
     async fn send(&self, mail: Mail) -> Result<(), String>;
 }

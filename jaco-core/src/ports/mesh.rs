@@ -1,4 +1,4 @@
-//! The encrypted network between nodes (spec 07, Mesh).
+//! The encrypted network between nodes.
 
 use std::net::Ipv4Addr;
 
@@ -12,16 +12,16 @@ use crate::node::mesh::Peer;
 /// This node's WireGuard interface and its peers. All calls are idempotent.
 #[async_trait]
 pub trait Mesh: Send + Sync + 'static {
-    /// Brings the interface up with its address: in the kernel if it supports WireGuard, otherwise
-    /// in this process. Returns what the other nodes need to know.
+    /// Brings the interface up with its address, using kernel WireGuard if available and userspace
+    /// otherwise. Returns the endpoint to publish to other nodes.
     async fn ensure(&self, address: Ipv4Addr) -> Result<MeshEnd, HostError>;
 
-    /// The peers as the interface has them.
+    /// Returns the peers that are configured on the interface.
     async fn observe(&self) -> Result<Vec<Peer>, HostError>;
 
-    /// Adds a peer, or updates it.
+    /// Adds or updates a peer.
     async fn set(&self, peer: &Peer) -> Result<(), HostError>;
 
-    /// Removes a peer. A missing peer is no error.
+    /// Removes a peer. Succeeds if it does not exist.
     async fn remove(&self, key: MeshKey) -> Result<(), HostError>;
 }

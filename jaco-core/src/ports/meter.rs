@@ -1,29 +1,29 @@
-//! What a daemon measures about itself (spec 11, Telemetry).
+//! The metrics that a daemon records about itself.
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// Something that happened once.
+/// A single measured event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measured {
-    /// A command was committed: the time since it was proposed on this node.
+    /// A command was committed, this long after it was proposed on this node.
     Commit(Duration),
-    /// A committed entry was applied on this node: how long it took.
+    /// Applying a committed entry on this node took this long.
     Apply(Duration),
-    /// The leader made a plan and committed it: how long both took.
+    /// Making and committing a plan on the leader took this long.
     Reconcile(Duration),
     /// A CA issued a certificate.
     CertificateIssued,
-    /// A container was started here.
+    /// A container was started on this node.
     ContainerStarted,
     /// This node received a DNS query.
     NameAsked,
 }
 
-/// Records measurements. Never blocks; drops what it cannot record.
+/// Records measurements. Never blocks, and drops any that it cannot record.
 pub trait Meter: Send + Sync + 'static {
-    /// Adds one.
+    /// Records one measurement.
     fn record(&self, measured: Measured);
 
     /// Records that a token which the leader revoked at this time is now rejected on this node.

@@ -1,7 +1,7 @@
-//! What the core needs from outside: one trait per file, with core types only.
+//! The core's interfaces to the outside world, defined in terms of core types only.
 //!
-//! Traits are object-safe and used as `Arc<dyn Port>`. Contract suites, which every implementation
-//! must pass, are in `jaco-testkit/src/contract`.
+//! The traits are object-safe and used as `Arc<dyn Port>`. The contract suites that every
+//! implementation must pass are in `jaco-testkit/src/contract`.
 
 pub mod backup_store;
 pub mod blob_store;

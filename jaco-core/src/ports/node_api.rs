@@ -19,22 +19,22 @@ use crate::view::image::ImageRow;
 /// The containers, images, volumes and network of one node.
 #[async_trait]
 pub trait NodeApi: Send + Sync + 'static {
-    /// Returns access to its containers' logs.
+    /// Returns access to the logs of the node's containers.
     fn logs(&self) -> &dyn ContainerLogs;
 
-    /// Returns access to its containers' processes.
+    /// Returns access to the processes in the node's containers.
     fn containers(&self) -> &dyn ContainerExec;
 
-    /// Returns access to its volumes.
+    /// Returns access to the node's volumes.
     fn volumes(&self) -> Arc<dyn NodeVolumes>;
 
-    /// Lists its images. With `prune`, removes the unused ones and lists only those.
+    /// Lists the node's images. With `prune`, removes the unused ones and lists only those.
     async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError>;
 
     /// Loads an image from an archive.
     async fn load_image(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), NodeError>;
 
-    /// Runs its network checks.
+    /// Runs the node's network checks.
     async fn check_network(&self) -> Result<Vec<CheckRow>, NodeError>;
 
     /// Fetches a page over HTTP from that node.
@@ -47,7 +47,7 @@ pub trait NodeStorage: Send + Sync + 'static {
     /// Returns a blob by its hash.
     async fn blob(&self, hash: &str) -> Result<Vec<u8>, NodeError>;
 
-    /// Makes the node fetch the blobs that it lacks from the member at the address `from`.
+    /// Asks the node to fetch the blobs that it lacks from the member at the address `from`.
     async fn fetch_blobs(&self, hashes: Vec<String>, from: &str) -> Result<(), NodeError>;
 
     /// Returns a state key by its name.
@@ -61,12 +61,12 @@ pub type Dial<T> = Arc<dyn Fn(&str) -> Result<Arc<T>, NodeError> + Send + Sync>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    #[error("it does not answer")]
+    #[error("no response")]
     Timeout,
     /// The node lacks the requested blob or key.
-    #[error("this node does not have it")]
+    #[error("not found on this node")]
     NotFound,
-    #[error("its answer is invalid: {0}")]
+    #[error("malformed response: {0}")]
     InvalidAnswer(String),
     /// The connection failed, or the node returned this error.
     #[error("{0}")]

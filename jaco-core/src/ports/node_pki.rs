@@ -14,7 +14,7 @@ pub struct CertifiedKey<'a> {
 pub struct SuccessorCa {
     pub cert: String,
     pub key: Secret,
-    /// Its certificate as signed by the current CA.
+    /// The new certificate, cross-signed by the current CA.
     pub cross: String,
 }
 

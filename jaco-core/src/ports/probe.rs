@@ -1,4 +1,4 @@
-//! Tests the network as programs on this host see it (spec 07).
+//! Probes the network as programs on this host see it.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -7,28 +7,28 @@ use async_trait::async_trait;
 
 use super::HostError;
 
-/// Sends a request and waits a few seconds at most for the answer. Changes nothing.
+/// Sends test requests that have no side effects. Each waits a few seconds at most.
 #[async_trait]
 pub trait Probe: Send + Sync + 'static {
-    /// Sends an echo request of `size` bytes that no host on the way may fragment. An error if no
-    /// complete reply arrives.
+    /// Sends an echo request of `size` bytes with fragmentation disabled. Fails if no complete
+    /// reply arrives.
     async fn echo(&self, to: Ipv4Addr, size: u16) -> Result<(), HostError>;
 
-    /// Asks a resolver for the addresses of a name; empty if it does not exist. An error if the
-    /// resolver does not answer.
+    /// Queries a resolver for the addresses of a name. Returns an empty set if the name does not
+    /// exist, and fails if the resolver does not respond.
     async fn resolve(
         &self,
         resolver: Ipv4Addr,
         name: &str,
     ) -> Result<BTreeSet<Ipv4Addr>, HostError>;
 
-    /// Sends an echo request as the container with the address `from` would, through the interface
-    /// `bridge` of its network. [`HostError::Unavailable`] if this probe cannot do that.
+    /// Sends an echo request through `bridge` as if from the container with the address `from`.
+    /// Returns [`HostError::Unavailable`] if this implementation cannot do that.
     async fn echo_as(&self, bridge: &str, _from: Ipv4Addr, _to: Ipv4Addr) -> Result<(), HostError> {
         Err(unsupported(bridge))
     }
 
-    /// Asks a resolver for the addresses of a name in the same way.
+    /// Queries a resolver through `bridge` as if from the container with the address `from`.
     async fn resolve_as(
         &self,
         bridge: &str,

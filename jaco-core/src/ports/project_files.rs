@@ -1,52 +1,52 @@
-//! The files next to a manifest, which the client reads while it resolves the manifest (spec 02).
+//! The project files that the client reads while it resolves a manifest.
 
-/// Reads the files that `jaco.yaml` and the compose file refer to. Only the client uses it; a
-/// daemon gets everything in a bundle.
+/// Reads the files that `jaco.yaml` and the compose file refer to. Only the client uses this; a
+/// daemon receives everything in a bundle.
 ///
-/// Paths in manifests are joined with the directory of the file that contains them, so relative
-/// ones start at the process's working directory. Nothing is written, and asking twice gives the
-/// same answer or an error. `~` is the user's home directory. Not async: a client has nothing else
-/// to do.
+/// Paths arrive joined with the directory of the manifest that contains them, so relative ones
+/// start at the working directory. `~` is the user's home directory. Nothing is written, and a
+/// repeated call returns the same result or an error. The methods block, since the client has no
+/// concurrent work.
 pub trait ProjectFiles {
-    /// The bytes of a file; links are followed.
+    /// Reads a file, following symlinks.
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError>;
 
-    /// The regular files under a directory, recursively and in path order, or the file itself.
-    /// Links are followed; anything that is neither file nor directory is an error.
+    /// Lists the regular files under a directory recursively in path order, or the file itself.
+    /// Follows symlinks, and fails on anything that is neither a file nor a directory.
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError>;
 
-    /// A variable of the process's environment, for `environment:` sources of secrets and
-    /// configs. Never used for interpolation.
+    /// Returns a process environment variable, for `environment:` sources of secrets and configs.
+    /// Never used for interpolation.
     fn variable(&self, name: &str) -> Option<String>;
 
-    /// Returns the absolute path with every link resolved and `/` between names. `None` if nothing
-    /// is there, or if these files have no links.
+    /// Returns the absolute path with all symlinks resolved and `/` as the separator. Returns
+    /// `None` if the path does not exist or this implementation has no symlinks.
     fn real_path(&self, _path: &str) -> Option<String> {
         None
     }
 }
 
-/// One file of a listing.
+/// A file in a directory listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedFile {
-    /// Relative to the listed path with `/` between names; empty when the path is a file.
+    /// The `/`-separated path relative to the listed directory, or empty if a file was listed.
     pub path: String,
-    /// Permission bits.
+    /// The Unix permission bits.
     pub mode: u32,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
 }
 
-/// Why a file could not be read; each reads as the reason behind a path.
+/// An error from reading a project file. Its message is meant to follow the path.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    /// Nothing is there.
+    /// The path does not exist.
     #[error("no such file or directory")]
     NotFound,
-    /// The user may not read it.
+    /// The user is not allowed to read the path.
     #[error("permission denied")]
     PermissionDenied,
-    /// Anything else, in the words of the system.
+    /// Any other failure, with the operating system's message.
     #[error("{0}")]
     Other(String),
 }

@@ -1,54 +1,58 @@
-//! Encryption of state at rest (spec 10).
+//! Encryption of state at rest.
 
 use crate::hash::unhex;
 use crate::secret::Secret;
 
-/// Encrypts with the cluster's state key. A sealed value opens only under the name that it was
-/// sealed for, so that records cannot be swapped.
+/// Encrypts values with the cluster's state key. A value decrypts only under the record name that
+/// it was encrypted for, so records cannot be swapped.
 pub trait Sealer: Send + Sync + 'static {
-    /// Encrypts and authenticates. Two calls never give the same bytes.
+    /// Encrypts and authenticates a value. Two calls never return the same ciphertext.
     fn seal(&self, name: &str, plain: &[u8]) -> Vec<u8>;
 
-    /// Opens what [`Sealer::seal`] made for the same name.
+    /// Decrypts the output of [`Sealer::seal`] for the same name.
     ///
     /// # Errors
-    /// [`SealError`] for other bytes, another name or another key.
+    ///
+    /// [`SealError`] if the bytes were modified, or the name or key is different.
     fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError>;
 
-    /// Opens a value that is stored as hex.
+    /// Decrypts a hex-encoded value.
     ///
     /// # Errors
-    /// [`SealError`], also when it is not hex.
+    ///
+    /// [`SealError`] if the value is not hex or cannot be decrypted.
     fn open_hex(&self, name: &str, sealed: &str) -> Result<Vec<u8>, SealError> {
         let sealed = unhex(sealed).ok_or_else(|| SealError::of(name))?;
         self.open(name, &sealed)
     }
 
-    /// Opens a text that is stored as hex.
+    /// Decrypts a hex-encoded string.
     ///
     /// # Errors
-    /// [`SealError`], also when it is not hex or what it holds is not UTF-8.
+    ///
+    /// [`SealError`] if the value is not hex, cannot be decrypted or is not UTF-8.
     fn open_text(&self, name: &str, sealed: &str) -> Result<Secret, SealError> {
         let text = String::from_utf8(self.open_hex(name, sealed)?);
         text.map(Secret::from).map_err(|_| SealError::of(name))
     }
 }
 
-/// A sealer whose state keys can be replaced.
+/// A [`Sealer`] whose state keys can be rotated.
 pub trait Keyring: Sealer {
-    /// Seals with `newest` from now on, and opens with all of these keys.
+    /// Encrypts with `newest` from now on, and decrypts with `newest` or any of `others`.
     fn use_keys(&self, newest: &[u8; 32], others: &[[u8; 32]]);
 
-    /// Returns a record sealed with the newest key, or `None` if it already is.
+    /// Re-encrypts a record with the newest key, or returns `None` if it already uses that key.
     ///
     /// # Errors
-    /// If none of the keys opens it.
+    ///
+    /// Fails if none of the keys decrypts it.
     fn reseal(&self, name: &str, sealed: &[u8]) -> Result<Option<Vec<u8>>, SealError>;
 }
 
-/// The bytes were not sealed under this name with this key, or are damaged.
+/// A decryption failure: the bytes are damaged, or were encrypted under another name or key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot open sealed record \"{name}\": wrong state key, or the bytes were changed")]
+#[error("cannot decrypt record \"{name}\": wrong state key, or the data was modified")]
 pub struct SealError {
     /// The name of the record.
     pub name: String,
@@ -66,7 +70,7 @@ impl SealError {
 mod tests {
     use super::*;
 
-    /// Seals nothing, so that a test can choose what is opened.
+    /// A sealer that does not encrypt, so that a test controls the decrypted bytes.
     struct Open;
 
     impl Sealer for Open {
@@ -80,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_value_is_an_error_and_not_an_empty_one() {
+    fn damaged_value_is_an_error_not_empty() {
         let damaged = SealError::of("key");
         assert_eq!(Open.open_hex("key", "6a61ff"), Ok(b"ja\xff".to_vec()));
         assert_eq!(Open.open_hex("key", "6a6"), Err(damaged.clone()));

@@ -1,4 +1,4 @@
-//! A node's part in a check of the cluster's network.
+//! A node's part of the cluster-wide network check.
 
 use async_trait::async_trait;
 

@@ -1,13 +1,12 @@
-//! CPU and memory use of this host (spec 05, Rebalancing under pressure), and where its paths lead
-//! (spec 10).
+//! The CPU and memory usage of this host, and the resolution of its paths.
 
 use crate::node::usage::Counters;
 
-/// Reads kernel statistics of the host that runs the containers. Cheap; never waits.
+/// Reads kernel statistics of the host that runs the containers. Calls are cheap and never block.
 pub trait SystemProbe: Send + Sync + 'static {
-    /// The present counters; `None` if the kernel does not provide them.
+    /// Returns the current counters, or `None` if the kernel does not provide them.
     fn counters(&self) -> Option<Counters>;
 
-    /// A path of the host with its symbolic links resolved, as far as the path exists.
+    /// Resolves the symlinks in the part of a host path that exists.
     fn real_path(&self, path: &str) -> String;
 }

@@ -1,4 +1,4 @@
-//! The volumes that the engine of this node has.
+//! The Docker volumes on this node.
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
@@ -9,48 +9,48 @@ use crate::cluster::volumes::VolumeId;
 use crate::id::{ClusterId, DeploymentName, ReplicaId};
 use crate::manifest::spec::VolumeSpec;
 
-/// Copies whole volumes in and out, as tar archives, and removes them.
+/// Exports, imports and removes entire volumes, using tar archives.
 #[async_trait]
 pub trait VolumeStore: Send + Sync + 'static {
-    /// The volumes of the cluster's deployments.
+    /// Lists the volumes of the cluster's deployments.
     async fn list(&self, cluster: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError>;
 
-    /// The names of the volumes without labels.
+    /// Returns the names of the volumes without labels.
     async fn unlabelled(&self) -> Result<Vec<String>, RuntimeError> {
         Ok(Vec::new())
     }
 
-    /// Everything in a volume. The archive ends with an error if it breaks off.
+    /// Returns the contents of a volume as an archive, which ends with an error if it is
+    /// interrupted.
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError>;
 
-    /// Whether a volume has nothing in it; creates it if it is missing.
+    /// Returns true if a volume is empty. Creates the volume if it does not exist.
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError>;
 
-    /// Unpacks an archive into a volume. After an error the volume may hold a part of it.
+    /// Unpacks an archive into a volume. After an error, the volume may hold part of it.
     async fn fill(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), RuntimeError>;
 
-    /// Removes a volume with all that is in it. A missing volume is no error.
+    /// Removes a volume and its data. Succeeds if it does not exist.
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError>;
 
-    /// Freezes the processes of a replica's container, or lets them go on. A container that does
-    /// not run is no error.
+    /// Pauses or resumes a replica's container. Does nothing if it is not running.
     async fn pause(&self, replica: &ReplicaId, pause: bool) -> Result<(), RuntimeError>;
 
-    /// Removes what copies have left in the engine that a crash cut off.
+    /// Cleans up after volume copies that were interrupted by a crash.
     async fn close_all(&self) -> Result<(), RuntimeError>;
 }
 
-/// The volumes of one node, as the members of the cluster use them.
+/// The volumes of one node, as accessed by any member of the cluster.
 #[async_trait]
 pub trait NodeVolumes: Send + Sync + 'static {
-    /// The volumes of the cluster's deployments.
+    /// Lists the volumes of the cluster's deployments.
     async fn list(&self) -> Result<Vec<LocalVolume>, String>;
 
-    /// Everything in a volume. Unless it is `live`, the containers that mount it are paused
-    /// meanwhile.
+    /// Returns the contents of a volume as an archive. Unless `live` is set, the containers that
+    /// mount it are paused during the copy.
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String>;
 
-    /// Fills a new or an empty volume. After an error there is none.
+    /// Restores an archive into a new or empty volume. The volume is removed on failure.
     async fn fill(
         &self,
         id: &VolumeId,
@@ -58,15 +58,15 @@ pub trait NodeVolumes: Send + Sync + 'static {
         archive: Box<dyn Archive>,
     ) -> Result<(), String>;
 
-    /// Removes a volume with all that is in it.
+    /// Removes a volume and its data.
     async fn remove(&self, id: &VolumeId) -> Result<(), String>;
 }
 
-/// A volume of a deployment.
+/// A deployment's volume on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalVolume {
     pub name: String,
     pub deployment: DeploymentName,
-    /// Its key in the compose file.
+    /// The volume's key in the compose file.
     pub key: String,
 }

@@ -1,4 +1,4 @@
-//! Fetches a page as a visitor would, to see which server answers.
+//! Fetches a page as an external client would, to see which server responds.
 
 use std::net::IpAddr;
 
@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use crate::certs::Probed;
 use crate::id::Domain;
 
-/// Fetches over plain HTTP from port 80, within seconds, without following redirects.
+/// Fetches pages over plain HTTP on port 80, with a short timeout and without following redirects.
 #[async_trait]
 pub trait WebProbe: Send + Sync + 'static {
-    /// What an address answers when asked for a domain and a path. The request is sent by the
-    /// member whose raft listener is at `via`, or else by this node.
+    /// Requests `path` for `host` from `address`. The request is sent by the member whose raft
+    /// listener is at `via`, or else by this node.
     async fn fetch(&self, via: Option<&str>, address: IpAddr, host: &Domain, path: &str) -> Probed;
 }

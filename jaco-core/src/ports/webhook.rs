@@ -5,19 +5,21 @@ use async_trait::async_trait;
 /// Posts JSON over HTTP or HTTPS.
 #[async_trait]
 pub trait Webhook: Send + Sync + 'static {
-    /// What the address answers, within seconds. Redirects are not followed.
+    /// Posts `json` and returns the response within seconds. Redirects are not followed.
     ///
     /// # Errors
-    /// Why there is no answer, in words without the path: that is often a secret.
+    ///
+    /// Returns the reason if there is no response. It omits the URL's path, which is often a
+    /// secret.
     async fn post(&self, url: &str, json: String) -> Result<WebhookReply, String>;
 }
 
-/// The beginning of an answer.
+/// The status and the start of the body of a webhook's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookReply {
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// The body, if it is short and text.
+    /// The body, if it is short text.
     pub text: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a host says of itself, and whether that is enough for a node.
+//! The facts collected from a host, and the requirements for becoming a node.
 
 use std::net::Ipv4Addr;
 
@@ -14,13 +14,13 @@ use crate::release::{Version, architecture};
 use crate::time::Timestamp;
 use crate::view::cluster::ClusterStatus;
 
-/// The oldest engine that JACO works with.
+/// The oldest supported version of Docker Engine.
 const OLDEST_ENGINE: (u32, u32) = (20, 10);
 /// The oldest kernel of a distribution that is still maintained.
 const OLDEST_KERNEL: (u32, u32) = (4, 18);
-/// Bytes for the daemon, its state and the first images.
-const ROOM: u64 = 2_000_000_000;
-/// What a node listens on.
+/// Minimum free disk space in bytes, for the daemon, its state and the first images.
+const MIN_FREE_DISK: u64 = 2_000_000_000;
+/// The ports that a node listens on.
 const PORTS: [(&str, u16); 5] = [
     ("tcp", 80),
     ("tcp", 443),
@@ -29,52 +29,51 @@ const PORTS: [(&str, u16); 5] = [
     ("udp", 51820),
 ];
 
-/// The networks that JACO has for itself unless `jacod.yaml` says otherwise.
+/// The default address pools, unless `jacod.yaml` overrides them.
 const IPAM_POOL: &str = "10.244.0.0/16";
 const MESH_POOL: &str = "10.245.0.0/24";
 
-/// One host.
+/// The facts collected from one host.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// By its own clock.
+    /// The time on the host's own clock.
     pub time: Timestamp,
     pub hostname: String,
-    /// The architecture, as `uname -m` calls it.
+    /// The architecture, as reported by `uname -m`.
     pub machine: String,
-    /// Its release.
+    /// The kernel release, as reported by `uname -r`.
     pub kernel: String,
     pub has_systemd: bool,
     pub has_apt: bool,
-    /// Programs that JACO runs and the host lacks.
+    /// Programs that JACO needs and the host lacks.
     pub missing: Vec<String>,
-    /// What the kernel does not limit for containers: `cpu`, `memory`, `pids`.
+    /// The missing cgroup controllers, out of `cpu`, `memory` and `pids`.
     pub no_cgroups: Vec<String>,
-    /// Why the kernel's packet filter cannot be used.
+    /// The reason why nftables cannot be used, if any.
     pub no_nftables: Option<String>,
-    /// The version of Docker Engine; empty if it does not answer.
+    /// The version of Docker Engine, or an empty string if it is not responding.
     pub engine: Option<String>,
-    /// Docker's firewall backend; newer engines report it.
+    /// Docker's firewall backend, which only newer versions report.
     pub engine_firewall: Option<String>,
     /// An active firewall, such as `ufw`, in which JACO's ports are not open yet.
     pub closed_firewall: Option<String>,
-    /// Protocol, port and program of each socket that waits for strangers.
+    /// The protocol, port and program of each socket that accepts external connections.
     pub listeners: Vec<(String, u16, String)>,
-    /// Bytes, where the state and the images will be.
+    /// The free disk space in bytes where the state and images will be stored.
     pub free: Option<u64>,
     pub interfaces: Vec<Interface>,
-    /// What its settings name as the address that others dial.
+    /// The `advertise_addr` in the host's configuration, if set.
     pub advertised: Option<String>,
-    /// Whether anything of JACO is there.
+    /// True if any part of a JACO installation is present.
     pub has_traces: bool,
-    /// The version of JACO, if it is installed as a whole.
+    /// The version of JACO, if it is fully installed.
     pub jaco: Option<String>,
-    /// What its daemon says of the cluster.
+    /// The cluster status reported by the host's daemon.
     pub status: Option<ClusterStatus>,
 }
 
 impl Facts {
-    /// Reads lines of `key=value`. Unknown keys are skipped, so that a host that tells less is
-    /// judged by what it tells.
+    /// Parses `key=value` lines. Unknown keys are ignored, and missing ones keep their defaults.
     pub fn parse(text: &str) -> Self {
         let mut facts = Self::default();
         for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
@@ -106,11 +105,12 @@ impl Facts {
         facts
     }
 
-    /// The address by which other nodes are to reach this one; none if the host did not tell its
-    /// interfaces.
+    /// Returns the address at which other nodes should reach this host, or `None` if its interfaces
+    /// are unknown.
     ///
     /// # Errors
-    /// `config_invalid` if there is none, or none that stands out.
+    ///
+    /// `config_invalid` if there is no suitable address, or the choice is ambiguous.
     pub fn address(&self, takes_public: bool) -> Result<Option<String>, Error> {
         let pools = Pool::parse(IPAM_POOL).zip(MeshPool::parse(MESH_POOL));
         match (&self.advertised, pools) {
@@ -123,7 +123,7 @@ impl Facts {
         }
     }
 
-    /// Returns the name of the file of a release that this host installs.
+    /// Returns the name of the release file to install on this host.
     pub fn package_file(&self, version: Version) -> String {
         let architecture = architecture(&self.machine);
         if self.has_apt {
@@ -133,15 +133,15 @@ impl Facts {
         }
     }
 
-    /// Tells what keeps the host from becoming a node, each with what to do.
-    pub(super) fn lacks(
+    /// Reports each problem that prevents the host from becoming a node, with advice.
+    pub(super) fn report_missing_requirements(
         &self,
         package: Option<&Package>,
         takes_public: bool,
-        tell: &mut impl FnMut(String, &str),
+        report: &mut impl FnMut(String, &str),
     ) {
         if !self.has_systemd {
-            tell(
+            report(
                 "it does not run systemd".to_owned(),
                 "use a distribution that does",
             );
@@ -149,48 +149,48 @@ impl Facts {
         if version(&self.kernel).is_some_and(|own| own < OLDEST_KERNEL) {
             let (major, minor) = OLDEST_KERNEL;
             let advice = format!("install {major}.{minor} or later");
-            tell(format!("its kernel, {}, is too old", self.kernel), &advice);
+            report(format!("kernel {} is too old", self.kernel), &advice);
         }
         for what in &self.no_cgroups {
-            let problem = format!("its kernel does not limit what containers use of {what}");
+            let problem = format!("the kernel lacks the {what} cgroup controller");
             let advice =
                 format!("add cgroup_enable={what} to the kernel's command line, and reboot");
-            tell(problem, &advice);
+            report(problem, &advice);
         }
         if let Some(reason) = &self.no_nftables {
-            let problem = format!("its kernel does not filter with nftables: {reason}");
-            tell(
+            let problem = format!("the kernel does not support nftables: {reason}");
+            report(
                 problem,
                 "load the module nf_tables, or install a kernel that has it",
             );
         }
         match &self.jaco {
             Some(version) if self.status.is_none() => {
-                let problem = format!("{version} is installed, but its daemon does not answer");
-                tell(problem, "look at `journalctl --unit jaco`");
+                let problem = format!("{version} is installed, but its daemon is not responding");
+                report(problem, "check `journalctl --unit jaco`");
             }
             Some(_) => {}
-            None => self.lacks_for(package, tell),
+            None => self.report_package_problems(package, report),
         }
         match self.engine.as_deref() {
-            Some("") => tell(
-                "Docker does not answer".to_owned(),
-                "look at `systemctl status docker`",
+            Some("") => report(
+                "Docker is not responding".to_owned(),
+                "check `systemctl status docker`",
             ),
             Some(own) if version(own).is_some_and(|own| own < OLDEST_ENGINE) => {
-                tell(format!("Docker {own} is too old"), "install 20.10 or later");
+                report(format!("Docker {own} is too old"), "install 20.10 or later");
             }
-            None if !self.has_apt => tell(
-                "it has no Docker Engine".to_owned(),
+            None if !self.has_apt => report(
+                "Docker Engine is not installed".to_owned(),
                 "install 20.10 or later from your distribution",
             ),
             Some(_) | None => {}
         }
         if self.engine_firewall.as_deref() == Some("nftables") {
-            tell(ON_NFTABLES.to_owned(), USE_IPTABLES);
+            report(ON_NFTABLES.to_owned(), USE_IPTABLES);
         }
         for (protocol, port) in PORTS {
-            // A daemon that waits to become a member is there already.
+            // Ignore jacod, which may already be running and waiting to join.
             let taken = self
                 .listeners
                 .iter()
@@ -199,53 +199,60 @@ impl Facts {
             if let Some((.., program)) = taken.next() {
                 let (program, advice) = match &**program {
                     "docker-proxy" => ("a container", "stop it, or publish another port"),
-                    other => (other, "stop it, or have it use another port"),
+                    other => (other, "stop it, or move it to another port"),
                 };
-                tell(format!("{program} uses {protocol} port {port}"), advice);
+                report(format!("{program} uses {protocol} port {port}"), advice);
             }
         }
-        if let Some(free) = self.free.filter(|free| *free < ROOM) {
-            let problem = format!("its disk has {} MB left", free / 1_000_000);
-            tell(problem, "free 2 GB below /var/lib");
+        if let Some(free) = self.free.filter(|free| *free < MIN_FREE_DISK) {
+            let problem = format!("only {} MB of disk space is free", free / 1_000_000);
+            report(problem, "free up 2 GB under /var/lib");
         }
         if let Err(error) = self.address(takes_public) {
             let problem = error.message.split("; ").next().unwrap_or_default();
             let advice = match self.address(true) {
-                Ok(_) => "add --public if the nodes are to reach each other over the internet",
-                Err(_) => "write `advertise_addr: <address>` to /etc/jaco/jacod.yaml there",
+                Ok(_) => "pass --public to let the nodes reach each other over the internet",
+                Err(_) => "set `advertise_addr: <address>` in /etc/jaco/jacod.yaml on the host",
             };
-            tell(problem.to_owned(), advice);
+            report(problem.to_owned(), advice);
         }
     }
 
-    /// The same for the package that it is to get.
-    fn lacks_for(&self, package: Option<&Package>, tell: &mut impl FnMut(String, &str)) {
+    /// Reports each problem that prevents installing `package` on the host.
+    fn report_package_problems(
+        &self,
+        package: Option<&Package>,
+        report: &mut impl FnMut(String, &str),
+    ) {
         let Some(package) = package else {
             return;
         };
         let machine = package.machine.as_ref();
         if let Some(machine) = machine.filter(|machine| **machine != self.machine) {
-            let problem = format!("it is {}, and the package is for {machine}", self.machine);
-            tell(problem, "name another one with --package");
+            let problem = format!(
+                "the host is {}, but the package is for {machine}",
+                self.machine
+            );
+            report(problem, "pass another one with --package");
         }
         if package.is_debian && !self.has_apt {
-            let problem = "it does not take Debian packages".to_owned();
-            tell(problem, "name the .tar.gz with --package");
+            let problem = "it does not support Debian packages".to_owned();
+            report(problem, "pass the .tar.gz with --package");
         }
         if !self.has_apt && !self.missing.is_empty() {
             let problem = format!("it lacks {}", self.missing.join(", "));
-            tell(problem, "install nftables, iptables and iproute2");
+            report(problem, "install nftables, iptables and iproute2");
         }
     }
 }
 
-/// The first two numbers of a version.
+/// Parses the major and minor number of a version.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text.split(|c: char| !c.is_ascii_digit());
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
-/// Seconds since the epoch with a fraction, which some hosts do not tell.
+/// Parses seconds since the epoch. The fraction is optional, since some hosts omit it.
 fn seconds(text: &str) -> Option<Timestamp> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let millis = fraction.get(..3).and_then(|it| it.parse().ok());
@@ -253,7 +260,7 @@ fn seconds(text: &str) -> Option<Timestamp> {
     Some(Timestamp(whole * 1_000 + millis.unwrap_or(0)))
 }
 
-/// Reads a line of `ss -Hlntup`.
+/// Parses a line of `ss -Hlntup`.
 fn listener(line: &str) -> Option<(String, u16, String)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let port = words.get(4)?.rsplit_once(':')?.1.parse().ok()?;
@@ -261,7 +268,7 @@ fn listener(line: &str) -> Option<(String, u16, String)> {
     Some((words[0].to_owned(), port, program.to_owned()))
 }
 
-/// Reads what `ip -j -d address` says.
+/// Parses the output of `ip -j -d address`.
 fn interfaces(json: &str) -> Vec<Interface> {
     let links: Vec<Value> = serde_json::from_str(json).unwrap_or_default();
     let interface = |link: &Value| {

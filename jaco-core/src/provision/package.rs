@@ -1,21 +1,22 @@
-//! What a host gets.
+//! The package to install on hosts.
 
 use crate::error::{Error, ErrorCode};
 
-/// What is to be installed.
+/// The format and architecture of a JACO package.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Package {
-    /// Whether it is a Debian package; otherwise it is a tarball.
+    /// True for a Debian package, false for a tarball.
     pub is_debian: bool,
-    /// The architecture as `uname -m` calls it, if it is known.
+    /// The architecture as reported by `uname -m`, if known.
     pub machine: Option<String>,
 }
 
 impl Package {
-    /// Reads the name of a file that `make dist` wrote.
+    /// Parses the name of a file built by `make dist`.
     ///
     /// # Errors
-    /// `validation_failed` for another kind of file.
+    ///
+    /// `validation_failed` for any other kind of file.
     pub fn of_file(name: &str) -> Result<Self, Error> {
         let is_debian = name.ends_with(".deb");
         if !is_debian && !name.ends_with(".tar.gz") {

@@ -1,30 +1,31 @@
-//! In which order the nodes of a cluster get another version (spec 11, Self-upgrade).
+//! Plans the order in which the nodes of a cluster are upgraded. See `docs/operations/upgrades.md`.
 
 use std::collections::BTreeSet;
 
-use super::{Visit, silent, unready};
+use super::{InspectedHost, not_ready, unreachable_finding};
 use crate::cluster::node::NodeStatus;
 use crate::release::{Release, Version};
 use crate::view::cluster::{ClusterStatus, MemberRow};
 use crate::view::doctor::Finding;
 
-/// A host that gets another version.
+/// The upgrade of one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upgrade {
-    /// Its place among the visits.
+    /// The index of the host in the list of probes.
     pub host: usize,
     pub installed: Version,
-    /// What it is to install.
+    /// The URL of the release to install.
     pub url: String,
 }
 
-/// The upgrades that give every node this release, one after the other. The leader is last, so that
-/// the cluster changes it only once. Nodes that have the release already are left out.
+/// Returns the upgrades that bring every node to this release, in order. The leader is last, so
+/// that leadership changes only once. Nodes that already run the release are skipped.
 ///
 /// # Errors
-/// Everything that is in the way.
-pub fn upgrades(visits: &[Visit], release: &Release) -> Result<Vec<Upgrade>, Vec<Finding>> {
-    let mut found: Vec<Finding> = visits.iter().filter_map(silent).collect();
+///
+/// Returns all problems that block the upgrade.
+pub fn upgrades(visits: &[InspectedHost], release: &Release) -> Result<Vec<Upgrade>, Vec<Finding>> {
+    let mut found: Vec<Finding> = visits.iter().filter_map(unreachable_finding).collect();
     let mut order = Vec::new();
     let statuses = visits
         .iter()
@@ -37,19 +38,19 @@ pub fn upgrades(visits: &[Visit], release: &Release) -> Result<Vec<Upgrade>, Vec
             found.push(Finding::on(&visit.target, problem.to_owned(), advice));
         };
         if visit.cluster().is_none() {
-            refuse("the host is no member of a cluster", "leave it out");
+            refuse("the host is not a member of a cluster", "omit it");
             continue;
         }
         if visit.cluster() != cluster {
             refuse(
                 "the host is a member of another cluster",
-                "upgrade that one apart",
+                "upgrade that cluster separately",
             );
             continue;
         }
         let release = release.for_machine(&facts.machine);
-        let told = facts.jaco.as_deref().unwrap_or_default();
-        let installed = told.strip_prefix("jaco ").unwrap_or(told).parse();
+        let reported = facts.jaco.as_deref().unwrap_or_default();
+        let installed = reported.strip_prefix("jaco ").unwrap_or(reported).parse();
         let installed = installed.and_then(|version| release.follows(version).map(|()| version));
         match installed {
             Ok(installed) if installed == release.version => {}
@@ -62,7 +63,7 @@ pub fn upgrades(visits: &[Visit], release: &Release) -> Result<Vec<Upgrade>, Vec
         }
     }
     if let Some(status) = known {
-        found.extend(unfit(status, visits));
+        found.extend(upgrade_blockers(status, visits));
         let is_leader = |upgrade: &Upgrade| {
             let hostname = visits[upgrade.host].facts().map(|facts| &*facts.hostname);
             hostname == status.leader.as_ref().map(|leader| leader.as_str())
@@ -76,8 +77,8 @@ pub fn upgrades(visits: &[Visit], release: &Release) -> Result<Vec<Upgrade>, Vec
     }
 }
 
-/// What a cluster lacks that is to lose one node after the other for a moment.
-fn unfit(status: &ClusterStatus, visits: &[Visit]) -> Vec<Finding> {
+/// Returns the problems that make it unsafe to restart the cluster's nodes one at a time.
+fn upgrade_blockers(status: &ClusterStatus, visits: &[InspectedHost]) -> Vec<Finding> {
     let hostnames = visits.iter().filter_map(|visit| visit.facts());
     let hostnames: BTreeSet<&str> = hostnames.map(|facts| &*facts.hostname).collect();
     let names: BTreeSet<&str> = status
@@ -85,15 +86,19 @@ fn unfit(status: &ClusterStatus, visits: &[Visit]) -> Vec<Finding> {
         .iter()
         .map(|row| row.hostname.as_str())
         .collect();
-    // A daemon that was just restarted is back in a moment, which the caller waits for.
+    // Ignore joining nodes: the caller waits for a daemon that was just restarted.
     let is_back = |row: &&MemberRow| row.status != NodeStatus::Joining;
     let settled = status.nodes.iter().filter(is_back);
-    let mut found = unready(status, &settled.map(|row| row.hostname.as_str()).collect());
-    // A host that nobody could log in to has no name yet.
+    let mut found = not_ready(status, &settled.map(|row| row.hostname.as_str()).collect());
+    // The hostname of an unreachable host is unknown, so it would be reported as missing.
     if visits.iter().all(|visit| visit.facts().is_some()) {
         let left_out = names.difference(&hostnames).map(|name| {
             let problem = "the node is not among the hosts".to_owned();
-            Finding::on(name, problem, "name every node: all get the same version")
+            Finding::on(
+                name,
+                problem,
+                "list every node: they must all run the same version",
+            )
         });
         found.extend(left_out);
     }

@@ -1,8 +1,8 @@
-//! The drain barrier: when a draining replica may be stopped.
+//! The drain barrier, which decides when a draining replica can be stopped.
 //!
-//! It is stopped when every live node has stopped routing to it and no client uses it any more.
-//! Each node reports both. A node that does not report holds it up for [`BARRIER_TIMEOUT`], a
-//! client for the grace period of the replica.
+//! A replica is stopped once every live node has reported that it no longer routes to it and that
+//! no client uses it. A node that does not report delays this by at most [`BARRIER_TIMEOUT`], and a
+//! client by at most the replica's grace period.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -18,10 +18,10 @@ use crate::node::ingress::InFlight;
 use crate::node::stop_timing::StopTiming;
 use crate::time::Timestamp;
 
-/// A replica is stopped after this long even if a node has not reported.
+/// Maximum time to wait for a node to report that it has stopped routing to a replica.
 pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// True when a draining replica may be stopped.
+/// Returns true if a draining replica can be stopped.
 pub(super) fn is_met(state: &ClusterState, replica: &Replica, now: Timestamp) -> bool {
     let Phase::Draining { index, since } = replica.phase else {
         return false;
@@ -41,7 +41,7 @@ pub(super) fn is_met(state: &ClusterState, replica: &Replica, now: Timestamp) ->
         .any(|node| node.is_live() && holds_up(node))
 }
 
-/// The time for which clients may hold up the stop of a replica.
+/// Returns the maximum time for which clients can delay the stop of a replica.
 fn use_limit(deployment: &Deployment, replica: &Replica) -> Duration {
     if may_linger(deployment, replica) {
         grace(deployment, replica)
@@ -56,15 +56,15 @@ fn grace(deployment: &Deployment, replica: &Replica) -> Duration {
     grace.unwrap_or(StopTiming::of(None).grace)
 }
 
-/// True if a draining replica can run longer without harm. If its service has no other replica that
-/// serves, such as one with a volume, its successor cannot start before: the service is down.
+/// Returns true if a draining replica can keep running without harm. If no other replica of its
+/// service is serving, as with a volume, the service is down until its successor can start.
 fn may_linger(deployment: &Deployment, replica: &Replica) -> bool {
     let is_wanted = deployment.next(&replica.service).is_some();
     let mut replicas = deployment.replicas_of(&replica.service);
     !deployment.deleting && (!is_wanted || replicas.any(|other| other.is_serving()))
 }
 
-/// When a draining replica may be stopped although no node reports anything new.
+/// Returns the times at which the barrier can open without a new report from any node.
 pub(super) fn deadlines(deployment: &Deployment, replica: &Replica) -> Vec<Timestamp> {
     match replica.phase {
         Phase::Draining { since, .. } => {
@@ -74,7 +74,7 @@ pub(super) fn deadlines(deployment: &Deployment, replica: &Replica) -> Vec<Times
     }
 }
 
-/// The draining replicas of a state.
+/// Returns all draining replicas, each with the index at which its drain started.
 fn draining(state: &ClusterState) -> impl Iterator<Item = (u64, &Arc<Replica>)> {
     state.replicas().filter_map(|replica| match replica.phase {
         Phase::Draining { index, .. } => Some((index, replica)),
@@ -82,17 +82,18 @@ fn draining(state: &ClusterState) -> impl Iterator<Item = (u64, &Arc<Replica>)> 
     })
 }
 
-/// The index that a node must report as published, because a draining replica waits for it.
+/// Returns the index that a node must report as published to unblock a draining replica.
 pub fn awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
     let published = state.nodes.get(node)?.published;
     let newest = draining(state).map(|(index, _)| index).max()?;
     (newest > published).then_some(newest)
 }
 
-/// The draining replicas that clients still use through a node, which has stopped routing to them.
+/// Returns the draining replicas that clients still use through a node that no longer routes to
+/// them.
 ///
-/// A request in progress is a use. A forwarded TCP connection and an address that was `named`
-/// within the TTL, which a client may keep, are uses only while the replica may linger.
+/// A request in progress always counts. A forwarded TCP connection, or an address that DNS has
+/// `named` within the TTL, counts only while the replica can linger.
 pub fn in_use(
     state: &ClusterState,
     in_flight: impl Fn(&ReplicaId) -> InFlight,
@@ -111,8 +112,8 @@ pub fn in_use(
     used.map(|(_, replica)| replica.id.clone()).collect()
 }
 
-/// The draining replicas that a node reported as in use. It must report when one of them no longer
-/// is.
+/// Returns the draining replicas that a node has reported as in use. It must report again when one
+/// of them is released.
 pub fn reported_in_use(state: &ClusterState, node: &NodeName) -> BTreeSet<ReplicaId> {
     let Some(node) = state.nodes.get(node) else {
         return BTreeSet::new();
@@ -122,8 +123,8 @@ pub fn reported_in_use(state: &ClusterState, node: &NodeName) -> BTreeSet<Replic
     reported.map(|(_, replica)| replica.id.clone()).collect()
 }
 
-/// The next report of a node on what it publishes; `None` while nothing waits for one. `awaited` is
-/// the index that it now serves because something waits for it.
+/// Returns the node's next `Published` report, or `None` if nothing is waiting for one. `awaited`
+/// is the awaited index that the node now serves.
 pub fn report(
     state: &ClusterState,
     node: &NodeName,

@@ -1,16 +1,16 @@
-//! A cheap test for deployments that need nothing, so that a plan can skip them.
+//! A cheap check for converged deployments, which the planner can skip.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::one_off;
-use super::placement::standing;
+use super::placement::static_rejection;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 
-/// The nodes, looked at once a plan.
+/// The readiness of all nodes, computed once per plan.
 pub(super) struct Nodes<'a> {
     state: &'a ClusterState,
     unready: Vec<&'a NodeName>,
@@ -25,7 +25,7 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Most nodes are ready, so that the few others are looked through first.
+    /// Returns true if a node is ready. Searches the unready nodes, since there are few of them.
     fn is_ready(&self, node: &NodeName) -> bool {
         self.unready.binary_search(&node).is_err()
     }
@@ -35,7 +35,7 @@ fn is_ready(node: &Node) -> bool {
     node.status() == NodeStatus::Ready
 }
 
-/// True when every replica is wanted, current, running and where it may be, and none is missing.
+/// Returns true if no replica is missing, and each is wanted, current, running and validly placed.
 pub(super) fn is_converged(nodes: &Nodes<'_>, deployment: &Deployment) -> bool {
     if deployment.deleting || deployment.rollouts.values().any(|r| r.is_moving()) {
         return false;
@@ -54,7 +54,7 @@ pub(super) fn is_converged(nodes: &Nodes<'_>, deployment: &Deployment) -> bool {
         }
         let global = service.is_some_and(|service| service.placement == Placement::Global);
         if global && !seats.insert((&replica.service, &replica.node)) {
-            // A service that became global has one replica too many there.
+            // A service that became global has a surplus replica on this node.
             return false;
         }
         *counts.entry(&replica.service).or_default() += 1;
@@ -79,11 +79,12 @@ fn is_at_rest(
     }
     (done || replica.is_serving())
         && nodes.is_ready(&replica.node)
-        && may_stand(nodes.state, &replica.node, service)
+        && placement_allows(nodes.state, &replica.node, service)
 }
 
-/// Services without rules of placement, which are most, cost no lookup.
-fn may_stand(state: &ClusterState, node: &NodeName, service: &ServiceSpec) -> bool {
+/// Returns true if the placement rules allow a replica on `node`. Most services have none, and need
+/// no lookup.
+fn placement_allows(state: &ClusterState, node: &NodeName, service: &ServiceSpec) -> bool {
     let plain = service.constraints.is_empty()
         && matches!(service.placement, Placement::Spread | Placement::Pack)
         && !matches!(service.network_mode, NetworkMode::Service(_));
@@ -92,16 +93,16 @@ fn may_stand(state: &ClusterState, node: &NodeName, service: &ServiceSpec) -> bo
             && state
                 .nodes
                 .get(node)
-                .is_some_and(|node| standing(node, service).is_none())
+                .is_some_and(|node| static_rejection(node, service).is_none())
 }
 
-/// How many replicas a service should have.
+/// Returns the number of replicas that a service should have.
 pub(super) fn wanted(state: &ClusterState, service: &ServiceSpec) -> usize {
     match service.placement {
         Placement::Global => {
             let nodes = state.nodes.values();
             nodes
-                .filter(|node| standing(node, service).is_none())
+                .filter(|node| static_rejection(node, service).is_none())
                 .count()
         }
         _ => service.replicas as usize,

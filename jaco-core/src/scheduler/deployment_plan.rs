@@ -1,9 +1,9 @@
-//! The plan of one deployment while it is made: its inputs, and the steps so far.
+//! The in-progress plan for one deployment: its inputs and the steps so far.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::placement::{Demand, Occupancy};
+use super::placement::{Occupancy, PlacementRequest};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
@@ -17,7 +17,7 @@ pub(super) struct DeploymentPlan<'a, 'p> {
     pub(super) deployment: &'a Arc<Deployment>,
     pub(super) now: Timestamp,
     pub(super) occupancy: &'p mut Occupancy,
-    /// Addresses left in the networks that were asked for.
+    /// The remaining free addresses of each network, computed on first use.
     addresses: BTreeMap<&'a NetworkName, usize>,
     pub(super) steps: &'p mut Vec<Step>,
 }
@@ -40,14 +40,14 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
         }
     }
 
-    /// The placement of `count` replicas of a service.
+    /// Returns the request to place `count` replicas of a service.
     pub(super) fn demand(
         &self,
         name: &'a ServiceName,
         service: &'a ServiceSpec,
         count: usize,
-    ) -> Demand<'a> {
-        Demand {
+    ) -> PlacementRequest<'a> {
+        PlacementRequest {
             deployment: self.deployment,
             name,
             service,
@@ -56,8 +56,8 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
         }
     }
 
-    /// Removes a replica. One that serves leaves routing first; one on a lost node is only
-    /// forgotten, since nobody can stop it.
+    /// Removes a replica. A serving one is drained first. One on a lost node cannot be stopped, so
+    /// only its record is dropped.
     pub(super) fn retire(&mut self, replica: &Replica) {
         if self.state.is_lost(&replica.node) {
             self.forget(replica);
@@ -132,8 +132,8 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
         }
     }
 
-    /// How many replicas the networks of a service can still address. A step without an address
-    /// would do nothing and be planned for ever.
+    /// Returns the number of replicas that the service's networks still have addresses for. A step
+    /// without an address would do nothing and be planned again indefinitely.
     pub(super) fn addressable(&mut self, service: &'a ServiceSpec) -> usize {
         let (state, deployment, now) = (self.state, self.deployment, self.now);
         let free = |network: &NetworkName| state.free_addresses(&deployment.name, network, now);
@@ -148,11 +148,11 @@ impl<'a, 'p> DeploymentPlan<'a, 'p> {
     }
 }
 
-/// Steps after which a plan places nothing more: the rest follows once these are applied, so that
-/// no entry of the log grows without bound (spec 10).
+/// Number of steps after which a plan stops placing replicas, which bounds the size of a log entry.
+/// The rest is placed by the next plan.
 pub(super) const MAX_STEPS: usize = 1_000;
 
-/// True when nothing of the replica is left, or nobody is left to say so.
+/// Returns true if the replica has stopped or its node is lost.
 pub(super) fn is_gone(state: &ClusterState, replica: &Replica) -> bool {
     replica.is_stopped() || state.is_lost(&replica.node)
 }

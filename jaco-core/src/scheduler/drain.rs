@@ -1,5 +1,4 @@
-//! Drains of nodes: which replicas must still leave, and when a drain is given up (spec 05, Drain
-//! of a node).
+//! Node drains: the replicas that must still move, and the timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +11,10 @@ use crate::id::NodeName;
 use crate::manifest::spec::ServiceSpec;
 use crate::time::Timestamp;
 
-/// A drain is given up when no replica has left for this long.
+/// Time without progress after which a drain times out.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The replicas that must still leave a node. Those with data stay, and so does what is done.
+/// Returns the replicas that must still leave a node. Stateful and completed ones stay.
 pub fn remaining<'a>(
     state: &'a ClusterState,
     node: &'a NodeName,
@@ -35,19 +34,19 @@ pub fn remaining<'a>(
     })
 }
 
-/// The nodes that are given up now.
+/// Returns a step for each drain that has timed out.
 pub(super) fn timeouts(state: &ClusterState, now: Timestamp) -> Vec<Step> {
     let late = state.nodes.values().filter(|node| {
         let over = |at| now >= at && remaining(state, &node.name).next().is_some();
-        gives_up_at(node).is_some_and(over)
+        drain_deadline(node).is_some_and(over)
     });
     let node = |node: &Arc<crate::cluster::node::Node>| node.name.clone();
     late.map(|late| Step::DrainTimeout { node: node(late) })
         .collect()
 }
 
-/// When a node that is being emptied is given up.
-pub(super) fn gives_up_at(node: &crate::cluster::node::Node) -> Option<Timestamp> {
+/// Returns the time at which a node's drain times out.
+pub(super) fn drain_deadline(node: &crate::cluster::node::Node) -> Option<Timestamp> {
     let drain = node.drain.filter(|drain| !drain.timed_out)?;
     Some(drain.progressed_at + DRAIN_TIMEOUT)
 }

@@ -1,8 +1,8 @@
-//! Explains decisions with the functions that make them (spec 05, Answering why).
+//! Explains the scheduler's decisions, using the same functions that make them.
 
 use std::collections::BTreeMap;
 
-use super::placement::{Demand, Occupancy, Rejection, verdicts};
+use super::placement::{Occupancy, PlacementRequest, Rejection, verdicts};
 use super::relocate;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
@@ -11,7 +11,7 @@ use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 
-/// For each node, why it would or would not take one more replica of the service.
+/// Returns each node with the reason, if any, why it would reject another replica of the service.
 pub fn placement(
     state: &ClusterState,
     deployment: &Deployment,
@@ -19,9 +19,9 @@ pub fn placement(
     service: &ServiceSpec,
 ) -> Vec<(NodeName, Option<Rejection>)> {
     let mut occupancy = Occupancy::of(state);
-    occupancy.enter(state, deployment);
+    occupancy.select_deployment(state, deployment);
     verdicts(
-        &Demand {
+        &PlacementRequest {
             deployment,
             name,
             service,
@@ -32,8 +32,8 @@ pub fn placement(
     )
 }
 
-/// True when a replica that fails only on its node is about to move to another one.
-pub fn goes_elsewhere(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> bool {
+/// Returns true if a replica that fails only on its node is about to be relocated.
+pub fn will_relocate(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> bool {
     use crate::cluster::rollout::RolloutStatus::{InProgress, Paused};
     let name = &replica.service;
     let Some(service) = deployment.spec().services.get(name) else {
@@ -51,7 +51,10 @@ pub fn goes_elsewhere(state: &ClusterState, deployment: &Deployment, replica: &R
             .any(|(node, why)| *node != replica.node && why.is_none())
 }
 
-/// Why a service has too few replicas; `None` when it has them all.
+/// The former name of [`will_relocate`].
+pub use will_relocate as goes_elsewhere;
+
+/// Returns the reason why a service has too few replicas, or `None` if it has enough.
 pub fn pending(
     state: &ClusterState,
     deployment: &Deployment,
@@ -66,7 +69,7 @@ pub fn pending(
         && is_short(deployment, with, other)
         && pending(state, deployment, with, other).is_none()
     {
-        // The other is about to be placed, and this one after it.
+        // The service whose network it shares is about to be placed, and this one follows.
         return None;
     }
     let verdicts = placement(state, deployment, name, service);
@@ -91,10 +94,10 @@ pub fn pending(
         .filter_map(|(node, verdict)| verdict.as_ref().map(|why| format!("{node}: {why}")))
         .collect();
     let message = if reasons.is_empty() {
-        "the cluster has no node".to_owned()
+        "the cluster has no nodes".to_owned()
     } else {
         format!(
-            "no node can take a replica of \"{}\" ({})",
+            "no node can run a replica of \"{}\" ({})",
             name.base(),
             reasons.join("; ")
         )
@@ -112,7 +115,8 @@ fn is_short(deployment: &Deployment, name: &ServiceName, service: &ServiceSpec) 
     active.count() < service.replicas as usize
 }
 
-/// None when every host can take its replica: the next plan places them.
+/// Explains why a `hosts` placement cannot be satisfied. Returns `None` if the next plan can
+/// satisfy it.
 fn unsatisfied_hosts(
     verdicts: &[(NodeName, Option<Rejection>)],
     service: &ServiceSpec,

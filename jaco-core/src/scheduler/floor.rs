@@ -1,8 +1,8 @@
-//! Keeps the scheduler from taking a service below its floor, `replicas - parallelism` (spec 05,
-//! Rolling updates). Shares no code with the planner.
+//! A safety check that keeps the scheduler from taking a service below its minimum of `replicas -
+//! parallelism`. It shares no code with the planner.
 //!
-//! Invariant (`tests/floor_props.rs`): whatever the plan is, the steps that pass take no service
-//! below its floor.
+//! Invariant (`tests/minimum_replicas_props.rs`): for any plan, the steps that pass keep every
+//! service at or above its minimum.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,29 +17,29 @@ use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
 use crate::time::Timestamp;
 
-/// A service that is held again within this time is not reported again.
+/// Minimum time between two reports that the same service is held.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Removes the steps that would take a service below its floor, and adds a [`Step::Hold`] for each
-/// such service that was not reported lately.
+/// Removes the steps that would take a service below its minimum, and adds a [`Step::Hold`] for
+/// each such service that was not reported recently.
 pub fn guard(state: &ClusterState, steps: Vec<Step>, now: Timestamp) -> Vec<Step> {
     let mut taken: BTreeMap<(&DeploymentName, &ServiceName), Vec<&ReplicaId>> = BTreeMap::new();
     for step in &steps {
-        let Some((name, id)) = takes(step) else {
+        let Some((name, id)) = replica_removed_by(step) else {
             continue;
         };
         let Some(deployment) = state.deployments.get(name) else {
             continue;
         };
         if let Some(replica) = deployment.replicas.get(id) {
-            // Replicas under the old name of a renamed service count.
+            // Count replicas of a renamed service toward its successor.
             let service = successor(deployment, replica).unwrap_or(&replica.service);
             taken.entry((name, service)).or_default().push(id);
         }
     }
     let mut holds = Vec::new();
     for ((name, service), gone) in &taken {
-        if let Some((running, floor)) = breach(state, name, service, gone) {
+        if let Some((running, floor)) = floor_violation(state, name, service, gone) {
             let hold = Step::Hold {
                 deployment: (*name).clone(),
                 service: (*service).clone(),
@@ -47,19 +47,19 @@ pub fn guard(state: &ClusterState, steps: Vec<Step>, now: Timestamp) -> Vec<Step
                 floor,
             };
             let ids: Vec<ReplicaId> = gone.iter().map(|id| (*id).clone()).collect();
-            holds.push((hold, ids, is_news(state, name, service, now)));
+            holds.push((hold, ids, should_report(state, name, service, now)));
         }
     }
     let mut passed = steps;
-    for (hold, held, is_news) in holds {
-        passed.retain(|step| takes(step).is_none_or(|(_, id)| !held.contains(id)));
-        passed.extend(is_news.then_some(hold));
+    for (hold, held, should_report) in holds {
+        passed.retain(|step| replica_removed_by(step).is_none_or(|(_, id)| !held.contains(id)));
+        passed.extend(should_report.then_some(hold));
     }
     passed
 }
 
-/// The replica that a step stops or takes out of routing.
-fn takes(step: &Step) -> Option<(&DeploymentName, &ReplicaId)> {
+/// Returns the replica that a step stops or takes out of routing.
+fn replica_removed_by(step: &Step) -> Option<(&DeploymentName, &ReplicaId)> {
     match step {
         Step::Drain {
             deployment,
@@ -78,9 +78,9 @@ fn takes(step: &Step) -> Option<(&DeploymentName, &ReplicaId)> {
     }
 }
 
-/// How many would run without `gone`, and how many must, when these are too few. What did not run
-/// costs nothing when it goes.
-fn breach(
+/// Returns the running and minimum counts if removing `gone` would leave too few replicas. Removing
+/// replicas that are not running is always allowed.
+fn floor_violation(
     state: &ClusterState,
     name: &DeploymentName,
     service: &ServiceName,
@@ -98,7 +98,7 @@ fn breach(
     (!taken.is_empty() && kept.len() < floor).then_some((kept.len(), floor))
 }
 
-/// A service that runs on every node follows the nodes, and a job ends.
+/// Returns true if a service has a minimum. Global services follow the nodes, and jobs end.
 fn has_floor(spec: &ServiceSpec) -> bool {
     spec.placement != Placement::Global && spec.kind == ServiceKind::Service
 }
@@ -113,13 +113,13 @@ fn floor(deployment: &Deployment, service: &ServiceName, spec: &ServiceSpec) -> 
         spec.update.parallelism
     };
     match parallelism {
-        // Zero in the file means all at once.
+        // A parallelism of zero means all at once.
         0 => 0,
         some => spec.replicas.saturating_sub(some) as usize,
     }
 }
 
-/// True for a replica that does its work and is not on its way out, on a node that is there.
+/// Returns true for an active, running replica on a reachable node.
 fn runs(state: &ClusterState, replica: &Replica) -> bool {
     let node = state.nodes.get(&replica.node);
     let there = node
@@ -131,7 +131,7 @@ fn runs(state: &ClusterState, replica: &Replica) -> bool {
         && seen.state == ReplicaState::Running
 }
 
-fn is_news(
+fn should_report(
     state: &ClusterState,
     name: &DeploymentName,
     service: &ServiceName,

@@ -1,5 +1,5 @@
-//! Predicts what would happen: runs the real planner on a copy of the state, and assumes that every
-//! node obeys (spec 05, Answering why).
+//! Predicts the effect of a change by running the real planner on a copy of the state, assuming
+//! that every node carries out its part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,33 +20,33 @@ use crate::ports::consensus::{ConsensusError, MAX_ENTRY};
 use crate::time::Timestamp;
 use crate::view::changes::{Change, changes};
 
-/// After this many rounds the forecast shows the plan as far as it got.
+/// Maximum number of planning rounds, after which the forecast is returned incomplete.
 const MAX_ROUNDS: usize = 1_000;
-/// Replicas of a deployment whose apply is forecast. Any reader may ask, and each round of a
-/// thousand replicas looks at all earlier ones.
+/// Maximum number of replicas in a forecast deployment. Any reader can request a forecast, and its
+/// cost is quadratic: each round of 1,000 replicas scans all earlier ones.
 const MAX_REPLICAS: u64 = 20_000;
 
-/// The assumption: a change, the loss of a node, or the loss after the change.
+/// The scenario to forecast: a change, the loss of a node, or a change followed by the loss.
 #[derive(Clone, Debug, Default)]
 pub struct Scenario {
-    /// A [`Command::Apply`], and on whose behalf.
+    /// A [`Command::Apply`] and the identity that applies it.
     pub change: Option<(Identity, Command)>,
-    /// The node that dies.
+    /// The node that is assumed to fail.
     pub loss: Option<NodeName>,
 }
 
-/// What would follow.
+/// The predicted outcome of a scenario.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forecast {
     /// The deployment that would change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<DeploymentName>,
-    /// The revision that it would come to, or is at already.
+    /// The revision that would be current afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Change>,
-    /// What the operator should know of the change.
+    /// Notices about the change for the operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
     /// The node that would be lost.
@@ -57,10 +57,10 @@ pub struct Forecast {
     /// Replicas that would be stopped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<ReplicaId>,
-    /// Replicas that would wait for the node, because their data is there.
+    /// Replicas that would wait for the lost node, because it holds their data.
     pub waiting: Vec<ReplicaId>,
-    /// Services that would stay short, and why.
-    pub short: Vec<Short>,
+    /// Services that would be left with too few replicas, and the reasons.
+    pub short: Vec<Shortfall>,
 }
 
 /// A replica that would be placed.
@@ -72,16 +72,20 @@ pub struct Placed {
 
 /// A service that would have too few replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Short {
+pub struct Shortfall {
     pub deployment: DeploymentName,
     pub service: ServiceName,
     pub reason: String,
 }
 
-/// What would follow now.
+/// The former name of [`Shortfall`].
+pub use Shortfall as Short;
+
+/// Predicts the outcome of a scenario at `now`.
 ///
 /// # Errors
-/// `node_not_found`, and why the change is refused.
+///
+/// `node_not_found`, or the error with which the change would be rejected.
 pub fn predict(
     state: &ClusterState,
     scenario: &Scenario,
@@ -97,8 +101,8 @@ pub fn predict(
         state: state.clone(),
         now,
     };
-    dry_run.stop_the_clock();
-    dry_run.settle();
+    dry_run.disable_schedules();
+    dry_run.run_until_converged();
     let before = dry_run.state.clone();
     let mut forecast = Forecast {
         node: scenario.loss.clone(),
@@ -122,13 +126,13 @@ pub fn predict(
             forecast.deployment = Some(deployment);
             forecast.revision = Some(revision);
         }
-        dry_run.stop_the_clock();
-        dry_run.settle();
+        dry_run.disable_schedules();
+        dry_run.run_until_converged();
     }
     if let Some(node) = scenario.loss.clone() {
         let condition = NodeCondition::Unreachable;
-        dry_run.happen(Command::NodeCondition { node, condition });
-        dry_run.settle();
+        dry_run.apply_command(Command::NodeCondition { node, condition });
+        dry_run.run_until_converged();
     }
     let after = &dry_run.state;
     let lost = |replica: &&Arc<Replica>| Some(&replica.node) == scenario.loss.as_ref();
@@ -143,7 +147,7 @@ pub fn predict(
     Ok(forecast)
 }
 
-/// Refuses a deployment that would not fit into the log, or would take too long to forecast.
+/// Rejects a deployment that would not fit in a log entry or would take too long to forecast.
 fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Result<(), Error> {
     let services = spec.services.values();
     let services = services.map(|service| serde_json::to_vec(service).map_or(0, |json| json.len()));
@@ -162,14 +166,14 @@ fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> R
     Ok(())
 }
 
-fn short(state: &ClusterState) -> Vec<Short> {
+fn short(state: &ClusterState) -> Vec<Shortfall> {
     let services = state.deployments.values().flat_map(|deployment| {
         let services = deployment.spec().services.iter();
         services.map(move |(name, spec)| (deployment, name, spec))
     });
     let short = services.filter_map(|(deployment, service, spec)| {
         let cause = explain::pending(state, deployment, service, spec)?;
-        Some(Short {
+        Some(Shortfall {
             deployment: deployment.name.clone(),
             service: service.clone(),
             reason: cause.message,
@@ -185,7 +189,7 @@ fn placed(replica: &Arc<Replica>) -> Placed {
     }
 }
 
-/// A state that nobody else sees.
+/// A private copy of the state on which the scenario is simulated.
 struct DryRun {
     state: ClusterState,
     now: Timestamp,
@@ -203,13 +207,13 @@ impl DryRun {
         apply(&mut self.state, &Entry { index, proposal })
     }
 
-    fn happen(&mut self, command: Command) {
-        // A refusal changes nothing, here as there.
+    fn apply_command(&mut self, command: Command) {
+        // Ignore rejections, which change nothing in the real cluster either.
         drop(self.commit(&Identity::new("system"), command));
     }
 
-    /// Leaves out the runs of schedules: there is always a next one.
-    fn stop_the_clock(&mut self) {
+    /// Disables scheduled runs, which would keep the simulation from ever converging.
+    fn disable_schedules(&mut self) {
         let names: Vec<_> = self.state.deployments.keys().cloned().collect();
         for name in names {
             if let Some(deployment) = self.state.deployments.get_mut(&name) {
@@ -218,8 +222,8 @@ impl DryRun {
         }
     }
 
-    /// Plans and obeys until nothing is left to do.
-    fn settle(&mut self) {
+    /// Alternates between planning and simulating the nodes until nothing is left to do.
+    fn run_until_converged(&mut self) {
         let mut planner = Planner::default();
         for _ in 0..MAX_ROUNDS {
             let steps = decide(&mut planner, &self.state, self.now);
@@ -230,14 +234,14 @@ impl DryRun {
                 self.now = due;
             } else {
                 let after = self.state.index;
-                self.happen(Command::Schedule { after, steps });
+                self.apply_command(Command::Schedule { after, steps });
             }
-            self.obey();
+            self.simulate_nodes();
         }
     }
 
-    /// Every node that is there does what the state wants.
-    fn obey(&mut self) {
+    /// Simulates every reachable node converging on the state.
+    fn simulate_nodes(&mut self) {
         let live = self.state.nodes.values();
         let live = live.filter(|node| node.condition == NodeCondition::Reachable);
         let live: Vec<NodeName> = live.map(|node| node.name.clone()).collect();
@@ -245,27 +249,27 @@ impl DryRun {
         for replica in self.state.replicas() {
             let observed = seen.entry(replica.node.clone()).or_default();
             let deployment = &self.state.deployments[&replica.deployment];
-            observed.extend(obedient(deployment, replica));
+            observed.extend(expected_observation(deployment, replica));
         }
         for node in live {
             let index = self.state.index;
             let observations = seen.remove(&node).unwrap_or_default();
             let name = node.clone();
             let in_use = BTreeSet::new();
-            self.happen(Command::Published {
+            self.apply_command(Command::Published {
                 node: name,
                 index,
                 in_use,
             });
             let name = node.clone();
-            self.happen(Command::Swept { node: name, index });
-            self.happen(Command::Observe { node, observations });
+            self.apply_command(Command::Swept { node: name, index });
+            self.apply_command(Command::Observe { node, observations });
         }
     }
 }
 
-/// What a node would say of a replica once it has done its part. What has failed goes on failing.
-fn obedient(deployment: &Deployment, replica: &Replica) -> Option<Observed> {
+/// Returns what a node would report about a replica after converging. Failed replicas stay failed.
+fn expected_observation(deployment: &Deployment, replica: &Replica) -> Option<Observed> {
     let replacement = replacement::fetched(deployment, replica);
     let (state, before) = match (replica.phase, replica.state()) {
         (Phase::Stopping, _) => (ReplicaState::Stopped, Observation::default()),

@@ -1,4 +1,4 @@
-//! The leader's decisions: [`plan()`] returns the steps that go into one raft entry (spec 05).
+//! The scheduler, which runs on the leader. [`plan()`] returns the steps for one raft entry.
 
 pub mod barrier;
 mod converged;
@@ -28,7 +28,7 @@ use crate::cluster::command::Step;
 use crate::cluster::state::ClusterState;
 use crate::time::Timestamp;
 
-/// What the leader commits: the plan without steps that would take a service below its floor.
+/// Returns the steps to commit: the plan, minus any that would take a service below its minimum.
 pub fn decide(planner: &mut Planner, state: &ClusterState, now: Timestamp) -> Vec<Step> {
     floor::guard(state, planner.plan(state, now), now)
 }

@@ -1,4 +1,4 @@
-//! One-off containers: placed once, and removed when nobody needs them any more.
+//! Plans one-off containers, which are placed once and removed when they are no longer needed.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::cluster::state::ClusterState;
 use crate::id::ServiceName;
 use crate::time::Timestamp;
 
-/// How long one that somebody was attached to stays after its end, should that not be taken note
-/// of.
-const KEPT_FOR: Duration = Duration::from_secs(600);
-/// How many runs of a schedule stay after their end, with their logs.
+/// Time for which an attached one-off container is kept after it exits, if its client has
+/// disappeared.
+const ORPHAN_TTL: Duration = Duration::from_secs(600);
+/// Number of finished scheduled runs that are kept, with their logs.
 const KEPT_RUNS: usize = 5;
 
-/// Decides for one of them.
+/// Plans the next step for one one-off container.
 pub(super) fn plan<'a>(
     name: &'a ServiceName,
     one_off: &'a OneOff,
@@ -41,12 +41,12 @@ pub(super) fn plan<'a>(
     } else if replica.phase == Phase::Active
         && (is_over || expires_at(one_off, replica).is_some_and(|at| at <= plan.now))
     {
-        // Nothing was routed to it.
+        // No drain is needed, since nothing is routed to it.
         plan.stop(replica);
     }
 }
 
-/// A run that replaces another one does not start beside it.
+/// Returns true while a run that this one replaces is still stopping.
 fn has_to_wait(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneOff) -> bool {
     let service = name.base();
     let is_run = one_off.attendant.is_none();
@@ -58,7 +58,7 @@ fn has_to_wait(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneO
         })
 }
 
-/// True when there is nothing to do for any of a deployment until something changes.
+/// Returns true if none of a deployment's one-off containers needs a step until something changes.
 pub(super) fn are_at_rest(state: &ClusterState, deployment: &Deployment) -> bool {
     deployment.one_offs.iter().all(|(name, one_off)| {
         let replica = deployment.replicas.get(&one_off.replica);
@@ -71,7 +71,7 @@ pub(super) fn are_at_rest(state: &ClusterState, deployment: &Deployment) -> bool
     })
 }
 
-/// When those that have ended are removed in any case.
+/// Returns the times at which exited one-off containers expire.
 pub(super) fn expiries(deployment: &Deployment) -> impl Iterator<Item = Timestamp> {
     let all = deployment.one_offs.values();
     all.filter_map(|one_off| {
@@ -82,10 +82,11 @@ pub(super) fn expiries(deployment: &Deployment) -> impl Iterator<Item = Timestam
 
 fn expires_at(one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
     let is_attended = one_off.attendant.is_some();
-    (is_attended && replica.has_ended()).then(|| replica.seen_at + KEPT_FOR)
+    (is_attended && replica.has_ended()).then(|| replica.seen_at + ORPHAN_TTL)
 }
 
-/// The run of a schedule, or what it left, is still there when its node comes back.
+/// Returns true for a scheduled run whose record is kept while its node is lost, since its
+/// container will still exist when the node returns.
 fn is_kept(state: &ClusterState, one_off: &OneOff, replica: &Replica) -> bool {
     let is_member = state.nodes.contains_key(&replica.node);
     one_off.attendant.is_none() && !replica.is_stopped() && is_member
@@ -98,7 +99,8 @@ fn is_over(
     one_off: &OneOff,
 ) -> bool {
     let is_unneeded = || match &one_off.attendant {
-        // Nobody can be attached through a node that is away. Its engine does not matter.
+        // No client can be attached through an unreachable node. The state of its engine is
+        // irrelevant.
         Some(attendant) => {
             let condition = state.nodes.get(attendant).map(|node| node.condition);
             condition != Some(NodeCondition::Reachable)
@@ -113,7 +115,7 @@ fn is_over(
     one_off.is_over || is_unneeded()
 }
 
-/// True for an ended run when enough later ones have ended, too.
+/// Returns true for a finished run once [`KEPT_RUNS`] later runs have finished too.
 fn is_superseded(deployment: &Deployment, service: &ServiceName, one_off: &OneOff) -> bool {
     let has_ended = |one_off: &OneOff| {
         let replica = deployment.replicas.get(&one_off.replica);

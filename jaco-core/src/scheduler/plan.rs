@@ -1,8 +1,8 @@
-//! The steps for one deployment, from the wanted and the observed state (spec 05).
+//! Plans the steps for one deployment from its desired and observed state.
 //!
-//! Invariants (`tests/plan_props.rs`): planning again right after applying a plan yields nothing
-//! until a node reports. Exceptions: the steps after a rollout ends, and one rebalancing move. No
-//! service drops below its floor. A stateful replica is never placed away from its data.
+//! Invariants (`tests/plan_props.rs`): after a plan is applied, the next one is empty until a node
+//! reports, except for the steps after a rollout ends and one rebalancing move; no service drops
+//! below its minimum; a stateful replica is never placed away from its data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use crate::time::Timestamp;
 
-/// Decides for one deployment.
+/// Appends the next steps for one deployment.
 pub(super) fn plan_deployment(
     state: &ClusterState,
     deployment: &Arc<Deployment>,
@@ -34,7 +34,7 @@ pub(super) fn plan_deployment(
         plan_delete(plan);
         return;
     }
-    plan.occupancy.enter(state, deployment);
+    plan.occupancy.select_deployment(state, deployment);
     let spec = deployment.spec();
     let mut by_service: BTreeMap<&ServiceName, Vec<&Arc<Replica>>> = BTreeMap::new();
     for replica in deployment.replicas.values() {
@@ -52,7 +52,8 @@ pub(super) fn plan_deployment(
     for (name, one_off) in &deployment.one_offs {
         one_off::plan(name, one_off, plan);
     }
-    // The other steps follow a revision that ends with this one: it may want fewer replicas.
+    // Keep only the rollback. The other steps target the revision that it replaces, whose replica
+    // counts may be lower.
     let is_rollback = |step: &Step| matches!(step, Step::RollBack { .. });
     if let Some(i) = steps[first..].iter().position(is_rollback) {
         steps.swap(first, first + i);
@@ -60,7 +61,7 @@ pub(super) fn plan_deployment(
     }
 }
 
-/// A service that shares the network of another is placed after it.
+/// Orders the services so that each comes after the one whose network it shares.
 fn in_placement_order(spec: &DeploymentSpec) -> Vec<(&ServiceName, &ServiceSpec)> {
     let follows = |service: &ServiceSpec| matches!(service.network_mode, NetworkMode::Service(_));
     let mut services: Vec<_> = spec.services.iter().collect();

@@ -1,7 +1,8 @@
-//! Plans repeatedly. Deployments that need nothing are not checked again until something changes.
+//! The incremental planner, which skips converged deployments until something changes. The cost of
+//! a plan therefore grows with the change, not with the cluster.
 //!
 //! Invariant (`tests/plan_props.rs`): a planner that has seen earlier states plans the same as a
-//! new one. So the cost of a plan grows with the change, not with the cluster.
+//! new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,31 +24,32 @@ use crate::id::{DeploymentName, NodeName};
 use crate::manifest::bounds;
 use crate::time::Timestamp;
 
-/// Plans one state after another.
+/// A planner that caches its analysis between successive states.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
-    /// What the last plan was made of; shares its structure with the state.
+    /// The input of the last plan, which shares structure with the state.
     nodes: OrdMap<NodeName, Arc<Node>>,
     deployments: OrdMap<DeploymentName, Arc<Deployment>>,
-    /// Those of them that need something.
+    /// The deployments that have not converged.
     unconverged: BTreeSet<DeploymentName>,
-    /// Those that have something to do by the clock.
+    /// The deployments with scheduled services.
     scheduled: BTreeMap<DeploymentName, Timetable>,
-    /// Those whose services were not found to lie evenly.
-    uneven: BTreeSet<DeploymentName>,
-    /// What the nodes hold; counted when first asked for.
+    /// The deployments that are not known to be balanced.
+    unbalanced: BTreeSet<DeploymentName>,
+    /// The load of all nodes, computed on first use.
     load: Option<Occupancy>,
 }
 
-/// The next steps; empty when there is nothing to do until the state or the clock moves on.
+/// Returns the next steps, using a fresh [`Planner`]. Empty if there is nothing to do at `now`.
 pub fn plan(state: &ClusterState, now: Timestamp) -> Vec<Step> {
     Planner::default().plan(state, now)
 }
 
 impl Planner {
-    /// The next steps; empty when there is nothing to do until the state or the clock moves on.
+    /// Returns the next steps. Empty if there is nothing to do until the state changes or time
+    /// passes.
     pub fn plan(&mut self, state: &ClusterState, now: Timestamp) -> Vec<Step> {
-        self.see(state);
+        self.refresh(state);
         let mut steps = drain::timeouts(state, now);
         let runs = self.scheduled.iter();
         let runs = runs.flat_map(|(name, timetable)| timetable.plan(name, now));
@@ -60,18 +62,18 @@ impl Planner {
         } else if steps.is_empty() {
             steps = self.rebalance(state);
         }
-        // What cannot come to rest must not keep the others on a node under pressure.
-        if steps.is_empty() && pressure::is_lasting(state, now) {
+        // A deployment that cannot converge must not keep others from leaving a node under
+        // pressure.
+        if steps.is_empty() && pressure::is_under_pressure(state, now) {
             let mut occupancy = self.load(state).clone();
             steps = pressure::plan(state, &self.unconverged, now, &mut occupancy);
         }
         steps
     }
 
-    /// The next moment after `now` at which the plan of the state seen last may differ although
-    /// nothing changed.
+    /// Returns the next time after `now` at which the plan can change without a state change.
     pub fn due(&self, now: Timestamp) -> Option<Timestamp> {
-        // What is converged waits for nothing but its schedules.
+        // Converged deployments wait only for their schedules.
         let run = self.scheduled.values().filter_map(|it| it.next(now));
         let due = wake::next(self.nodes.values(), self.unconverged(), now);
         run.chain(due).min()
@@ -82,8 +84,8 @@ impl Planner {
         self.unconverged.iter().filter_map(found)
     }
 
-    /// Takes in what changed since the last plan.
-    fn see(&mut self, state: &ClusterState) {
+    /// Updates the caches with the changes since the last plan.
+    fn refresh(&mut self, state: &ClusterState) {
         let mut changed = BTreeSet::new();
         for item in self.deployments.diff(&state.deployments) {
             let (before, after) = match item {
@@ -92,11 +94,11 @@ impl Planner {
                 DiffItem::Remove(_, old) => (Some(old), None),
             };
             if let Some(load) = &mut self.load {
-                load.shift(before.map(AsRef::as_ref), after.map(AsRef::as_ref));
+                load.update_deployment(before.map(AsRef::as_ref), after.map(AsRef::as_ref));
             }
             changed.extend(before.or(after).map(|deployment| deployment.name.clone()));
         }
-        if self.see_nodes(state) {
+        if self.refresh_nodes(state) {
             changed.extend(state.deployments.keys().cloned());
         }
         self.nodes = state.nodes.clone();
@@ -106,7 +108,7 @@ impl Planner {
             let deployment = state.deployments.get(&name);
             let unconverged = deployment.is_some_and(|it| !converged::is_converged(&nodes, it));
             put(&mut self.unconverged, &name, unconverged);
-            put(&mut self.uneven, &name, deployment.is_some());
+            put(&mut self.unbalanced, &name, deployment.is_some());
             let is_scheduled = |it: &&Arc<Deployment>| !it.deleting && !it.scheduled.is_empty();
             match deployment.filter(is_scheduled) {
                 Some(deployment) => self.scheduled.entry(name).or_default().follow(deployment),
@@ -115,8 +117,8 @@ impl Planner {
         }
     }
 
-    /// Takes in the nodes; true when another set of them may take replicas than before.
-    fn see_nodes(&mut self, state: &ClusterState) -> bool {
+    /// Updates the cached nodes. Returns true if any node's eligibility changed.
+    fn refresh_nodes(&mut self, state: &ClusterState) -> bool {
         let mut other = false;
         for item in self.nodes.diff(&state.nodes) {
             match (item, &mut self.load) {
@@ -139,20 +141,20 @@ impl Planner {
         self.load.get_or_insert_with(|| Occupancy::of(state))
     }
 
-    /// The next move, of the first service that lies uneven and can be evened out.
+    /// Returns the next move for the first unbalanced service that can be rebalanced.
     fn rebalance(&mut self, state: &ClusterState) -> Vec<Step> {
-        let names: Vec<_> = self.uneven.iter().cloned().collect();
+        let names: Vec<_> = self.unbalanced.iter().cloned().collect();
         for name in names {
             let Some(deployment) = state.deployments.get(&name) else {
                 continue;
             };
-            let uneven = rebalance::uneven(state, deployment);
-            if uneven.is_empty() {
-                self.uneven.remove(&name);
+            let unbalanced = rebalance::unbalanced(state, deployment);
+            if unbalanced.is_empty() {
+                self.unbalanced.remove(&name);
                 continue;
             }
             let mut occupancy = self.load(state).clone();
-            let steps = rebalance::plan(state, deployment, &uneven, &mut occupancy);
+            let steps = rebalance::plan(state, deployment, &unbalanced, &mut occupancy);
             if !steps.is_empty() {
                 return steps;
             }
@@ -161,13 +163,13 @@ impl Planner {
     }
 }
 
-/// False for a deployment that an older version accepted but that exceeds a present bound. It is
-/// not planned, since that could crash every leader, but can still be scaled down or deleted.
+/// Returns false for a deployment that an older version accepted but that exceeds a current limit.
+/// Planning it could crash every leader, so it is skipped until it is scaled down or deleted.
 pub(super) fn is_bounded(deployment: &Deployment) -> bool {
     deployment.deleting || bounds::check(deployment.spec()).is_ok()
 }
 
-/// Puts a name into a set, or takes it out.
+/// Inserts `name` into the set or removes it, depending on `is_in`.
 fn put(names: &mut BTreeSet<DeploymentName>, name: &DeploymentName, is_in: bool) {
     if is_in {
         names.insert(name.clone());

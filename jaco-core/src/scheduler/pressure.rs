@@ -1,17 +1,17 @@
-//! Rebalancing under pressure: an overloaded node hands one replica to a less loaded one, if that
-//! helps and can last (spec 05, Rebalancing under pressure).
+//! Rebalancing under pressure: moves one replica from an overloaded node to a less loaded one, if
+//! that helps and will not be undone. See `docs/concepts/placement.md`.
 //!
 //! Invariants (`tests/pressure_props.rs`): each condition alone can prevent a move; an idle or
-//! evenly loaded cluster moves nothing; one move at a time.
+//! evenly loaded cluster moves nothing; only one replica moves at a time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::placement::{Demand, Occupancy, verdicts};
+use super::placement::{Occupancy, PlacementRequest, verdicts};
 use super::rebalance;
-use super::relocate::{is_followed, is_movable};
+use super::relocate::{has_network_followers, is_movable};
 use crate::cluster::command::{Load, Skip, Step};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::kept_data::keeps_data;
@@ -22,29 +22,31 @@ use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::{Placement, Resources, ServiceSpec};
 use crate::time::Timestamp;
 
-/// Reports in a row that must show the pressure.
-const CYCLES: u32 = 2;
-/// How far the hottest and the coolest node must be apart. Shares are in thousandths.
-const GAP: u64 = 250;
-/// What a move must take off the source.
-const LEAST_RELIEF: u64 = 100;
-/// What the target must stay under.
-const CEILING: u64 = 750;
-/// What a move costs, in the score.
-const COST: u64 = 10;
-/// A replica that was placed or moved stays for so long.
-const REPLICA_REST: Duration = Duration::from_secs(600);
-/// A node that was given a replica gets no other one for so long.
-const TARGET_REST: Duration = Duration::from_secs(120);
-/// A reason is told again after so long.
-const TOLD_FOR: Duration = Duration::from_secs(600);
+/// Number of consecutive reports that must show the pressure.
+const CONSECUTIVE_REPORTS: u32 = 2;
+/// Minimum pressure difference between the most and least loaded node. All shares are in
+/// thousandths.
+const MIN_PRESSURE_GAP: u64 = 250;
+/// Minimum reduction of the source's pressure that justifies a move.
+const MIN_RELIEF: u64 = 100;
+/// The pressure that the target must stay below after the move.
+const MAX_TARGET_PRESSURE: u64 = 750;
+/// The penalty subtracted from the score of each move.
+const MOVE_PENALTY: u64 = 10;
+/// Time for which a newly placed or moved replica is not moved.
+const REPLICA_COOLDOWN: Duration = Duration::from_secs(600);
+/// Time for which a node that received a replica does not receive another.
+const TARGET_COOLDOWN: Duration = Duration::from_secs(120);
+/// Time after which the same reason for skipping a move is recorded again.
+const REPEAT_EVENT_AFTER: Duration = Duration::from_secs(600);
 
-/// True while some node is under pressure: only then is there anything to plan.
-pub(super) fn is_lasting(state: &ClusterState, now: Timestamp) -> bool {
+/// Returns true if any node is under pressure. Otherwise there is nothing to plan.
+pub(super) fn is_under_pressure(state: &ClusterState, now: Timestamp) -> bool {
     source(state, now).is_some()
 }
 
-/// The next move, or why there is none. What is unconverged is left alone.
+/// Returns the steps of the next move, or the reasons why there is none. Unconverged deployments
+/// are ignored.
 pub(super) fn plan(
     state: &ClusterState,
     unconverged: &BTreeSet<DeploymentName>,
@@ -56,7 +58,7 @@ pub(super) fn plan(
     };
     let targets = targets(state, &source, now);
     let coolest = targets.first().map(|target| target.pressure);
-    let apart = coolest.is_some_and(|coolest| source.pressure >= coolest + GAP);
+    let apart = coolest.is_some_and(|coolest| source.pressure >= coolest + MIN_PRESSURE_GAP);
     if !apart || is_moving(state, &source, now) {
         return Vec::new();
     }
@@ -66,7 +68,7 @@ pub(super) fn plan(
         if unconverged.contains(&deployment.name) {
             continue;
         }
-        occupancy.enter(state, deployment);
+        occupancy.select_deployment(state, deployment);
         let here = deployment.replicas.values();
         for replica in here.filter(|replica| replica.node == source.node.name) {
             let context = MoveContext {
@@ -82,7 +84,7 @@ pub(super) fn plan(
                     best = Some(candidate);
                 }
                 Ok(_) => {}
-                Err(reason) => skips.extend(context.tell(reason)),
+                Err(reason) => skips.extend(context.skip_event(reason)),
             }
         }
     }
@@ -115,10 +117,12 @@ impl LoadedNode<'_> {
     }
 }
 
-/// The hottest node, when it has been over the trigger for long enough.
+/// Returns the most loaded node among those that have been over the trigger for long enough.
 fn source(state: &ClusterState, now: Timestamp) -> Option<LoadedNode<'_>> {
     let lasting = |node: &&Arc<Node>| {
-        let over = node.usage.is_some_and(|usage| usage.over >= CYCLES);
+        let over = node
+            .usage
+            .is_some_and(|usage| usage.over >= CONSECUTIVE_REPORTS);
         over && node.status() == NodeStatus::Ready
     };
     let hot = state.nodes.values().filter(lasting);
@@ -127,7 +131,7 @@ fn source(state: &ClusterState, now: Timestamp) -> Option<LoadedNode<'_>> {
     hot.max_by_key(|node| (node.pressure, Reverse(&node.node.name)))
 }
 
-/// The other nodes that are ready and were heard of lately, the coolest first.
+/// Returns the other ready nodes with recent usage reports, least loaded first.
 fn targets<'a>(
     state: &'a ClusterState,
     source: &LoadedNode<'_>,
@@ -143,7 +147,7 @@ fn targets<'a>(
     others
 }
 
-/// True while a move is under way, or when the last one is less than a cycle ago.
+/// Returns true while a move is in progress, or the last one was less than a report interval ago.
 fn is_moving(state: &ClusterState, source: &LoadedNode<'_>, now: Timestamp) -> bool {
     let cycle = source.node.usage.map(|usage| usage.interval);
     let last = state
@@ -165,7 +169,7 @@ struct MoveContext<'a> {
     now: Timestamp,
 }
 
-/// A move that passes every gate.
+/// A move that satisfies every condition.
 struct CandidateMove<'a> {
     deployment: &'a Arc<Deployment>,
     replica: &'a Arc<Replica>,
@@ -175,7 +179,7 @@ struct CandidateMove<'a> {
 
 impl CandidateMove<'_> {
     fn score(&self) -> u64 {
-        self.load.relief - COST
+        self.load.relief - MOVE_PENALTY
     }
 
     fn beats(&self, other: &Self) -> bool {
@@ -195,21 +199,23 @@ impl<'a> MoveContext<'a> {
         ) {
             return Err(Skip::Stateful);
         }
-        if !is_movable(service) || is_followed(self.deployment.spec(), &self.replica.service) {
+        if !is_movable(service)
+            || has_network_followers(self.deployment.spec(), &self.replica.service)
+        {
             return Err(Skip::Bound);
         }
-        if self.now < self.replica.placed_at + REPLICA_REST {
+        if self.now < self.replica.placed_at + REPLICA_COOLDOWN {
             return Err(Skip::PlacedRecently);
         }
         let footprint = footprint(self.replica, service).ok_or(Skip::NotMeasured)?;
         let relief = of_dimension(footprint, self.source.capacity(), self.source.dimension);
-        if relief < LEAST_RELIEF {
+        if relief < MIN_RELIEF {
             return Err(Skip::LittleRelief);
         }
         self.target(service, footprint, relief, occupancy)
     }
 
-    /// The coolest node that may take the replica.
+    /// Returns the move to the least loaded node that can run the replica.
     fn target(
         &self,
         service: &'a ServiceSpec,
@@ -218,7 +224,7 @@ impl<'a> MoveContext<'a> {
         occupancy: &mut Occupancy,
     ) -> Result<CandidateMove<'a>, Skip> {
         let name = &self.replica.service;
-        let demand = Demand {
+        let demand = PlacementRequest {
             deployment: self.deployment,
             name,
             service,
@@ -233,12 +239,13 @@ impl<'a> MoveContext<'a> {
             return Err(Skip::NoTarget);
         }
         let verdicts = verdicts(&demand, occupancy);
-        let takes = |node: &NodeName| {
+        let accepts = |node: &NodeName| {
             let verdict = verdicts.iter().find(|(name, _)| name == node);
             verdict.is_some_and(|(_, why)| why.is_none())
         };
-        let fit =
-            |node: &&LoadedNode<'_>| takes(&node.node.name) && self.may_last(service, node.node);
+        let fit = |node: &&LoadedNode<'_>| {
+            accepts(&node.node.name) && self.would_stay_put(service, node.node)
+        };
         let mut reason = Skip::NoTarget;
         for node in self.targets.iter().filter(fit) {
             let after = node.node.usage.map(|usage| Resources {
@@ -253,9 +260,9 @@ impl<'a> MoveContext<'a> {
             });
             let (target_after, _) = share(after.unwrap_or_default(), node.capacity());
             let received = node.node.received_at;
-            if received.is_some_and(|at| self.now < at + TARGET_REST) {
+            if received.is_some_and(|at| self.now < at + TARGET_COOLDOWN) {
                 reason = Skip::TargetsBusy;
-            } else if target_after >= CEILING {
+            } else if target_after >= MAX_TARGET_PRESSURE {
                 reason = Skip::TargetsFull;
             } else {
                 return Ok(CandidateMove {
@@ -275,9 +282,9 @@ impl<'a> MoveContext<'a> {
         Err(reason)
     }
 
-    /// False when the replica would be brought back: it fled from there, or its service would then
-    /// lie uneven and be evened out.
-    fn may_last(&self, service: &ServiceSpec, to: &Node) -> bool {
+    /// Returns false if the move would be undone: a replica was relocated away from the target, or
+    /// the service would become unbalanced.
+    fn would_stay_put(&self, service: &ServiceSpec, to: &Node) -> bool {
         let replicas = || self.deployment.replicas_of(&self.replica.service);
         let held = |node: &NodeName| replicas().filter(|replica| replica.node == *node).count();
         let fled = replicas().any(|replica| replica.fled_from.as_ref() == Some(&to.name));
@@ -287,11 +294,12 @@ impl<'a> MoveContext<'a> {
         !fled && even
     }
 
-    /// Tells a reason, unless it was told a while ago.
-    fn tell(&self, reason: Skip) -> Option<Step> {
-        let told = self.replica.skips.get(&reason);
-        let is_news = told.is_none_or(|told| self.now >= *told + TOLD_FOR);
-        is_news.then(|| Step::Skip {
+    /// Returns a step that records why the move was skipped, unless that was recorded recently.
+    fn skip_event(&self, reason: Skip) -> Option<Step> {
+        let reported_at = self.replica.skips.get(&reason);
+        let is_due =
+            reported_at.is_none_or(|reported_at| self.now >= *reported_at + REPEAT_EVENT_AFTER);
+        is_due.then(|| Step::Skip {
             deployment: self.deployment.name.clone(),
             replica: self.replica.id.clone(),
             reason,
@@ -299,8 +307,7 @@ impl<'a> MoveContext<'a> {
     }
 }
 
-/// What a replica takes from its node: what it may use at most, if that is declared, else what it
-/// was seen to use.
+/// Returns a replica's resource footprint: its declared limits, or else its measured usage.
 fn footprint(replica: &Replica, service: &ServiceSpec) -> Option<Resources> {
     let limits = &service.container.limits;
     let used = replica.usage;

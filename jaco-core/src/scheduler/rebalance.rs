@@ -1,12 +1,11 @@
-//! Evens out the load: while nothing else is to be done, replicas move from the fullest node of
-//! their service to the emptiest, one at a time (spec 05, Placement). So a node that joins or
-//! returns gets its share.
+//! Rebalances replica counts. While there is nothing else to do, replicas move one at a time from
+//! their service's fullest node to its emptiest, so a node that joins or returns gets its share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::placement::{Demand, Occupancy, place_at, standing};
-use super::relocate::{is_followed, is_movable};
+use super::placement::{Occupancy, PlacementRequest, place_at, static_rejection};
+use super::relocate::{has_network_followers, is_movable};
 use crate::cluster::command::{Load, Step};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::kept_data::keeps_data;
@@ -15,27 +14,29 @@ use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
 
-/// A service with one node more than one replica ahead of another.
+/// A service whose replica counts on two nodes differ by more than one.
 pub(super) struct Imbalance<'a> {
     name: &'a ServiceName,
     spec: &'a ServiceSpec,
     /// A replica on the fullest node.
     from: &'a Replica,
-    /// The emptiest node.
+    /// The node with the fewest replicas.
     to: &'a NodeName,
 }
 
-/// The services of a deployment that lie uneven.
-pub(super) fn uneven<'a>(
+/// Returns the unbalanced services of a deployment.
+pub(super) fn unbalanced<'a>(
     state: &'a ClusterState,
     deployment: &'a Deployment,
 ) -> Vec<Imbalance<'a>> {
     let services = deployment.spec().services.iter();
     services
-        .filter(|(name, spec)| can_be_unbalanced(spec) && !is_followed(deployment.spec(), name))
+        .filter(|(name, spec)| {
+            can_be_unbalanced(spec) && !has_network_followers(deployment.spec(), name)
+        })
         .filter(|(name, spec)| !keeps_data(state, &deployment.name, name, spec))
         .filter_map(|(name, spec)| {
-            let (from, to) = ends(state, deployment, name, spec)?;
+            let (from, to) = fullest_and_emptiest(state, deployment, name, spec)?;
             Some(Imbalance {
                 name,
                 spec,
@@ -46,17 +47,17 @@ pub(super) fn uneven<'a>(
         .collect()
 }
 
-/// The first move that there is room for.
+/// Returns the steps of the first move for which there is capacity.
 pub(super) fn plan(
     state: &ClusterState,
     deployment: &Deployment,
-    uneven: &[Imbalance<'_>],
+    unbalanced: &[Imbalance<'_>],
     occupancy: &mut Occupancy,
 ) -> Vec<Step> {
-    occupancy.enter(state, deployment);
+    occupancy.select_deployment(state, deployment);
     let addressable = |network| state.free_addresses(&deployment.name, network, state.clock) > 0;
-    for it in uneven {
-        let demand = Demand {
+    for it in unbalanced {
+        let demand = PlacementRequest {
             deployment,
             name: it.name,
             service: it.spec,
@@ -76,7 +77,7 @@ fn can_be_unbalanced(spec: &ServiceSpec) -> bool {
     is_movable(spec) && is_by_node && spec.replicas > 1
 }
 
-/// The steps of one move.
+/// Returns the steps that move one replica.
 pub(super) fn steps(
     deployment: &Deployment,
     from: &Replica,
@@ -95,15 +96,15 @@ pub(super) fn steps(
             service: from.service.clone(),
             revision: deployment.current,
             node: to.clone(),
-            // What has some does not move.
+            // Replicas with volumes are never moved.
             volumes: Vec::new(),
         },
     ]
 }
 
-/// The newest replica on the fullest node and the emptiest node, when they are more than one
-/// apart.
-fn ends<'a>(
+/// Returns the newest replica on the fullest node, and the emptiest node, if their counts differ by
+/// more than one.
+fn fullest_and_emptiest<'a>(
     state: &'a ClusterState,
     deployment: &'a Deployment,
     name: &'a ServiceName,
@@ -115,15 +116,15 @@ fn ends<'a>(
     }
     let (fullest, most) = held.iter().max_by_key(|(_, count)| **count)?;
     let bound = most.checked_sub(2)?;
-    // Most services hold one replica a node, or leave some node empty: few nodes are looked at.
+    // Most services have one replica per node or leave a node empty, so few nodes are scanned.
     let count = |node: &NodeName| held.get(node).copied().unwrap_or(0);
-    // What fled from a node would come back to it only to fail again.
+    // Exclude nodes that a replica was relocated from, where it would only fail again.
     let replicas = || deployment.replicas_of(name);
     let fled: Vec<_> = replicas()
         .filter_map(|replica| replica.fled_from.as_ref())
         .collect();
     let may_take =
-        |node: &&Arc<Node>| standing(node, spec).is_none() && !fled.contains(&&node.name);
+        |node: &&Arc<Node>| static_rejection(node, spec).is_none() && !fled.contains(&&node.name);
     let mut emptiest: Option<(u32, &NodeName)> = None;
     for node in state.nodes.values().filter(may_take) {
         let here = count(&node.name);

@@ -1,8 +1,8 @@
-//! A second chance on another node: a replica that fails only on its node moves once before it is
-//! given up (spec 05, Health and restarts).
+//! Relocation: a replica that fails only on its node is moved once before the scheduler gives up on
+//! it. See `docs/concepts/healing.md`.
 //!
-//! Invariants (`tests/relocate_props.rs`): a replica is relocated once; what several nodes fail,
-//! and what is bound to its node, stays where it is.
+//! Invariants (`tests/relocate_props.rs`): a replica is relocated at most once; replicas that fail
+//! on several nodes or are tied to their node are not moved.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::manifest::spec::{
     DeploymentSpec, NetworkMode, Placement, RestartCondition, ServiceKind, ServiceSpec,
 };
 
-/// True when a replica is to go to another node. `active` are all of its service, itself included.
+/// Returns true if a replica should be relocated. `active` are all active replicas of its service,
+/// including itself.
 pub(super) fn is_due(replica: &Replica, service: &ServiceSpec, active: &[&Arc<Replica>]) -> bool {
     let given_up = replica.phase == Phase::Active
         && has_failed(replica)
@@ -36,7 +37,7 @@ fn has_failed(replica: &Replica) -> bool {
     matches!(replica.state(), Failed | Degraded)
 }
 
-/// True for a service whose replicas may run on another node than they do.
+/// Returns true if the service's replicas can be moved to other nodes.
 pub(super) fn is_movable(service: &ServiceSpec) -> bool {
     service.kind == ServiceKind::Service
         && matches!(service.placement, Placement::Spread | Placement::Pack)
@@ -44,9 +45,9 @@ pub(super) fn is_movable(service: &ServiceSpec) -> bool {
         && !matches!(service.network_mode, NetworkMode::Service(_))
 }
 
-/// True when others share the network of a service, so that they would have to move with it: it
-/// moves when it fails where it is, not to even things out.
-pub(super) fn is_followed(spec: &DeploymentSpec, name: &ServiceName) -> bool {
+/// Returns true if other services share this one's network and would have to move with it. Such a
+/// service is relocated on failure, but never rebalanced.
+pub(super) fn has_network_followers(spec: &DeploymentSpec, name: &ServiceName) -> bool {
     let modes = spec.services.values().map(|other| &other.network_mode);
     let mut shared = modes.filter_map(|mode| match mode {
         NetworkMode::Service(with) => Some(with),

@@ -1,4 +1,4 @@
-//! When a failed replica is restarted in place (spec 05, Health and restarts).
+//! Decides when a failed replica is restarted in place. See `docs/concepts/healing.md`.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use crate::cluster::deployment::{Phase, Replica, ReplicaState};
 use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
 use crate::time::Timestamp;
 
-/// Consecutive failures after which a service's replica is given up until the next apply.
+/// Number of consecutive failures after which a replica is not restarted until the next apply.
 pub const RESTART_BUDGET: u32 = 3;
 
-/// The new generation, if a restart is due.
+/// Returns the new generation if a restart is due.
 pub fn due(replica: &Replica, service: &ServiceSpec, now: Timestamp) -> Option<u64> {
-    let fallen = has_ended(replica) && !replica.is_done(service);
-    if replica.phase != Phase::Active || !fallen || is_exhausted(replica, service) {
+    let is_down = has_ended(replica) && !replica.is_done(service);
+    if replica.phase != Phase::Active || !is_down || is_exhausted(replica, service) {
         return None;
     }
     let wait = wait(replica.failures());
@@ -21,13 +21,13 @@ pub fn due(replica: &Replica, service: &ServiceSpec, now: Timestamp) -> Option<u
     (now >= since + wait).then_some(replica.generation + 1)
 }
 
-/// True when its container does not do its work any more, be it because that is done.
+/// Returns true if the replica's container has failed, is degraded or has completed.
 fn has_ended(replica: &Replica) -> bool {
     use ReplicaState::{Completed, Degraded, Failed};
     matches!(replica.state(), Failed | Degraded | Completed)
 }
 
-/// True when a replica failed and will not be started again by itself.
+/// Returns true if a failed replica has used up its restarts.
 pub fn is_exhausted(replica: &Replica, service: &ServiceSpec) -> bool {
     let policy = &service.restart;
     match (service.kind, policy.condition) {
@@ -36,12 +36,12 @@ pub fn is_exhausted(replica: &Replica, service: &ServiceSpec) -> bool {
             replica.failures() >= policy.max_attempts
         }
         (ServiceKind::Service, RestartCondition::Never) => true,
-        // A job that fails after a long run has failed all the same.
+        // Jobs count all failures, even those after a long run.
         (ServiceKind::Job, _) => replica.restarts.total >= policy.max_attempts,
     }
 }
 
-/// At once, then 1 s, 2 s, 4 s, …
+/// Returns the restart delay: none at first, then 1 s, 2 s, 4 s, …
 fn wait(consecutive: u32) -> Duration {
     match consecutive {
         0 => Duration::ZERO,
@@ -49,7 +49,7 @@ fn wait(consecutive: u32) -> Duration {
     }
 }
 
-/// When the next restart of any replica falls due, for the driver's timer.
+/// Returns the time of the next restart of any replica, for the driver's timer.
 pub fn next_due<'a>(
     replicas: impl Iterator<Item = &'a Replica>,
     now: Timestamp,

@@ -1,5 +1,5 @@
-//! The state of a rollout: which replicas are stable, whether it is complete, and whether it has
-//! failed (spec 05, Rolling updates).
+//! Evaluates a rollout: which replicas are stable, and whether it has completed or failed. See
+//! `docs/concepts/rollouts.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use crate::manifest::spec::{
 };
 use crate::time::Timestamp;
 
-/// A step takes no longer than this, unless its health check does.
+/// Maximum duration of a rollout step, unless the service's health check needs longer.
 const STEP_LIMIT: Duration = Duration::from_secs(60);
 
-/// The engine's defaults for a health check that does not say.
+/// Docker's default interval and retry count for health checks.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const RETRIES: u32 = 3;
 
-/// A node that has not reported on the new image for this long runs an older version, which never
-/// does.
+/// Time after which a node that has not reported on the new image is assumed to run an older
+/// version, which never does.
 const REPLACEMENT_REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One service's rollout while it moves, or how replicas are replaced when there is none.
+/// The rules for replacing a service's replicas, during a rollout or outside of one.
 #[derive(Clone)]
 pub(super) struct Update<'a> {
     name: &'a ServiceName,
     rollout: Option<&'a Rollout>,
     spec: &'a ServiceSpec,
-    /// Its replicas have data on their nodes.
+    /// True if the replicas have data on their nodes.
     keeps_data: bool,
     dependencies: Dependencies,
     now: Timestamp,
@@ -54,7 +54,7 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// The same for a service whose image may declare data.
+    /// Overrides `keeps_data`, since the image may declare volumes that the spec does not show.
     pub(super) fn with_data(self, keeps_data: bool) -> Self {
         Self { keeps_data, ..self }
     }
@@ -66,7 +66,7 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// True while a rollout takes steps.
+    /// Returns true while a rollout is in progress.
     pub(super) fn is_moving(&self) -> bool {
         self.moving().is_some()
     }
@@ -75,14 +75,14 @@ impl<'a> Update<'a> {
         self.rollout.filter(|rollout| rollout.is_moving())
     }
 
-    /// True for a replica that is to make way for another one.
+    /// Returns true if `replica` must be replaced.
     pub(super) fn replaces(&self, replica: &Replica) -> bool {
         replica.spec_hash != self.spec.spec_hash
             || replica.service != *self.name
             || self.rollout.is_some_and(|r| r.renews(replica))
     }
 
-    /// True if the replacement of a replica could start now: its image is on the node, and its
+    /// Returns true if a replica's replacement could start now: its image is on the node, and its
     /// dependencies are met.
     pub(super) fn may_stop(&self, replica: &Replica) -> bool {
         let Some(rollout) = self.moving() else {
@@ -95,13 +95,14 @@ impl<'a> Update<'a> {
         is_here && self.dependencies.are_met()
     }
 
-    /// The node's report on the image of a replica's replacement.
+    /// Returns the node's report on the image of a replica's replacement.
     fn replacement<'r>(&self, replica: &'r Replica) -> Option<&'r Replacement> {
         let reported = replica.observed.replacement.as_ref();
         reported.filter(|it| it.spec_hash == self.spec.spec_hash)
     }
 
-    /// Why a replica cannot be replaced, once its node had time enough to get the image.
+    /// Returns the pull failure that blocks a replica's replacement, once the step limit has
+    /// passed.
     fn unreplaceable(&self, replica: &Replica) -> Option<Cause> {
         let rollout = self.moving()?;
         let failure = self.replacement(replica)?.failure.clone()?;
@@ -112,13 +113,13 @@ impl<'a> Update<'a> {
         })
     }
 
-    /// True while stale replicas are left as they are.
+    /// Returns true while the rollout is paused, so that stale replicas are left alone.
     pub(super) fn is_paused(&self) -> bool {
         let paused = |rollout: &&Rollout| rollout.status == RolloutStatus::Paused;
         self.rollout.filter(paused).is_some()
     }
 
-    /// How many replicas are replaced at a time; zero in the file means all.
+    /// Returns the number of replicas to replace at a time. A configured zero means all.
     pub(super) fn parallelism(&self, wanted: usize) -> usize {
         match self.config().parallelism as usize {
             _ if self.spec.kind == ServiceKind::Job => wanted.max(1),
@@ -127,8 +128,8 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// True when the new replica runs before the old one is stopped. Data, a fixed host and a
-    /// job allow no second replica beside the first.
+    /// Returns true if the new replica starts before the old one stops. This is impossible for
+    /// jobs, stateful services and fixed hosts.
     pub(super) fn starts_first(&self) -> bool {
         let possible = !self.keeps_data
             && self.spec.kind == ServiceKind::Service
@@ -139,7 +140,7 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// True when a replica has proved itself, so that the next step may follow.
+    /// Returns true if a replica is stable, so that the next step can follow.
     pub(super) fn is_stable(&self, replica: &Replica) -> bool {
         match replica.state() {
             ReplicaState::Completed => replica.is_done(self.spec),
@@ -150,7 +151,7 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// True for a replica that runs and does not listen where the ones before it did.
+    /// Returns true if a replica does not listen on a port on which its predecessors did.
     fn has_silent_ports(&self, replica: &Replica) -> bool {
         self.moving().is_some_and(|rollout| {
             let silent = replica.observed.silent_ports();
@@ -158,7 +159,7 @@ impl<'a> Update<'a> {
         })
     }
 
-    /// When a running replica has run for `monitor`.
+    /// Returns the time at which a running replica will have run for `monitor`.
     pub(super) fn stable_at(&self, replica: &Replica) -> Timestamp {
         match self.moving() {
             Some(_) => replica.seen_at + self.config().monitor,
@@ -166,12 +167,12 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// True when the pause between two steps is over.
+    /// Returns true if the delay between steps has elapsed.
     pub(super) fn may_step(&self, current: &[&Arc<Replica>]) -> bool {
         self.next_step(current).is_none_or(|at| at <= self.now)
     }
 
-    /// When the pause after the last step ends.
+    /// Returns the time at which the delay after the last step ends.
     pub(super) fn next_step(&self, current: &[&Arc<Replica>]) -> Option<Timestamp> {
         let delay = self.config().delay;
         let rollout = self.moving().filter(|_| delay > Duration::ZERO)?;
@@ -183,8 +184,8 @@ impl<'a> Update<'a> {
         self.config().failure_action == FailureAction::Continue
     }
 
-    /// The deadline for a replica of this rollout to run and to listen. `None` while it waits for a
-    /// volume or another service.
+    /// Returns the deadline for a replica of this rollout to run and listen, or `None` while it
+    /// waits for a volume or another service.
     pub(super) fn deadline(&self, replica: &Replica) -> Option<Timestamp> {
         let begun = match replica.state() {
             ReplicaState::Starting | ReplicaState::Running => replica.seen_at,
@@ -197,14 +198,14 @@ impl<'a> Update<'a> {
         Some(begun + step_limit(self.spec))
     }
 
-    /// When the images of a rollout count as missing, and the nodes as silent.
+    /// Returns the deadlines for nodes to report on the new image, and to have pulled it.
     pub(super) fn image_deadlines(&self) -> impl Iterator<Item = Timestamp> {
         let rollout = self.moving().into_iter();
         let limits = [REPLACEMENT_REPORT_TIMEOUT, step_limit(self.spec)];
         rollout.flat_map(move |rollout| limits.map(|limit| rollout.started_at + limit))
     }
 
-    /// Why a replica that this rollout placed has failed it.
+    /// Returns the reason why a replica placed by this rollout has failed, if it has.
     fn failure(&self, replica: &Replica) -> Option<Cause> {
         let rollout = self.moving()?;
         if replica.placed_at < rollout.started_at {
@@ -229,8 +230,9 @@ impl<'a> Update<'a> {
         Some(cause)
     }
 
-    /// Why the rollout has failed, if it has: too many replicas did, or what they wait for.
-    fn verdict(&self, current: &[&Arc<Replica>], stale: &[&Arc<Replica>]) -> Option<Cause> {
+    /// Returns the reason why the rollout has failed: too many failed replicas, or a failed
+    /// dependency.
+    fn failure_cause(&self, current: &[&Arc<Replica>], stale: &[&Arc<Replica>]) -> Option<Cause> {
         let rollout = self.moving()?;
         let waits = |replica: &&&Arc<Replica>| replica.state() == ReplicaState::Pending;
         let is_open = !stale.is_empty() || current.iter().any(|replica| waits(&replica));
@@ -240,7 +242,7 @@ impl<'a> Update<'a> {
         let mut failures: Vec<Cause> = current.iter().filter_map(|r| self.failure(r)).collect();
         let is_new = |replica: &&Arc<Replica>| replica.placed_at >= rollout.started_at;
         if !current.iter().any(is_new) {
-            // Nothing was stopped for the new ones yet, since their image is missing.
+            // No new replica exists yet, so count the old ones that are blocked by a failed pull.
             failures.extend(
                 stale
                     .iter()
@@ -253,8 +255,8 @@ impl<'a> Update<'a> {
         failures.into_iter().next().filter(|_| is_over)
     }
 
-    /// The step that ends the rollout now: failed, or done. `is_done` says that every replica
-    /// is current and converged, and none is on its way out.
+    /// Returns the step that ends the rollout, if it has failed or completed. `is_done` means that
+    /// every replica is current and stable, and none is leaving.
     pub(super) fn end(
         &self,
         deployment: &Deployment,
@@ -270,14 +272,14 @@ impl<'a> Update<'a> {
             status,
             cause,
         };
-        let verdict = self.verdict(current, stale);
-        if let Some(mut cause) = verdict.filter(|_| !self.is_tolerated()) {
+        let failure_cause = self.failure_cause(current, stale);
+        if let Some(mut cause) = failure_cause.filter(|_| !self.is_tolerated()) {
             let kept = deployment.revisions.contains_key(&rollout.from);
             let back = self.config().failure_action == FailureAction::Rollback
                 && !rollout.is_rollback
                 && !rollout.restarts;
             if back && !kept {
-                let nothing = "; no revision before this one worked, so there is no rollback";
+                let nothing = "; no earlier revision was healthy, so there is no rollback";
                 cause.message.push_str(nothing);
             }
             return Some(if back && kept {
@@ -300,7 +302,7 @@ impl<'a> Update<'a> {
     }
 }
 
-/// The health check's own start period plus its retries, when that is longer.
+/// Returns [`STEP_LIMIT`], or the health check's start period plus its retries if that is longer.
 fn step_limit(spec: &ServiceSpec) -> Duration {
     let Some(Healthcheck::Test {
         interval,

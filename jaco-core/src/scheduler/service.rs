@@ -1,4 +1,4 @@
-//! The next steps for one service: stop what has drained, replace, restart, place.
+//! Plans the next steps for one service: stop drained replicas, then replace, restart and place.
 
 mod view;
 
@@ -13,7 +13,7 @@ use crate::manifest::spec::Placement;
 
 pub(super) use view::ServiceView;
 
-/// Decides for one service.
+/// Appends the next steps for one service.
 pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>) {
     for replica in &view.leaving {
         if barrier::is_met(plan.state, replica, plan.now) {
@@ -25,14 +25,14 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
         .update
         .end(plan.deployment, &view.current, &stale, view.is_done());
     if let Some(end) = end {
-        // After a failure everything else depends on how it ends.
+        // After a failure, plan nothing else until the rollback or pause is applied.
         let failed = !view.is_done();
         plan.steps.push(end);
         if failed {
             return;
         }
     }
-    let have = view.active() + forget_lost(view, plan);
+    let have = view.active() + drop_lost_replicas(view, plan);
     let outgoing = view.outgoing(have);
     for replica in &outgoing {
         plan.retire(replica);
@@ -48,19 +48,19 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
         }
     }
     let missing = match view.spec.placement {
-        // Each node has a slot of its own; placement passes over those that are taken.
+        // Each node has its own slot, and placement skips those that are taken.
         Placement::Global => view.wanted,
         _ => view.missing(have).max(view.substitutes(have)),
     };
-    let home = forget_gone(view, missing, plan);
-    let placed = place_missing(view, missing - home, plan);
+    let returning = drop_removed_replicas(view, missing, plan);
+    let placed = place_missing(view, missing - returning, plan);
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
     if stuck && view.in_flight() == 0 && have >= view.wanted {
         make_room(view, plan);
     }
 }
 
-/// Gives a replica another node, when one takes it.
+/// Relocates a replica if another node can run it.
 fn relocate<'a>(view: &ServiceView<'a>, replica: &'a Replica, plan: &mut DeploymentPlan<'a, '_>) {
     if plan.addressable(view.spec) == 0 {
         return;
@@ -72,7 +72,8 @@ fn relocate<'a>(view: &ServiceView<'a>, replica: &'a Replica, plan: &mut Deploym
     }
 }
 
-/// No node has room for a substitute beside what runs, so that one goes before the other comes.
+/// Falls back to stop-first by retiring one outdated replica, since no node has room for both it
+/// and its replacement.
 fn make_room(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) {
     let ready =
         |node| plan.state.nodes.get(node).map(|node| node.status()) == Some(NodeStatus::Ready);
@@ -84,14 +85,14 @@ fn make_room(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) {
     }
 }
 
-/// Gives up what is on lost nodes. Returns how many replicas wait for their node instead: an
-/// empty volume elsewhere would be data loss.
-fn forget_lost(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) -> usize {
+/// Drops the replicas on lost nodes. Returns the number that wait for their node instead, because
+/// starting on an empty volume elsewhere would lose data.
+fn drop_lost_replicas(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) -> usize {
     let open = view.wanted.saturating_sub(view.active());
     let mut waiting = 0;
     for replica in &view.lost {
         let is_member = plan.state.nodes.contains_key(&replica.node);
-        if waiting < open && is_member && view.outlives_its_node(replica) {
+        if waiting < open && is_member && view.survives_node_loss(replica) {
             waiting += 1;
         } else {
             plan.forget(replica);
@@ -100,20 +101,20 @@ fn forget_lost(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) -> usi
     waiting
 }
 
-/// Forgets what has stopped. The replacement of a replica that had to stop first goes to the same
-/// node, which has its image, in the same entry. With data there is no other node for it: until
-/// that one can take it, the record stays and holds the slot. Returns how many of the missing slots
-/// are so taken care of.
-fn forget_gone<'a>(
+/// Drops stopped replicas, and returns the number of missing slots that are accounted for.
+///
+/// A stop-first replacement is placed in the same entry on the same node, which has its image. A
+/// stateful replica has no other node, so its record holds the slot until that node can run it.
+fn drop_removed_replicas<'a>(
     view: &ServiceView<'a>,
     missing: usize,
     plan: &mut DeploymentPlan<'a, '_>,
 ) -> usize {
-    let mut home = 0;
+    let mut returning = 0;
     for replica in &view.gone {
         let is_member = plan.state.nodes.contains_key(&replica.node);
         let returns = view.keeps_data || view.is_replaced_in_place();
-        if !returns || !is_member || home == missing {
+        if !returns || !is_member || returning == missing {
             plan.forget(replica);
             continue;
         }
@@ -126,12 +127,12 @@ fn forget_gone<'a>(
         if is_placed {
             plan.place(view.name, view.spec, replica.node.clone());
         }
-        home += usize::from(is_placed || view.keeps_data);
+        returning += usize::from(is_placed || view.keeps_data);
     }
-    home
+    returning
 }
 
-/// Places what is missing, as far as there is room. Returns how many were placed.
+/// Places as many missing replicas as capacity allows, and returns their number.
 fn place_missing<'a>(
     view: &ServiceView<'a>,
     missing: usize,

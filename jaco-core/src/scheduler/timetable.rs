@@ -1,7 +1,7 @@
-//! When the services with a schedule are due.
+//! Tracks when scheduled services are due.
 //!
-//! Invariants (`tests/schedules.rs`): no run begins twice, however leaders and clocks change; of
-//! the runs that were missed, one is made up for.
+//! Invariants (`tests/schedules.rs`): no run starts twice, regardless of leader and clock changes;
+//! missed runs are caught up with a single run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,27 +13,27 @@ use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 use crate::time::Timestamp;
 
-/// A record that is further ahead of the clock is from a leader whose clock was wrong.
-const WRONG_AFTER: Duration = Duration::from_secs(3_600);
+/// A record further than this in the future was written by a leader with a wrong clock.
+const MAX_FUTURE_RECORD: Duration = Duration::from_secs(3_600);
 
-/// The next run of each service of a deployment. Kept from one plan to the next, since they take a
-/// while to find.
+/// The next run of each scheduled service of a deployment. Cached between plans, since evaluating
+/// cron expressions is slow.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timetable {
-    /// What they were found in.
+    /// The spec from which the runs were computed.
     spec: Option<Arc<DeploymentSpec>>,
     runs: BTreeMap<ServiceName, ScheduledRun>,
 }
 
 #[derive(Clone, Debug)]
 struct ScheduledRun {
-    /// Until when the runs of its schedule were begun.
+    /// The time up to which runs have been started.
     begun: Timestamp,
     next: Option<Timestamp>,
 }
 
 impl Timetable {
-    /// Follows a deployment, and finds anew only what has changed.
+    /// Updates the timetable from a deployment, recomputing only the entries that changed.
     pub(super) fn follow(&mut self, deployment: &Deployment) {
         let spec = deployment.spec();
         let is_same = self.spec.as_ref().is_some_and(|it| Arc::ptr_eq(it, spec));
@@ -51,7 +51,7 @@ impl Timetable {
         self.spec = Some(Arc::clone(spec));
     }
 
-    /// The runs that begin now, one a service.
+    /// Returns the runs to start now, at most one per service.
     pub(super) fn plan<'a>(
         &'a self,
         deployment: &'a DeploymentName,
@@ -67,7 +67,7 @@ impl Timetable {
         })
     }
 
-    /// When there is something to do next.
+    /// Returns the time at which the next step is due.
     pub(super) fn next(&self, now: Timestamp) -> Option<Timestamp> {
         self.runs.values().filter_map(|run| run.at(now)).min()
     }
@@ -83,6 +83,6 @@ impl ScheduledRun {
     }
 
     fn is_wrong(&self, now: Timestamp) -> bool {
-        self.begun.since(now) > WRONG_AFTER
+        self.begun.since(now) > MAX_FUTURE_RECORD
     }
 }

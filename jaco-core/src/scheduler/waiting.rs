@@ -1,4 +1,4 @@
-//! Dependencies of a service's next replica. Its old replica runs until they are met.
+//! The dependencies of a service's next replica. The old replica keeps running until they are met.
 
 use super::restart;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica, ReplicaState};
@@ -10,11 +10,11 @@ use crate::time::Timestamp;
 /// The state of everything that a service depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Dependencies {
-    /// All are met, the last one since then.
+    /// All dependencies have been met since this time.
     Met { since: Timestamp },
-    /// Some are not met yet.
+    /// Some dependencies are not met yet.
     Open,
-    /// A job failed for good, so that they will never be met.
+    /// A job has failed permanently, so the dependencies will never be met.
     Failed(Cause),
 }
 
@@ -46,7 +46,7 @@ impl Dependencies {
     }
 }
 
-/// Why a job will not be completed.
+/// Returns the reason why a job will never complete, if it has failed permanently.
 fn failed_job(deployment: &Deployment, name: &ServiceName) -> Option<Cause> {
     let job = deployment.spec().services.get(name)?;
     let has_failed = |replica: &&std::sync::Arc<Replica>| {

@@ -1,4 +1,4 @@
-//! When to plan again although nothing has changed: for the planner's timer.
+//! Computes when the planner must run again even if the state does not change.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::node::Node;
 use crate::time::Timestamp;
 
-/// The next moment after `now` at which a restart, a step of a rollout or a drain falls due.
+/// Returns the next time after `now` at which a restart, rollout step or drain is due.
 pub(super) fn next<'a, D>(
     nodes: impl Iterator<Item = &'a Arc<Node>>,
     deployments: D,
@@ -29,12 +29,12 @@ where
             .chain(restart)
             .collect::<Vec<_>>()
     };
-    let drains = nodes.filter_map(|node| drain::gives_up_at(node));
+    let drains = nodes.filter_map(|node| drain::drain_deadline(node));
     let times = deployments.flat_map(of_deployment).chain(drains);
     times.filter(|at| *at > now).min()
 }
 
-/// When the replicas of the rollouts that move have proved themselves, or are late.
+/// Returns the times at which replicas of in-progress rollouts become stable or time out.
 fn rollout_times(deployment: &Deployment, now: Timestamp) -> Vec<Timestamp> {
     let mut times = Vec::new();
     let moving = deployment

@@ -1,31 +1,31 @@
-//! The schedule of backups, and what came of it.
+//! Views of the backup schedule and its results.
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::backup::schedule::{BackupAttempts, BackupSchedule, Rhythm};
+use crate::cluster::backup::schedule::{BackupAttempts, BackupSchedule, Recurrence};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
 use crate::node::blocks;
 use crate::time::Timestamp;
 
-/// `jaco backup schedule`.
+/// The output of `jaco backup schedule`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduledBackups {
-    /// Absent when there is none.
+    /// `None` if no schedule is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<ScheduleRow>,
-    /// What each member did last.
+    /// The latest result of each member.
     pub members: Vec<MemberBackup>,
 }
 
-/// The schedule itself.
+/// The settings of the backup schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleRow {
     pub destination: String,
-    /// Absent for one that follows a cron expression.
+    /// The interval, or `None` if the schedule uses a cron expression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every_seconds: Option<u64>,
-    /// In UTC.
+    /// The cron expression, in UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
     pub keep: u32,
@@ -37,28 +37,28 @@ pub struct ScheduleRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberBackup {
     pub node: NodeName,
-    /// Absent until the first one was restored for a test.
+    /// The file name, or `None` until the first backup has passed its test restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Timestamp>,
-    /// When the next one is due, or is tried again.
+    /// The time of the next backup or retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
 }
 
-/// The schedule with every member that has a part in it.
+/// Returns the schedule with the status of each member that takes backups.
 pub fn scheduled(state: &ClusterState) -> ScheduledBackups {
     let Some(schedule) = &state.backup_schedule else {
         return ScheduledBackups::default();
     };
     let (every_seconds, cron) = match &schedule.plan.rhythm {
-        Rhythm::Every(seconds) => (Some(*seconds), None),
-        Rhythm::Cron(cron) => (None, Some(cron.clone())),
+        Recurrence::Every(seconds) => (Some(*seconds), None),
+        Recurrence::Cron(cron) => (None, Some(cron.clone())),
     };
     let is_shared = schedule.plan.destination.is_shared();
     let nodes = state.nodes.keys();
@@ -103,7 +103,7 @@ fn member(
     }
 }
 
-/// Returns a warning for the URL of a store that is reached without TLS outside a private network.
+/// Returns a warning if an object store outside a private network is reached without TLS.
 pub fn cleartext_warning(endpoint: &str) -> Option<String> {
     let authority = endpoint.strip_prefix("http://")?.split('/').next()?;
     let host = match authority.strip_prefix('[') {

@@ -1,8 +1,8 @@
-//! Shortens an engine's error to one line: its messages are chains of causes, and only the last one
-//! helps. `jaco why` and JSON show the whole chain.
+//! Shortens Docker's errors to one line. They are chains of causes, of which only the last is
+//! useful. `jaco why` and the JSON output show the entire chain.
 
-/// How engines begin chains. Whatever stands before one is ours, and stays.
-const OPENINGS: &[&str] = &[
+/// The prefixes with which Docker's error chains start. Any text before one is JACO's and is kept.
+const ENGINE_PREFIXES: &[&str] = &[
     "Get \"http",
     "Head \"http",
     "OCI runtime create failed: ",
@@ -14,32 +14,37 @@ const OPENINGS: &[&str] = &[
     "manifest for ",
 ];
 
-/// What engines end chains with when they have nothing to add.
-const ENDINGS: [&str; 2] = [": unknown", ": manifest unknown"];
+/// Suffixes of Docker's error chains that carry no information.
+const ENGINE_SUFFIXES: [&str; 2] = [": unknown", ": manifest unknown"];
 
-/// A message with the engine's chain in it, if there is one, cut down to its last cause.
+/// Returns `message` with any Docker error chain in it reduced to its last cause.
 pub fn brief(message: &str) -> String {
-    let chains = OPENINGS.iter().filter_map(|opening| message.find(opening));
+    let chains = ENGINE_PREFIXES
+        .iter()
+        .filter_map(|opening| message.find(opening));
     let (ours, chain) = message.split_at(chains.min().unwrap_or(message.len()));
     format!("{ours}{}", last_cause(chain))
 }
 
 fn last_cause(chain: &str) -> String {
     let mut chain = chain;
-    while let Some(shorter) = ENDINGS.iter().find_map(|end| chain.strip_suffix(end)) {
+    while let Some(shorter) = ENGINE_SUFFIXES
+        .iter()
+        .find_map(|end| chain.strip_suffix(end))
+    {
         chain = shorter;
     }
     if let Some(words) = not_run(chain).or_else(|| not_mounted(chain)) {
         return words;
     }
     let causes: Vec<&str> = chain.split(": ").collect();
-    // `address already in use` says little without the address before it.
-    let says_what = |cause: &&str| cause.contains(['"', '/', '.']);
-    let from = causes.iter().rposition(says_what);
+    // Keep the last cause that names something: `address already in use` needs its address.
+    let names_subject = |cause: &&str| cause.contains(['"', '/', '.']);
+    let from = causes.iter().rposition(names_subject);
     causes[from.unwrap_or(causes.len() - 1)..].join(": ")
 }
 
-/// `exec: "PROGRAM": …: REASON`.
+/// Summarizes an error of the form `exec: "PROGRAM": …: REASON`.
 fn not_run(chain: &str) -> Option<String> {
     let (_, rest) = chain.split_once("exec: \"")?;
     let (program, reason) = rest.split_once("\": ")?;
@@ -53,7 +58,8 @@ fn not_run(chain: &str) -> Option<String> {
     })
 }
 
-/// `error mounting "SOURCE" to rootfs at "TARGET": …, flags: …: REASON`, and a question.
+/// Summarizes an error of the form `error mounting "SOURCE" to rootfs at "TARGET": …, flags: …:
+/// REASON`, dropping the question that follows.
 fn not_mounted(chain: &str) -> Option<String> {
     let (_, rest) = chain.split_once("error mounting ")?;
     let (what, how) = rest.split_once(": ")?;
@@ -71,14 +77,14 @@ mod tests {
 
     fn check(message: &str, expect: &str) {
         assert_eq!(brief(message), expect, "{message}");
-        assert_eq!(brief(expect), expect, "what is brief stays");
+        assert_eq!(brief(expect), expect, "shortening is idempotent");
     }
 
     const TASK: &str = "failed to create task for container: failed to create shim task: OCI \
         runtime create failed: runc create failed: unable to start container process: ";
 
     #[test]
-    fn regression_an_engines_chain_is_told_by_its_last_cause() {
+    fn regression_docker_error_is_reduced_to_last_cause() {
         for (cause, expect) in [
             (
                 "error during container init: exec: \"/nope\": stat /nope: no such file or \
@@ -106,13 +112,13 @@ mod tests {
             ),
         ] {
             check(&format!("{TASK}{cause}"), expect);
-            let ours = "web-1: given up after 3 restarts: ";
+            let ours = "web-1: gave up after 3 restarts: ";
             check(&format!("{ours}{TASK}{cause}"), &format!("{ours}{expect}"));
         }
     }
 
     #[test]
-    fn a_last_cause_keeps_what_it_is_about() {
+    fn last_cause_keeps_its_subject() {
         check(
             "failed to set up container networking: driver failed programming external \
              connectivity on endpoint shop-web-1 (9c0d): failed to bind host port \
@@ -134,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn endings_that_add_nothing_go() {
+    fn redundant_error_suffixes_are_removed() {
         check(
             "manifest for r.example/web:9 not found: manifest unknown: manifest unknown",
             "manifest for r.example/web:9 not found",
@@ -142,11 +148,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_chain_of_an_engine_stays() {
+    fn other_messages_are_unchanged() {
         for message in [
             "",
             "exited with code 1: see its log",
-            "waits for \"db\" (starting)",
+            "waiting for \"db\" (starting)",
         ] {
             check(message, message);
         }

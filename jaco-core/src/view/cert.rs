@@ -1,4 +1,4 @@
-//! Certificates: one line of `status`, and `jaco cert list`.
+//! Views of certificates, for `jaco status` and `jaco cert list`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Domain};
 use crate::time::Timestamp;
 
-/// One domain's certificate.
+/// The status of one domain's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertRow {
     pub domain: Domain,
@@ -25,10 +25,10 @@ pub struct CertRow {
     pub not_after: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_renewal_at: Option<Timestamp>,
-    /// That it will expire, when its renewal is overdue.
+    /// An expiry warning, if renewal is overdue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
-    /// The last reason in words; `details` has it in parts.
+    /// The last error as a message. `details` has its individual fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -39,13 +39,13 @@ pub struct CertRow {
     pub details: BTreeMap<String, String>,
 }
 
-/// `jaco cert list`.
+/// The output of `jaco cert list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertList {
     pub certs: Vec<CertRow>,
 }
 
-/// The certificates that routes want, in the order of their domains.
+/// Returns the certificates of all routed domains, sorted by domain.
 pub fn list(state: &ClusterState) -> CertList {
     let deployments = state.deployments.values().filter(|d| !d.deleting);
     let routes = deployments.flat_map(|d| d.spec().routes.iter().map(|r| (&d.name, r)));
@@ -62,16 +62,17 @@ pub fn list(state: &ClusterState) -> CertList {
     }
 }
 
-/// Those of one deployment.
+/// Returns the certificates of one deployment.
 pub(super) fn rows(state: &ClusterState, deployment: &DeploymentName) -> Vec<CertRow> {
     let mut rows = list(state).certs;
     rows.retain(|row| row.deployment == *deployment);
     rows
 }
 
-/// One domain's.
+/// Returns the certificate of one domain.
 ///
 /// # Errors
+///
 /// `route_not_found`.
 pub fn one(state: &ClusterState, domain: &Domain) -> Result<CertRow, Error> {
     let certificate = state.certs.get(domain).filter(|c| is_routed(state, c));
@@ -83,8 +84,8 @@ pub fn one(state: &ClusterState, domain: &Domain) -> Result<CertRow, Error> {
         })
 }
 
-/// `now` may be somewhat behind: it is when the state last changed, which a live cluster does
-/// every half minute.
+/// Builds the row for a certificate. `now` is the time of the last state change, which lags by up
+/// to half a minute in a live cluster.
 fn row(certificate: &Certificate, now: Timestamp) -> CertRow {
     let failure = certificate.failure.as_ref();
     let served = certificate.newest();
@@ -97,14 +98,14 @@ fn row(certificate: &Certificate, now: Timestamp) -> CertRow {
         not_after: served.map(|served| served.not_after),
         last_renewal_at: certificate.renewed_at,
         warning: warning(certificate, now).map(|expiring| expiring.reason),
-        last_error: failure.map(words),
+        last_error: failure.map(error_message),
         next_attempt_at: failure.map(|failure| failure.next_attempt_at),
         code: failure.map(|_| ErrorCode::CertFailed),
         details: failure.map(details).unwrap_or_default(),
     }
 }
 
-fn words(failure: &CertFailure) -> String {
+fn error_message(failure: &CertFailure) -> String {
     let limit = if failure.rate_limited {
         "rate limited by the CA: "
     } else {
@@ -113,7 +114,7 @@ fn words(failure: &CertFailure) -> String {
     format!("{}: {limit}{}", failure.stage, failure.reason)
 }
 
-/// As the page of `cert_failed` has them.
+/// Returns the details documented for the error `cert_failed`.
 fn details(failure: &CertFailure) -> BTreeMap<String, String> {
     let details = [
         ("stage", failure.stage.to_string()),

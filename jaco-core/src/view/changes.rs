@@ -1,4 +1,4 @@
-//! What an apply changes: services, routes and ports, compared by meaning.
+//! The semantic differences in services, routes and ports that an apply makes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,22 +9,22 @@ use crate::cluster::Outcome;
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
-/// One difference between two revisions.
+/// A difference between two revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// `service`, `route` or `port`.
+    /// One of `service`, `route` or `port`.
     pub kind: String,
     pub name: String,
     pub action: ChangeAction,
-    /// For a changed service: which of its keys.
+    /// The keys that differ, for a changed item.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
-    /// For a service with another number of replicas: the old and the new one.
+    /// The old and new replica count, if it changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<[u64; 2]>,
 }
 
-/// What happens to a thing.
+/// The kind of change made to a service, route or port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeAction {
@@ -36,14 +36,14 @@ pub enum ChangeAction {
 /// The former name of [`ChangeAction`].
 pub use ChangeAction as Action;
 
-/// The answer to `jaco apply`.
+/// The output of `jaco apply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedRevision {
     pub deployment: crate::id::DeploymentName,
     pub revision: u64,
     pub changed: bool,
     pub changes: Vec<Change>,
-    /// What the operator should know of it.
+    /// Notices about the revision for the operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,10 +54,11 @@ pub struct AppliedRevision {
 pub use AppliedRevision as Applied;
 
 impl AppliedRevision {
-    /// What a command that makes a revision is answered with.
+    /// Builds the response to a command that creates a revision.
     ///
     /// # Errors
-    /// `internal` for the outcome of any other command.
+    ///
+    /// `internal` if `outcome` comes from any other command.
     pub fn new(
         outcome: Outcome,
         changes: Vec<Change>,
@@ -82,7 +83,7 @@ impl AppliedRevision {
     }
 }
 
-/// Every difference, services first, in name order.
+/// Returns all differences: services, then routes, then ports, each sorted by name.
 pub fn changes(old: Option<&DeploymentSpec>, new: &DeploymentSpec) -> Vec<Change> {
     let services = old.map(|old| &old.services);
     let mut found = compare(
@@ -125,9 +126,9 @@ fn compare(kind: &str, old: &ItemsByName, new: &ItemsByName) -> Vec<Change> {
 fn differing(old: &BTreeMap<String, Value>, new: &BTreeMap<String, Value>) -> Vec<String> {
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let differs = |key: &str| old.get(key) != new.get(key);
-    // That another image has another digest goes without saying.
-    let is_told = |key: &&String| differs(key) && (key.as_str() != "digest" || !differs("image"));
-    keys.into_iter().filter(is_told).cloned().collect()
+    // Omit `digest` if the image changed too, since that implies it.
+    let is_listed = |key: &&String| differs(key) && (key.as_str() != "digest" || !differs("image"));
+    keys.into_iter().filter(is_listed).cloned().collect()
 }
 
 fn fields(value: &impl Serialize) -> BTreeMap<String, Value> {

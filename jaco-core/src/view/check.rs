@@ -1,53 +1,53 @@
-//! The self-test of the network between nodes.
+//! The results of the network self-test.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeName;
 
-/// `jaco net check`.
+/// The output of `jaco net check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkCheck {
-    /// Every check passed.
+    /// True if every check passed.
     pub ok: bool,
-    /// By node.
+    /// The individual checks, ordered by node.
     pub checks: Vec<CheckRow>,
 }
 
-/// One thing that a node tried.
+/// The result of one check on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckRow {
-    /// Who tried.
+    /// The node that ran the check.
     pub node: NodeName,
     pub check: CheckKind,
     /// A node, or a network as `<deployment>/<network>`.
     pub target: String,
     pub ok: bool,
-    /// What was seen, or why it failed.
+    /// The observed result, or the reason for the failure.
     pub detail: String,
 }
 
-/// What was tried.
+/// The kind of a network check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckKind {
-    /// The node tells what it found.
+    /// The node returns its check results.
     Answer,
-    /// A small packet over the mesh and back.
+    /// A small packet makes a round trip over the mesh.
     Mesh,
-    /// The largest packet over the mesh and back, not cut.
+    /// A full-size packet makes a round trip over the mesh without fragmentation.
     Mtu,
-    /// A name, asked as a container.
+    /// A name resolves from within a container network.
     Dns,
-    /// A small packet from a container to one of another node, and back.
-    Containers,
-    /// The packet filter.
+    /// The isolation rules are in place.
     Isolation,
-    /// What the host has, against a fresh rendering of the state.
+    /// The host's network configuration matches the state.
     Tables,
+    /// A small packet makes a round trip between containers on different nodes.
+    Containers,
 }
 
 impl NetworkCheck {
-    /// The findings of all nodes together.
+    /// Combines the checks of all nodes into one result.
     pub fn of(checks: Vec<CheckRow>) -> Self {
         Self {
             ok: checks.iter().all(|row| row.ok),

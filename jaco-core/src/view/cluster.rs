@@ -1,4 +1,4 @@
-//! The cluster and its nodes, tokens and audit log.
+//! Views of the cluster, its nodes, its tokens and its audit log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::ports::consensus::ConsensusStatus;
 use crate::scheduler::drain;
 use crate::time::Timestamp;
 
-/// `jaco cluster status`.
+/// The output of `jaco cluster status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     pub initialized: bool,
@@ -31,27 +31,27 @@ pub struct ClusterStatus {
     pub leader: Option<NodeName>,
     pub raft_index: u64,
     pub raft_term: u64,
-    /// Hex SHA-256 of this node's copy of the state at `raft_index`: equal on all nodes.
+    /// The hex SHA-256 of this node's state at `raft_index`, which is the same on all nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_hash: Option<String>,
-    /// The CA's certificate, PEM: what `--ca-cert` takes.
+    /// The CA's PEM certificate, as accepted by `--ca-cert`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_cert: Option<String>,
     pub nodes: Vec<MemberRow>,
-    /// When the state was last backed up.
+    /// The time of the last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_age_seconds: Option<u64>,
-    /// Set when that is too long ago: what is wrong, and what to do.
+    /// A warning with advice, if the last backup is too old.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_warning: Option<String>,
-    /// Keys that are being replaced.
+    /// The key rotations in progress.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rotations: Vec<Rotation>,
 }
 
-/// One member.
+/// A member in the output of `jaco cluster status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow {
     pub hostname: NodeName,
@@ -60,7 +60,7 @@ pub struct MemberRow {
     pub suffrage: Suffrage,
 }
 
-/// Whether a member votes; only the leader knows.
+/// The voting status of a member, which is known only on the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Suffrage {
@@ -69,13 +69,13 @@ pub enum Suffrage {
     Unknown,
 }
 
-/// `jaco node list`.
+/// The output of `jaco node list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeList {
     pub nodes: Vec<NodeRow>,
 }
 
-/// One node.
+/// A node in the output of `jaco node list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
     pub hostname: NodeName,
@@ -83,23 +83,23 @@ pub struct NodeRow {
     pub status: NodeStatus,
     pub mesh: MeshState,
     pub isolation: IsolationState,
-    /// Why isolation is unavailable.
+    /// The reason why isolation is unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation_reason: Option<String>,
-    /// `docker <version>`, or `unreachable`.
+    /// Either `docker <version>` or `unreachable`.
     pub engine: String,
     pub labels: BTreeMap<String, String>,
-    /// Thousandths of a core.
+    /// The CPU usage, in thousandths of a core.
     pub cpu: Usage,
-    /// Bytes.
+    /// The memory usage, in bytes.
     pub memory: Usage,
-    /// While it is being emptied.
+    /// The drain progress, while the node is being drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
 }
 
 impl NodeRow {
-    /// Why nobody needs to wait any longer until it is empty; absent while its drain goes on.
+    /// Returns an error if the node's drain has timed out, so that callers can stop waiting.
     pub fn drain_failure(&self) -> Option<Error> {
         let drain = self.drain.as_ref()?;
         let names: Vec<&str> = drain.remaining.iter().map(|id| id.as_str()).collect();
@@ -109,16 +109,16 @@ impl NodeRow {
     }
 }
 
-/// What a node that is being emptied still holds.
+/// The replicas that are still on a draining node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainRow {
-    /// To move, or to stop for a global service.
+    /// Replicas that still have to move or, for a global service, stop.
     pub remaining: Vec<ReplicaId>,
-    /// Bound to their data here.
+    /// Replicas that are pinned to the node by their data.
     pub staying: Vec<ReplicaId>,
 }
 
-/// How a node is on the mesh.
+/// The state of a node's mesh interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MeshState {
@@ -127,7 +127,7 @@ pub enum MeshState {
     Down,
 }
 
-/// Whether a node keeps containers apart.
+/// The state of a node's container isolation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IsolationState {
@@ -136,23 +136,23 @@ pub enum IsolationState {
     Unavailable,
 }
 
-/// What is reserved and what is used, over the last minutes, of what there is.
+/// The reserved, total and recently used amount of a resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     pub reserved: u64,
     pub capacity: u64,
-    /// Absent until the node said so, and when that is too long ago.
+    /// The average usage, or `None` if the node has no recent report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used: Option<u64>,
 }
 
-/// `jaco token list`; no secret is in it.
+/// The output of `jaco token list`. Contains no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenList {
     pub tokens: Vec<TokenRow>,
 }
 
-/// One operator token.
+/// An operator token in the output of `jaco token list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRow {
     pub name: Identity,
@@ -165,7 +165,7 @@ pub struct TokenRow {
     pub expires_at: Option<Timestamp>,
 }
 
-/// Who calls, and what it may do.
+/// The identity and rights of the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnRights {
     pub name: Identity,
@@ -173,13 +173,13 @@ pub struct OwnRights {
     pub rights: Rights,
 }
 
-/// `jaco audit`.
+/// The output of `jaco audit`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLog {
     pub events: Vec<Event>,
 }
 
-/// The cluster as this member sees it.
+/// Returns the status of the cluster as seen by this member.
 pub fn status(state: &ClusterState, raft: &ConsensusStatus) -> ClusterStatus {
     let suffrage = |member| match raft.is_leader() {
         false => Suffrage::Unknown,
@@ -216,7 +216,8 @@ pub fn status(state: &ClusterState, raft: &ConsensusStatus) -> ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// Marks the nodes that this one cannot reach. Without a leader, the state does not show them.
+    /// Marks the nodes that this one cannot reach. Without a leader, the state does not record
+    /// them.
     #[must_use]
     pub fn without(mut self, unreachable: &BTreeSet<NodeName>) -> Self {
         for row in &mut self.nodes {
@@ -228,12 +229,12 @@ impl ClusterStatus {
     }
 }
 
-/// Hex SHA-256 of a state.
+/// Returns the hex SHA-256 of a state.
 pub fn hash(state: &ClusterState) -> String {
     sha256_hex(&serde_json::to_vec(state).unwrap_or_default())
 }
 
-/// Every node with what it has.
+/// Returns every node with its resources.
 pub fn nodes(state: &ClusterState) -> NodeList {
     let mut reserved: BTreeMap<&NodeName, (u64, u64)> = BTreeMap::new();
     for replica in state.replicas() {
@@ -306,7 +307,7 @@ fn drain_row(state: &ClusterState, node: &Node) -> Option<DrainRow> {
     Some(DrainRow { remaining, staying })
 }
 
-/// Every operator token, by name.
+/// Returns all operator tokens, sorted by name.
 pub fn tokens(state: &ClusterState) -> TokenList {
     let mut tokens: Vec<TokenRow> = state
         .tokens
@@ -323,7 +324,7 @@ pub fn tokens(state: &ClusterState) -> TokenList {
     TokenList { tokens }
 }
 
-/// The events after an index, since a moment and of some types; all types when `types` is empty.
+/// Returns the events after index `after`, filtered by time and type. An empty `types` matches all.
 pub fn audit(
     state: &ClusterState,
     after: u64,

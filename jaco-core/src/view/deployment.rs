@@ -1,4 +1,4 @@
-//! Deployments: the list, one in full, and its history.
+//! Views of a deployment's details and history.
 
 use std::collections::BTreeMap;
 
@@ -12,27 +12,27 @@ use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::images::PinnedImage;
 use crate::time::Timestamp;
 
-/// `jaco get deployment`.
+/// The output of `jaco get deployment`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeploymentDetail {
     #[serde(flatten)]
     pub row: DeploymentRow,
     pub services: Vec<ServiceProgress>,
-    /// As it was applied.
+    /// The text of `jaco.yaml` as it was applied.
     pub jaco: String,
-    /// The resolved compose document; values are redacted unless they were asked for.
+    /// The resolved compose document. Values are redacted unless secrets were requested.
     pub compose: serde_json::Value,
 }
 
-/// `jaco history`.
+/// The output of `jaco history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     pub deployment: DeploymentName,
-    /// Newest first.
+    /// The kept revisions, newest first.
     pub revisions: Vec<RevisionRow>,
 }
 
-/// One revision.
+/// A revision in the output of `jaco history`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionRow {
     pub revision: u64,
@@ -40,14 +40,16 @@ pub struct RevisionRow {
     pub at: Timestamp,
     pub identity: Identity,
     pub cause: String,
-    /// What each service ran.
+    /// The image of each service.
     #[serde(default)]
     pub images: BTreeMap<ServiceName, PinnedImage>,
 }
 
-/// One deployment in full. `contents` are those that it names, by hash, to find them in its text.
+/// Returns the details of a deployment. `contents` are its blobs by hash, which are needed to
+/// redact them from its text.
 ///
 /// # Errors
+///
 /// `deployment_not_found`.
 pub fn detail(
     state: &ClusterState,
@@ -59,7 +61,7 @@ pub fn detail(
     let row = status(state, Some(name), None)?.deployments.remove(0);
     let bundle = &deployment.revision().bundle;
     let compose = if show_secrets {
-        crate::manifest::shown(bundle)
+        crate::manifest::unredacted(bundle)
     } else {
         crate::manifest::redacted(bundle, contents)
     };
@@ -71,9 +73,10 @@ pub fn detail(
     })
 }
 
-/// The kept revisions of a deployment.
+/// Returns the kept revisions of a deployment.
 ///
 /// # Errors
+///
 /// `deployment_not_found`.
 pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, Error> {
     let deployment = state.deployment(name)?;

@@ -1,4 +1,4 @@
-//! What is wrong in the cluster or will be, each with what to do about it.
+//! Detects current and upcoming problems in the cluster, each with advice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,31 +17,31 @@ use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::node::host;
 use crate::ports::consensus::ConsensusStatus;
-use crate::time::in_words;
+use crate::time::format_duration;
 
-/// How old the last backup may be.
+/// Maximum age of the last backup if no schedule is set.
 const BACKUP_DUE: Duration = Duration::from_secs(7 * 86_400);
 
-/// `jaco doctor`.
+/// The output of `jaco doctor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
-    /// What concerns the cluster first, then by node.
+    /// The cluster-wide findings, followed by those of each node.
     pub findings: Vec<Finding>,
 }
 
-/// One thing to look after.
+/// A problem that needs the operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// Absent for the cluster as a whole.
+    /// The affected node, or `None` for a cluster-wide problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
     pub problem: String,
-    /// What to do.
+    /// The suggested fix.
     pub advice: String,
 }
 
 impl Finding {
-    /// What happened on a host, or is wrong with it.
+    /// Creates a finding about one host.
     pub fn on(host: &str, problem: String, advice: &str) -> Self {
         Self {
             node: Some(NodeName::new(host)),
@@ -51,7 +51,7 @@ impl Finding {
     }
 }
 
-/// A finding, and what it is about.
+/// A finding together with its topic, which identifies it over time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub topic: Topic,
@@ -69,7 +69,7 @@ impl Problem {
     }
 }
 
-/// Everything that the state tells of.
+/// Returns all problems that are visible in the state.
 pub fn examine(state: &ClusterState, consensus: &ConsensusStatus) -> Diagnosis {
     let problems = problems(state, consensus).into_iter();
     Diagnosis {
@@ -77,9 +77,10 @@ pub fn examine(state: &ClusterState, consensus: &ConsensusStatus) -> Diagnosis {
     }
 }
 
-/// Failed network checks between reachable nodes. Unreachable nodes have a finding anyway.
+/// Returns the failed network checks between reachable nodes. Unreachable nodes already have a
+/// finding.
 pub fn of_network(state: &ClusterState, checked: &NetworkCheck) -> Vec<Finding> {
-    // A target may be a network.
+    // A target can also be a network, which always counts as up.
     let is_up = |name: &str| {
         let name = NodeName::new(name);
         !state.nodes.contains_key(&name) || !state.is_lost(&name)
@@ -89,41 +90,42 @@ pub fn of_network(state: &ClusterState, checked: &NetworkCheck) -> Vec<Finding> 
     failures(rows.filter(|row| is_up(row.node.as_str()) && is_up(&row.target)))
 }
 
-/// Failed checks with their remedy. If the mesh fails, only that: the other checks depend on it.
+/// Converts failed checks to findings. If any mesh check failed, only those are returned, since the
+/// other checks depend on the mesh.
 pub fn failures<'a>(rows: impl Iterator<Item = &'a CheckRow>) -> Vec<Finding> {
     let failed = rows.filter(|row| !row.ok);
     let (mesh, rest): (Vec<_>, Vec<_>) = failed.partition(|row| row.check == CheckKind::Mesh);
-    let told = if mesh.is_empty() { rest } else { mesh };
-    told.into_iter().map(finding).collect()
+    let reported = if mesh.is_empty() { rest } else { mesh };
+    reported.into_iter().map(finding).collect()
 }
 
 fn finding(row: &CheckRow) -> Finding {
     let CheckRow { target, detail, .. } = row;
     let (problem, advice) = match row.check {
         CheckKind::Mesh => (
-            format!("does not reach {target} over the mesh: {detail}"),
-            "let UDP port 51820 through every firewall between the hosts",
+            format!("cannot reach {target} over the mesh: {detail}"),
+            "allow UDP port 51820 between all hosts",
         ),
         CheckKind::Mtu => (
             format!("large packets do not reach {target}: {detail}"),
-            "give the host's network interface the MTU that its network has",
+            "set the MTU of the host's network interface to that of its network",
         ),
         CheckKind::Dns => (
             format!("containers of {target} cannot resolve names: {detail}"),
-            "have the host's firewall accept port 53 from the interfaces `jaco-+`",
+            "allow port 53 from the interfaces `jaco-+` in the host's firewall",
         ),
         CheckKind::Containers => (
-            format!("containers do not reach those of {target}: {detail}"),
-            "have the firewalls of both hosts forward between the interfaces `jaco-+`",
+            format!("containers cannot reach those on {target}: {detail}"),
+            "allow forwarding between the interfaces `jaco-+` in the firewalls of both hosts",
         ),
         CheckKind::Answer | CheckKind::Isolation | CheckKind::Tables => {
-            (detail.clone(), "look at `journalctl --unit jaco` there")
+            (detail.clone(), "check `journalctl --unit jaco` on the node")
         }
     };
     Finding::on(row.node.as_str(), problem, advice)
 }
 
-/// The same with what each is about. No two are about the same.
+/// Returns all problems with their topics. No two have the same topic.
 pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem> {
     let mut problems: Vec<Problem> = votes(state, consensus).into_iter().collect();
     problems.extend(versions(state));
@@ -132,7 +134,7 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems.extend(receivers(state));
     for deployment in state.deployments.values().filter(|it| !it.deleting) {
         problems.extend(rollout(deployment));
-        problems.extend(given_up(state, deployment));
+        problems.extend(exhausted_replicas(state, deployment));
     }
     for node in state.nodes.values() {
         problems.extend(of_node(node));
@@ -141,12 +143,12 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems
 }
 
-/// Whether the cluster could lose another node and still take changes.
+/// Reports a cluster that has no leader, or that would lose quorum with one more failure.
 fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
     if consensus.leader.is_none() {
-        let problem = "there is no leader: the cluster takes no changes";
-        let advice = "bring back enough nodes for a majority; if they are lost for good, see \
-                      `jaco cluster recover`";
+        let problem = "no leader: the cluster is read-only";
+        let advice = "bring back enough nodes for a majority; if they are permanently lost, see \
+            `jaco cluster recover`";
         let topic = Topic::of(ProblemKind::NoLeader, "");
         return Some(Problem::new(topic, problem, advice));
     }
@@ -163,8 +165,8 @@ fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
         names.join(", ")
     };
     let problem = match up.as_slice() {
-        [one] => format!("without {}, the cluster takes no changes", one.name),
-        _ => "one more loss, and the cluster takes no changes".to_owned(),
+        [one] => format!("losing {} would make the cluster read-only", one.name),
+        _ => "losing one more node would make the cluster read-only".to_owned(),
     };
     let advice = if down.is_empty() {
         "add nodes until there are three".to_owned()
@@ -189,25 +191,26 @@ fn versions(state: &ClusterState) -> Option<Problem> {
     })
 }
 
-/// Whether the last backup is too old; a new cluster has as much time for its first.
+/// Reports an overdue backup. For a new cluster, the time is counted from its creation.
 pub(super) fn backup(state: &ClusterState) -> Option<Problem> {
     let begun = state.cluster.as_ref()?.created_at;
     let last = state.backed_up_at.unwrap_or(begun);
     let (is_old, advice) = match &state.backup_schedule {
         Some(schedule) => (
-            schedule.is_late(last, state.clock),
-            "see `jaco backup schedule`; `jaco backup --output <file>` makes one now",
+            schedule.is_overdue(last, state.clock),
+            "see `jaco backup schedule`, or run `jaco backup --output <file>` to take one now",
         ),
         None => (
             state.clock.since(last) >= BACKUP_DUE,
-            "run `jaco backup schedule <directory>`, or `jaco backup --output <file>` for one",
+            "run `jaco backup schedule <directory>`, or `jaco backup --output <file>` for a \
+             single backup",
         ),
     };
     is_old.then(|| {
         let problem = match state.backed_up_at {
             Some(at) => {
-                let age = in_words(state.clock.since(at));
-                format!("the last backup is of {at}, {age} ago")
+                let age = format_duration(state.clock.since(at));
+                format!("last backup: {at} ({age} ago)")
             }
             None => "there is no backup".to_owned(),
         };
@@ -215,16 +218,16 @@ pub(super) fn backup(state: &ClusterState) -> Option<Problem> {
     })
 }
 
-/// Whether a node cannot take the backups that are due. One that is lost has another problem.
+/// Reports a node whose scheduled backups fail. Lost nodes are reported separately.
 fn backup_on(state: &ClusterState, node: &Node) -> Option<Problem> {
     let own = state.backup_schedule.as_ref()?.members.get(&node.name)?;
     let surplus = own.last.as_ref().and_then(|last| last.surplus.as_ref());
     let problem = match (&own.failure, surplus) {
-        (Some(failure), _) => format!("the scheduled backup fails: {}", failure.reason),
+        (Some(failure), _) => format!("the scheduled backup is failing: {}", failure.reason),
         (None, Some(reason)) => format!("old backups cannot be removed: {reason}"),
         (None, None) => return None,
     };
-    let advice = "correct that, and it is tried again; `jaco backup schedule` shows when";
+    let advice = "fix the cause; JACO retries automatically (`jaco backup schedule` shows when)";
     let topic = Topic::on(&node.name, ProblemKind::BackupFailing, "");
     (node.status() != NodeStatus::Unreachable).then(|| Problem::new(topic, problem, advice))
 }
@@ -235,25 +238,25 @@ fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {
         let reason = row.warning.or(row.last_error)?;
         let domain = row.domain;
         let problem = format!("certificate of {domain}: {reason}");
-        let advice = format!("correct that, then run `jaco cert renew {domain}`");
+        let advice = format!("fix the cause, then run `jaco cert renew {domain}`");
         let topic = Topic::of(ProblemKind::CertificateFailing, domain.as_str());
         Some(Problem::new(topic, problem, advice))
     })
 }
 
-/// Who is to be told of incidents and cannot be.
+/// Reports the receivers to which delivery is failing.
 fn receivers(state: &ClusterState) -> impl Iterator<Item = Problem> {
     let receivers = state.notifications.receivers.iter();
     receivers.filter_map(|(name, receiver)| {
         let reason = &receiver.failure.as_ref()?.reason;
-        let problem = format!("{name} takes no notifications: {reason}");
+        let problem = format!("cannot notify {name}: {reason}");
         let advice = format!("run `jaco notify test {name}`, or set its address again");
         let topic = Topic::of(ProblemKind::ReceiverFailing, name.as_str());
         Some(Problem::new(topic, problem, advice))
     })
 }
 
-/// Whether the latest rollout failed. It counts until the next one has begun.
+/// Reports a deployment whose latest rollout failed, until the next one starts.
 fn rollout(deployment: &Deployment) -> Option<Problem> {
     let rollouts = deployment.rollouts.iter();
     let failed = rollouts.filter(|(_, rollout)| match rollout.status {
@@ -266,7 +269,7 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
     let outcome = if rollout.is_rollback {
         "was rolled back"
     } else {
-        "has stopped"
+        "is paused"
     };
     let cause = rollout.cause.as_ref();
     let cause = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
@@ -278,12 +281,12 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
     Some(Problem::new(
         topic,
         problem,
-        "correct that, then apply again",
+        "fix the cause, then apply again",
     ))
 }
 
-/// The services with replicas that nothing starts again.
-fn given_up(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
+/// Reports the services with replicas that have used up their restarts.
+fn exhausted_replicas(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
     let mut services: BTreeMap<ServiceName, Vec<String>> = BTreeMap::new();
     let failed = deployment.replicas.values();
     for replica in failed.filter(|replica| replica.state() == ReplicaState::Failed) {
@@ -300,7 +303,7 @@ fn given_up(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
             all => format!("{} replicas of {target} failed; {}", all.len(), all[0]),
         };
         let advice =
-            format!("see `jaco logs {target}`, correct that, then run `jaco restart {target}`");
+            format!("see `jaco logs {target}`, fix the cause, then run `jaco restart {target}`");
         let topic = Topic::of(ProblemKind::ReplicaGivenUp, &target);
         Problem::new(topic, problem, advice)
     };
@@ -310,7 +313,7 @@ fn given_up(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
 fn of_node(node: &Node) -> Vec<Problem> {
     let name = &node.name;
     let mut found = Vec::new();
-    let mut tell = |kind, subject: &str, problem: &str, advice: &str| {
+    let mut report_problem = |kind, subject: &str, problem: &str, advice: &str| {
         found.push(Problem::new(
             Topic::on(name, kind, subject),
             problem,
@@ -320,29 +323,29 @@ fn of_node(node: &Node) -> Vec<Problem> {
     match node.status() {
         NodeStatus::Unreachable => {
             let advice = format!(
-                "start the host and jacod, or give the node up: `jaco node remove {name} --force`"
+                "start the host and jacod, or remove the node: `jaco node remove {name} --force`"
             );
-            let problem = "the node does not answer";
-            tell(ProblemKind::NodeLost, "", problem, &advice);
-            // What it said last may be long over.
+            let problem = "node is unreachable";
+            report_problem(ProblemKind::NodeLost, "", problem, &advice);
+            // Skip its last report, which may be outdated.
             return found;
         }
         NodeStatus::DockerUnreachable => {
-            let advice = "look at `systemctl status docker`";
-            tell(
+            let advice = "check `systemctl status docker`";
+            report_problem(
                 ProblemKind::DockerDown,
                 "",
-                "Docker does not answer",
+                "Docker is not responding",
                 advice,
             );
         }
         NodeStatus::DrainTimeout => {
             let advice = format!(
-                "`jaco why` tells what holds a replica; see `jaco status`, or stop \
-                                  the drain with `jaco node undrain {name}`"
+                "run `jaco why` on a replica from `jaco status` to see why it cannot move, or \
+                 cancel the drain with `jaco node undrain {name}`"
             );
-            let problem = "the drain has stopped";
-            tell(ProblemKind::DrainStopped, "", problem, &advice);
+            let problem = "drain is blocked";
+            report_problem(ProblemKind::DrainStopped, "", problem, &advice);
         }
         NodeStatus::Joining
         | NodeStatus::Ready
@@ -355,18 +358,18 @@ fn of_node(node: &Node) -> Vec<Problem> {
     if let Isolation::Unavailable { code, reason } = &report.isolation {
         let problem = format!("containers cannot be isolated: {reason}");
         let advice = format!("see `jaco explain {code}`");
-        tell(ProblemKind::IsolationUnavailable, "", &problem, &advice);
+        report_problem(ProblemKind::IsolationUnavailable, "", &problem, &advice);
     }
     for (address, reason) in &report.closed {
         let problem = format!("the ingress cannot listen on {address}: {reason}");
         let advice = "stop the program that uses the port";
-        tell(ProblemKind::PortClosed, address, &problem, advice);
+        report_problem(ProblemKind::PortClosed, address, &problem, advice);
     }
     let mesh = report.mesh.as_ref();
     if mesh.is_some_and(|mesh| mesh.backend == MeshBackend::Userspace) {
-        let problem = "this kernel has no WireGuard: the mesh takes more CPU time";
-        let advice = "install a kernel of version 5.6 or later";
-        tell(ProblemKind::SlowMesh, "", problem, advice);
+        let problem = "this kernel has no WireGuard, so the mesh uses more CPU";
+        let advice = "install kernel 5.6 or later";
+        report_problem(ProblemKind::SlowMesh, "", problem, advice);
     }
     for (limit, text) in &report.host {
         let (problem, advice) = text.split_once("; ").unwrap_or((text, ""));
@@ -375,7 +378,7 @@ fn of_node(node: &Node) -> Vec<Problem> {
         } else {
             ProblemKind::HostLimit
         };
-        tell(kind, limit, problem, advice);
+        report_problem(kind, limit, problem, advice);
     }
     found
 }

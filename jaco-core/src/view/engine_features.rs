@@ -1,9 +1,9 @@
-//! Keys that older engines ignore without an error.
+//! Warns about compose keys that older Docker versions silently ignore.
 
 use crate::cluster::state::ClusterState;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
-/// A key, the API that it came with, and whether a service uses it.
+/// A key, the Docker API version that introduced it, and a test for whether a service uses it.
 type Feature = (&'static str, (u32, u32), fn(&ServiceSpec) -> bool);
 
 const FEATURES: [Feature; 3] = [
@@ -18,7 +18,7 @@ const FEATURES: [Feature; 3] = [
     }),
 ];
 
-/// A notice for each key that some node has no effect for.
+/// Returns a notice for each key that has no effect on some node.
 pub fn notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
     let mut notices = Vec::new();
     for (key, needed, is_used) in FEATURES {

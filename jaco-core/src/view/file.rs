@@ -1,4 +1,4 @@
-//! The cluster's own secrets and configs, without what is in them.
+//! Views of cluster secrets and configs, without their contents.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,33 +9,33 @@ use crate::id::{DeploymentName, Identity};
 use crate::manifest::spec::FileKind;
 use crate::time::Timestamp;
 
-/// `jaco secret list`, `jaco config list`.
+/// The output of `jaco secret list` and `jaco config list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileList {
     pub files: Vec<FileRow>,
 }
 
-/// One secret or config.
+/// A cluster secret or config and its versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRow {
     pub name: String,
     /// The deployments that use it.
     pub deployments: Vec<DeploymentName>,
-    /// The newest last.
+    /// The versions, oldest first.
     pub versions: Vec<VersionRow>,
 }
 
-/// One of its versions.
+/// A version of a cluster secret or config.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRow {
     pub version: u64,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
     pub at: Timestamp,
     pub by: Identity,
 }
 
-/// All of one kind, by name.
+/// Returns all cluster files of one kind, sorted by name.
 pub fn list(state: &ClusterState, kind: FileKind) -> FileList {
     let version = |version: &FileVersion| VersionRow {
         version: version.version,

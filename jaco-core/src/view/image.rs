@@ -1,4 +1,4 @@
-//! The images on the nodes.
+//! Views of the images on the nodes.
 
 use std::collections::BTreeMap;
 
@@ -8,45 +8,46 @@ use crate::id::NodeName;
 use crate::images::LocalImage;
 use crate::time::Timestamp;
 
-/// `jaco image list`; for `jaco image prune`, what went.
+/// The output of `jaco image list`, or the images removed by `jaco image prune`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageList {
-    /// By node.
+    /// The images, ordered by node.
     pub images: Vec<ImageRow>,
-    /// The nodes that could not be asked, and why.
+    /// The nodes that could not be queried, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silent: BTreeMap<NodeName, String>,
 }
 
-/// `jaco image push`: what became of the image on each node.
+/// The output of `jaco image push`: the outcome on each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImagePush {
     pub image: String,
     pub nodes: BTreeMap<NodeName, PushOutcome>,
 }
 
-/// What became of an image on a node.
+/// The outcome of pushing an image to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PushOutcome {
     Loaded,
-    /// It was there already.
+    /// The node already had the image.
     Present,
-    /// The node has this architecture, and the image another.
+    /// The node has this architecture, which differs from the image's.
     OtherPlatform(String),
     Failed(String),
 }
 
-/// One image on one node.
+/// An image on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageRow {
-    /// Where it is.
+    /// The node that has the image.
     pub node: NodeName,
-    /// What it was fetched as, else one of its names.
+    /// The name that it was pulled as, or else any of its names.
     pub name: String,
     #[serde(flatten)]
     pub image: LocalImage,
-    /// Known of the images that the cluster brought; no other one is ever removed.
+    /// The time of last use. Tracked only for images that the cluster pulled, which are the only
+    /// ones it removes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_used: Option<Timestamp>,
 }

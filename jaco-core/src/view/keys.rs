@@ -1,4 +1,4 @@
-//! Rotations of the cluster's keys, and what a lost node could read.
+//! Views of key rotations, and of the secrets that a compromised node could read.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,16 +8,16 @@ use crate::cluster::node::Node;
 use crate::id::{DeploymentName, Domain, NodeName, ReceiverName, ServiceName};
 use crate::images::registries::RegistryName;
 
-/// A key that is being replaced.
+/// A key rotation in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
-    /// Which.
+    /// The key being rotated.
     pub key: RotatedKey,
-    /// The members that do not have the new one yet, or still have the old one.
+    /// The members that do not have the new key yet, or still have the old one.
     pub waits_for: Vec<NodeName>,
 }
 
-/// A key of the cluster.
+/// A cluster key that can be rotated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RotatedKey {
@@ -25,23 +25,23 @@ pub enum RotatedKey {
     StateKey,
 }
 
-/// What every member can read, and so whoever has taken one.
+/// The secrets that any member can read, and that leak if one is compromised.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExposedSecrets {
     /// Services whose environment is not empty.
     pub environments: Vec<(DeploymentName, ServiceName)>,
-    /// Deployments with secrets, configs or files of their own.
+    /// Deployments with their own secrets, configs or files.
     pub contents: Vec<DeploymentName>,
-    /// Registries that it had the password of.
+    /// Registries whose passwords were exposed.
     #[serde(default)]
     pub registries: Vec<RegistryName>,
-    /// Receivers of messages that it had the address of.
+    /// Notification receivers whose addresses were exposed.
     #[serde(default)]
     pub receivers: Vec<ReceiverName>,
-    /// The store that backups go to, which it had the secret key of.
+    /// The backup bucket whose secret key was exposed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_store: Option<String>,
-    /// Domains whose private key was there; they get new ones.
+    /// Domains whose private keys were exposed. Their certificates are reissued.
     pub certificates: Vec<Domain>,
 }
 
@@ -50,13 +50,13 @@ pub struct ExposedSecrets {
 pub struct NodeExposure {
     #[serde(flatten)]
     pub secrets: ExposedSecrets,
-    /// See [`exposed_files`].
+    /// The cluster secrets and configs; see [`exposed_files`].
     #[serde(default)]
     pub cluster_files: Vec<String>,
 }
 
 impl NodeExposure {
-    /// Collects what any member of this cluster can read.
+    /// Collects everything that any member of this cluster can read.
     pub fn of(state: &ClusterState) -> Self {
         Self {
             secrets: exposed(state),
@@ -65,7 +65,7 @@ impl NodeExposure {
     }
 }
 
-/// The rotations that are under way.
+/// Returns the key rotations in progress.
 pub fn rotations(state: &ClusterState) -> Vec<Rotation> {
     let Some(cluster) = &state.cluster else {
         return Vec::new();
@@ -98,7 +98,7 @@ pub fn rotations(state: &ClusterState) -> Vec<Rotation> {
     rotations
 }
 
-/// What a member can read.
+/// Returns the secrets that any member can read.
 pub fn exposed(state: &ClusterState) -> ExposedSecrets {
     let mut exposed = ExposedSecrets::default();
     for deployment in state.deployments.values() {

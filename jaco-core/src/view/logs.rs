@@ -1,4 +1,4 @@
-//! Which logs `jaco logs` reads for its target.
+//! Selects the logs that `jaco logs` reads for its target.
 
 use std::sync::Arc;
 
@@ -15,13 +15,14 @@ pub struct Selection {
     pub deployment: DeploymentName,
     service: Option<ServiceName>,
     replica: Option<ReplicaId>,
-    /// Only what replicas of this revision wrote that failed or do not run.
+    /// If set, selects only replicas of this revision that failed or are not running.
     failed_revision: Option<u64>,
 }
 
-/// Reads a target. Without a service, `deployment` may also be the name of a replica.
+/// Parses a target. If `service` is empty, `deployment` can also be a replica id.
 ///
 /// # Errors
+///
 /// `deployment_not_found`, `service_not_found`.
 pub fn select(
     state: &ClusterState,
@@ -45,14 +46,14 @@ pub fn select(
     } else if !state.deployments.contains_key(&selection.deployment) {
         let id = ReplicaId::new(deployment);
         let known = state.replica(&id).map(|replica| replica.deployment.clone());
-        // A replica that is gone may have left its last lines.
+        // A removed replica may still have its last log lines stored.
         let left = || {
             let mut deployments = state.deployments.values();
             let left = deployments.find(|it| it.failed_runs.iter().any(|run| run.replica == id));
             left.map(|deployment| deployment.name.clone())
         };
         let found = known.ok().or_else(left);
-        // Its error names the deployment: that is what most targets are.
+        // If nothing matches, report a missing deployment, which is the most common kind of target.
         selection.deployment = match found {
             Some(name) => name,
             None => state.deployment(&selection.deployment)?.name.clone(),
@@ -63,18 +64,18 @@ pub fn select(
 }
 
 impl Selection {
-    /// Returns true if the log of a replica is one of them.
+    /// Returns true if the selection includes the log of `replica`.
     pub fn has(&self, deployment: &Deployment, replica: &Replica) -> bool {
         let revision = self.failed_revision;
         self.replica.as_ref().is_none_or(|id| *id == replica.id)
-            && revision.is_none_or(|it| it == replica.revision && !replica.is_well())
+            && revision.is_none_or(|it| it == replica.revision && !replica.is_healthy())
             && match &self.service {
                 Some(service) => deployment.has_log_of(service, replica),
                 None => true,
             }
     }
 
-    /// The failed runs that belong to it and whose containers are gone, oldest first.
+    /// Returns the selected failed runs whose containers have been removed, oldest first.
     pub fn lost_runs(&self, deployment: &Deployment) -> Vec<Arc<FailedRun>> {
         let runs = deployment.lost_runs().filter(|run| {
             self.replica.as_ref().is_none_or(|id| *id == run.replica)

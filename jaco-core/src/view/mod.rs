@@ -1,7 +1,7 @@
-//! What users see of the state: the JSON shapes of spec 09, as pure functions of a snapshot.
+//! User-facing views of the state, as pure functions of a snapshot.
 //!
-//! Tables and documents are made from the same types. Field names are fixed: adding one is
-//! compatible, renaming one is not (`jaco-core/tests/json_shapes.rs`).
+//! Tables and JSON output are built from the same types. Field names are stable: adding one is
+//! compatible, but renaming one is not (`jaco-core/tests/json_shapes.rs`).
 
 pub mod backup;
 pub mod brief;

@@ -1,4 +1,4 @@
-//! A network of a deployment: its addresses, who has them, and where.
+//! Views of networks: their subnets, allocated addresses and nodes.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -11,23 +11,23 @@ use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 
-/// `jaco get network <deployment>/<network>`.
+/// The output of `jaco get network <deployment>/<network>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkDetail {
     pub deployment: DeploymentName,
     pub network: NetworkName,
-    /// `a.b.c.0/24`, on every node.
+    /// The subnet as `a.b.c.0/24`, which is the same on every node.
     pub subnet: String,
     pub gateway: Ipv4Addr,
-    /// No way out through the host.
+    /// True if containers have no outbound access through the host.
     pub internal: bool,
-    /// The nodes that have its bridge, by name.
+    /// The nodes that have the network's bridge, sorted by name.
     pub nodes: Vec<NodeName>,
-    /// Lowest first.
+    /// The allocated addresses, in ascending order.
     pub addresses: Vec<AddressRow>,
 }
 
-/// An address that is taken.
+/// An allocated address and the replica that holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressRow {
     pub address: Ipv4Addr,
@@ -36,10 +36,11 @@ pub struct AddressRow {
     pub host: NodeName,
 }
 
-/// One network in full.
+/// Returns the details of a network.
 ///
 /// # Errors
-/// `deployment_not_found`, `validation_failed` when the deployment has no such network.
+///
+/// `deployment_not_found`, or `validation_failed` if the deployment has no such network.
 pub fn detail(state: &ClusterState, scope: &Scope) -> Result<NetworkDetail, Error> {
     let deployment = if scope.network.is_shared() {
         None
@@ -77,22 +78,22 @@ pub fn detail(state: &ClusterState, scope: &Scope) -> Result<NetworkDetail, Erro
     })
 }
 
-/// `jaco network list`: the networks that deployments share.
+/// The output of `jaco network list`: the shared networks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedNetworks {
     pub networks: Vec<SharedNetwork>,
 }
 
-/// A network that deployments may join as `external`.
+/// A network that deployments can join as `external`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedNetwork {
     pub name: String,
-    /// `a.b.c.0/24`, on every node.
+    /// The subnet as `a.b.c.0/24`, which is the same on every node.
     pub subnet: String,
     pub deployments: Vec<String>,
 }
 
-/// All of them, by name.
+/// Returns all shared networks, sorted by name.
 pub fn shared(state: &ClusterState) -> SharedNetworks {
     let subnets = state.subnets.iter();
     let shared = subnets.filter(|(scope, _)| scope.network.is_shared());
@@ -116,7 +117,7 @@ fn unknown(state: &ClusterState, scope: &Scope) -> Error {
         .map(|other| other.network.as_str())
         .collect();
     let message = format!(
-        "there is no network \"{scope}\"; known: {}",
+        "network \"{scope}\" does not exist; known: {}",
         known.join(", ")
     );
     Error::new(ErrorCode::ValidationFailed, message).with("field", "name")

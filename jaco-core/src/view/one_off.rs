@@ -1,4 +1,4 @@
-//! How far a one-off container is, for whoever waits to be attached.
+//! The startup progress of a one-off container, for a client that is waiting to attach.
 
 use crate::cluster::deployment::ReplicaState;
 use crate::cluster::state::ClusterState;
@@ -6,11 +6,12 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ReplicaId};
 use crate::scheduler::explain;
 
-/// Whether it has started.
+/// Returns true if the one-off container has started.
 ///
 /// # Errors
-/// Why it will not: no node takes it, its image cannot be pulled, the engine refuses it, or it was
-/// removed.
+///
+/// Fails if it never will: no node can run it, its image cannot be pulled, Docker rejects it, or it
+/// was removed.
 pub fn has_started(
     state: &ClusterState,
     name: &DeploymentName,
@@ -35,9 +36,9 @@ pub fn has_started(
         return Ok(true);
     }
     let cause = replica.observed.cause.as_ref();
-    let is_hopeless = replica.state() == ReplicaState::Failed
+    let has_failed = replica.state() == ReplicaState::Failed
         || cause.is_some_and(|cause| cause.code == Some(ErrorCode::ImagePullFailed));
-    match cause.filter(|_| is_hopeless) {
+    match cause.filter(|_| has_failed) {
         Some(cause) => {
             let code = cause.code.unwrap_or(ErrorCode::DockerError);
             Err(Error::new(code, cause.message.clone()).with("replica", id))

@@ -1,6 +1,6 @@
-//! The answers that confirm a change.
+//! The responses that confirm a change.
 //!
-//! Fields are in alphabetical order, because `-o json` prints them in that order.
+//! Fields are in alphabetical order, because `-o json` prints them in declaration order.
 
 use std::collections::BTreeMap;
 
@@ -12,28 +12,28 @@ use crate::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName, Replic
 use crate::images::registries::RegistryName;
 use crate::manifest::spec::FileKind;
 
-/// The answer to `jaco node join`.
+/// The output of `jaco node join`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeJoined {
     pub hostname: NodeName,
     pub joined: bool,
 }
 
-/// The answer to `jaco node drain` and `jaco node undrain`.
+/// The output of `jaco node drain` and `jaco node undrain`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeDraining {
     pub draining: bool,
     pub hostname: NodeName,
 }
 
-/// The answer to `jaco node label`.
+/// The output of `jaco node label`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeLabels {
     pub hostname: NodeName,
     pub labels: BTreeMap<String, String>,
 }
 
-/// The answer to `jaco node remove`.
+/// The output of `jaco node remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRemoved {
     /// Present if the node was removed as compromised.
@@ -49,34 +49,34 @@ pub struct RotationsStarted {
     pub rotations: Vec<Rotation>,
 }
 
-/// The answer to `jaco network create`.
+/// The output of `jaco network create`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkCreated {
     pub created: bool,
     pub name: String,
 }
 
-/// The answer to `jaco network remove`.
+/// The output of `jaco network remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkRemoved {
     pub name: String,
     pub removed: bool,
 }
 
-/// The answer to `jaco registry login`.
+/// The output of `jaco registry login`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryLoggedIn {
     pub registry: RegistryName,
 }
 
-/// The answer to `jaco registry logout`.
+/// The output of `jaco registry logout`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryLoggedOut {
     pub registry: RegistryName,
     pub removed: bool,
 }
 
-/// The answer to `jaco backup schedule <destination>`.
+/// The output of `jaco backup schedule <destination>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupScheduleSet {
     pub destination: String,
@@ -84,13 +84,13 @@ pub struct BackupScheduleSet {
     pub shared: bool,
 }
 
-/// The answer to `jaco backup schedule remove`.
+/// The output of `jaco backup schedule remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupScheduleRemoved {
     pub removed: bool,
 }
 
-/// The answer to `jaco delete`.
+/// The output of `jaco delete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentDeleting {
     pub deleting: bool,
@@ -103,21 +103,21 @@ pub struct RunStarted {
     pub replica: ReplicaId,
 }
 
-/// The answer to `jaco cert renew`.
+/// The output of `jaco cert renew`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateOrdering {
     pub domain: Domain,
     pub ordering: bool,
 }
 
-/// The answer to `jaco secret set` and `jaco config set`.
+/// The output of `jaco secret set` and `jaco config set`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileStored {
     pub kind: FileKind,
     pub name: String,
 }
 
-/// The answer to `jaco secret remove` and `jaco config remove`.
+/// The output of `jaco secret remove` and `jaco config remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileRemoved {
     pub kind: FileKind,
@@ -125,28 +125,28 @@ pub struct FileRemoved {
     pub removed: bool,
 }
 
-/// The answer to `jaco notify add`.
+/// The output of `jaco notify add`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverAdded {
     pub kind: ReceiverKind,
     pub name: ReceiverName,
 }
 
-/// The answer to `jaco notify remove`.
+/// The output of `jaco notify remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverRemoved {
     pub name: ReceiverName,
     pub removed: bool,
 }
 
-/// The answer to `jaco token revoke`.
+/// The output of `jaco token revoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRevoked {
     pub name: Identity,
     pub revoked: bool,
 }
 
-/// The answer to `jaco volume remove`.
+/// The output of `jaco volume remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeRemoved {
     pub deployment: DeploymentName,

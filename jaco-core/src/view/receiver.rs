@@ -1,4 +1,4 @@
-//! Who is told of incidents, without the addresses.
+//! Views of notification receivers, without their addresses.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,21 +7,21 @@ use crate::cluster::state::ClusterState;
 use crate::id::{Identity, ReceiverName};
 use crate::time::Timestamp;
 
-/// `jaco notify list`.
+/// The output of `jaco notify list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverList {
     pub receivers: Vec<ReceiverRow>,
 }
 
-/// One of them.
+/// A receiver in the output of `jaco notify list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverRow {
     pub name: ReceiverName,
     pub kind: ReceiverKind,
-    /// When it was last told of an incident.
+    /// The time of the last successful notification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told_at: Option<Timestamp>,
-    /// Why it did not take the last one.
+    /// The error of the last delivery, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -30,22 +30,22 @@ pub struct ReceiverRow {
     pub by: Identity,
 }
 
-/// `jaco notify test`.
+/// The output of `jaco notify test`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverTests {
     pub receivers: Vec<ReceiverTest>,
 }
 
-/// What became of one test message.
+/// The result of sending a test message to one receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverTest {
     pub name: ReceiverName,
-    /// Why it was not taken.
+    /// The delivery error, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// All of them, by name.
+/// Returns all receivers, sorted by name.
 pub fn list(state: &ClusterState) -> ReceiverList {
     let receivers = state.notifications.receivers.iter();
     let rows = receivers.map(|(name, it)| ReceiverRow {

@@ -1,4 +1,4 @@
-//! The registries that the cluster has credentials for, without the passwords.
+//! Views of the cluster's registry logins, without their passwords.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,13 +7,13 @@ use crate::id::Identity;
 use crate::images::registries::RegistryName;
 use crate::time::Timestamp;
 
-/// `jaco registry list`.
+/// The output of `jaco registry list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryList {
     pub registries: Vec<RegistryRow>,
 }
 
-/// The credential of one.
+/// The stored login for one registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryRow {
     pub registry: RegistryName,
@@ -22,7 +22,7 @@ pub struct RegistryRow {
     pub by: Identity,
 }
 
-/// All of them, by name.
+/// Returns all registry logins, sorted by registry.
 pub fn list(state: &ClusterState) -> RegistryList {
     let rows = state.registries.iter().map(|(name, it)| RegistryRow {
         registry: name.clone(),

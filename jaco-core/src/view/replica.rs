@@ -1,4 +1,4 @@
-//! Replicas: one line of `status`, and everything about one.
+//! Views of replicas: their rows in `jaco status`, and their details.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -19,7 +19,7 @@ use crate::scheduler::placement::Rejection;
 use crate::scheduler::{explain, restart};
 use crate::time::Timestamp;
 
-/// One line of `jaco status`.
+/// A replica in the output of `jaco status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRow {
     pub id: ReplicaId,
@@ -43,42 +43,42 @@ pub struct ReplicaRow {
     pub message: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, String>,
-    /// True when it is of an older spec or on its way out.
+    /// True if the replica has an older spec or is draining or stopping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outgoing: bool,
-    /// True for a container of `jaco run`.
+    /// True for a one-off container.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_off: bool,
-    /// The paths of its unnamed volumes that outlive its container.
+    /// The mount paths of its anonymous volumes that outlive the container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,
 }
 
 impl ReplicaRow {
-    /// Whether its service is judged by it.
+    /// Returns true if the replica counts toward the status of its service.
     pub fn counts(&self) -> bool {
         !self.outgoing && !self.one_off
     }
 }
 
-/// Returns the state of a replica as users see it. On a node that does not answer, it is pending
-/// until the node is back or the replica is started elsewhere.
+/// Returns the state of a replica as users see it. On a lost node, it is pending until the node
+/// returns or the replica is started elsewhere.
 pub(super) fn visible_state(state: &ClusterState, replica: &Replica) -> ReplicaState {
-    if is_out_of_sight(state, replica) {
+    if is_on_lost_node(state, replica) {
         ReplicaState::Pending
     } else {
         replica.state()
     }
 }
 
-fn is_out_of_sight(state: &ClusterState, replica: &Replica) -> bool {
+fn is_on_lost_node(state: &ClusterState, replica: &Replica) -> bool {
     use ReplicaState::{Completed, Failed, Stopped};
     replica.phase == Phase::Active
         && !matches!(replica.state(), Completed | Failed | Stopped)
         && state.is_lost(&replica.node)
 }
 
-/// Why a replica waits for its node, if it does: its data is there.
+/// Returns a message if a stateful replica is waiting for its lost node.
 pub(super) fn waits_for_node(
     state: &ClusterState,
     deployment: &Deployment,
@@ -87,28 +87,28 @@ pub(super) fn waits_for_node(
     let service = deployment.service_of(replica)?;
     let keeps_data = keeps_data(state, &deployment.name, &replica.service, service);
     let is_bound = keeps_data && state.nodes.contains_key(&replica.node);
-    (is_bound && is_out_of_sight(state, replica)).then(|| {
+    (is_bound && is_on_lost_node(state, replica)).then(|| {
         let node = &replica.node;
         format!(
-            "{}; waits for {node}, which has its data",
-            silence(state, node)
+            "{}; waiting for {node}, which has its data",
+            loss_reason(state, node)
         )
     })
 }
 
-/// Describes what does not answer on a lost node, and since when.
-fn silence(state: &ClusterState, name: &NodeName) -> String {
+/// Describes why a node counts as lost, and since when.
+fn loss_reason(state: &ClusterState, name: &NodeName) -> String {
     let node = state.nodes.get(name);
     match node.map(|node| (node.condition, node.unreachable_since)) {
         Some((NodeCondition::Unreachable, Some(since))) => {
-            format!("node {name} has not answered since {since}")
+            format!("node {name} has been unreachable since {since}")
         }
-        Some((NodeCondition::Reachable, _)) => format!("Docker on {name} does not answer"),
-        _ => format!("node {name} does not answer"),
+        Some((NodeCondition::Reachable, _)) => format!("Docker on {name} is not responding"),
+        _ => format!("node {name} is unreachable"),
     }
 }
 
-/// How many replicas of each service (`deployment/service`) are in which state.
+/// Counts the replicas of each service (`deployment/service`) by state.
 pub fn counts(state: &ClusterState) -> BTreeMap<(String, ReplicaState), u64> {
     let mut counts = BTreeMap::new();
     for replica in state.deployments.values().flat_map(|d| d.replicas.values()) {
@@ -119,7 +119,7 @@ pub fn counts(state: &ClusterState) -> BTreeMap<(String, ReplicaState), u64> {
     counts
 }
 
-/// `jaco get replica`.
+/// The output of `jaco get replica`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaDetail {
     #[serde(flatten)]
@@ -128,14 +128,14 @@ pub struct ReplicaDetail {
     pub spec_hash: SpecHash,
     pub restart_count: u32,
     pub placed_at: Timestamp,
-    /// The node that alone failed the replica before this one.
+    /// The node that this replica was relocated from because it failed only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fled_from: Option<NodeName>,
     pub depends_on: Vec<GateRow>,
     pub placement: Vec<PlacementRow>,
 }
 
-/// One gate of a replica.
+/// A dependency of a replica, and its current status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GateRow {
     pub service: ServiceName,
@@ -144,7 +144,7 @@ pub struct GateRow {
     pub satisfied: bool,
 }
 
-/// One node's verdict.
+/// The reason why one node was or was not chosen for a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementRow {
     pub node: NodeName,
@@ -152,7 +152,7 @@ pub struct PlacementRow {
     pub reason: String,
 }
 
-/// One line of `jaco status`.
+/// Builds the `jaco status` row for a replica.
 pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> ReplicaRow {
     let fresh = replica.observed.generation == replica.generation;
     let seen = fresh.then_some(&replica.observed);
@@ -182,34 +182,35 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
     if let (None, Some(failure)) = (&row.message, replacement.and_then(|it| it.failure.as_ref())) {
         row.message = Some(format!("cannot be replaced yet: {}", failure.message));
     }
-    if is_out_of_sight(state, replica) {
+    if is_on_lost_node(state, replica) {
         row.started_at = None;
         row.code = None;
         row.details = BTreeMap::new();
         let waits = waits_for_node(state, deployment, replica);
         row.message = Some(waits.unwrap_or_else(|| {
-            let silence = silence(state, &replica.node);
-            format!("{silence}; starts on another node that can take it")
+            let loss_reason = loss_reason(state, &replica.node);
+            format!("{loss_reason}; will start on another node with capacity")
         }));
     }
     let exhausted = |service| restart::is_exhausted(replica, service);
-    let given_up =
+    let is_exhausted =
         row.state == ReplicaState::Failed && deployment.service_of(replica).is_some_and(exhausted);
-    let given_up = given_up && replica.phase == Phase::Active && !row.one_off;
-    if given_up && !explain::goes_elsewhere(state, deployment, replica) {
+    let is_exhausted = is_exhausted && replica.phase == Phase::Active && !row.one_off;
+    if is_exhausted && !explain::will_relocate(state, deployment, replica) {
         let last = row.message.take().unwrap_or_else(|| "it failed".to_owned());
         row.code = Some(ErrorCode::RestartExhausted);
         row.message = Some(match replica.restarts.consecutive {
-            0 => format!("not started again: {last}"),
-            restarts => format!("given up after {restarts} restarts: {last}"),
+            0 => format!("not restarted: {last}"),
+            restarts => format!("gave up after {restarts} restarts: {last}"),
         });
     }
     row
 }
 
-/// Everything about one replica.
+/// Returns the details of one replica.
 ///
 /// # Errors
+///
 /// `replica_not_found`.
 pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Error> {
     let replica = state.replica(id)?;
@@ -234,14 +235,14 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
     let placement = verdicts.into_iter().map(|(node, why)| {
         let chosen = node == replica.node;
         let reason = match (chosen, why) {
-            (true, _) if is_out_of_sight(state, replica) => silence(state, &node),
+            (true, _) if is_on_lost_node(state, replica) => loss_reason(state, &node),
             (true, _) => "runs here".to_owned(),
             // Other nodes may have older copies of its volumes, which do not count.
             (false, None | Some(Rejection::DataElsewhere(_))) if is_stateful => {
                 format!("its data is on {}", replica.node)
             }
             (false, Some(why)) => why.to_string(),
-            (false, None) => "eligible; another node came first".to_owned(),
+            (false, None) => "eligible, but another node scored better".to_owned(),
         };
         PlacementRow {
             node,
@@ -261,12 +262,13 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
     })
 }
 
-/// The replica that a command is to run in: by its id, or the first of `<deployment>/<service>`
-/// that serves.
+/// Resolves the target of `jaco exec`: a replica id, or the first serving replica of
+/// `<deployment>/<service>`.
 ///
 /// # Errors
+///
 /// `replica_not_found`, `deployment_not_found`, `service_not_found`.
-pub fn entered<'a>(state: &'a ClusterState, target: &str) -> Result<&'a Arc<Replica>, Error> {
+pub fn exec_target<'a>(state: &'a ClusterState, target: &str) -> Result<&'a Arc<Replica>, Error> {
     let Some((deployment, service)) = target.split_once('/') else {
         return state.replica(&ReplicaId::new(target));
     };
@@ -278,7 +280,10 @@ pub fn entered<'a>(state: &'a ClusterState, target: &str) -> Result<&'a Arc<Repl
     let replicas = deployment.replicas.values();
     let mut replicas = replicas.filter(|it| it.service == service && it.is_serving());
     replicas.next().ok_or_else(|| {
-        let message = format!("no replica of \"{target}\" runs");
+        let message = format!("no replica of \"{target}\" is running");
         Error::new(ErrorCode::ReplicaNotFound, message)
     })
 }
+
+/// The former name of [`exec_target`].
+pub use exec_target as entered;

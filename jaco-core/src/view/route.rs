@@ -1,4 +1,4 @@
-//! Routes: one line of `status`, and a domain in match order.
+//! Views of routes: their rows in `jaco status`, and the details of a domain.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::manifest::spec::{PublishedPort, RouteSpec};
 use crate::node::ingress::RESPONSE_TIMEOUT;
 use crate::node::mesh;
 
-/// One line of `jaco status` and `jaco get routes`.
+/// A route in the output of `jaco status` and `jaco get routes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteRow {
     pub domain: Domain,
@@ -24,15 +24,15 @@ pub struct RouteRow {
     pub tls: bool,
 }
 
-/// `jaco get route <domain>`, or `<port>`.
+/// The output of `jaco get route`, for a domain or a published port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainDetail {
     pub domain: Domain,
-    /// In match order.
+    /// The routes, in match order.
     pub routes: Vec<DomainRoute>,
 }
 
-/// One route of a domain.
+/// A route of a domain, with its replica counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainRoute {
     pub path: String,
@@ -42,18 +42,18 @@ pub struct DomainRoute {
     pub port: u16,
     pub tls: bool,
     pub strip_path: bool,
-    /// The time for a replica to begin its response. Absent for published ports and in answers of
-    /// older versions.
+    /// The timeout for a replica to start its response. Absent for published ports and in responses
+    /// from older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_timeout_seconds: Option<u64>,
     pub ready_replicas: usize,
     pub total_replicas: usize,
-    /// What stands in the way, e.g. that the asked node reaches no replica.
+    /// Any problem with the route, such as the queried node being unable to reach a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
 
-/// The routes of one deployment, in file order.
+/// Returns the routes of one deployment, in file order.
 pub fn rows(deployment: &Deployment) -> Vec<RouteRow> {
     if deployment.deleting {
         return Vec::new();
@@ -69,10 +69,11 @@ pub fn rows(deployment: &Deployment) -> Vec<RouteRow> {
     deployment.spec().routes.iter().map(row).collect()
 }
 
-/// A domain's routes in match order, as the node that is asked serves them. The number of a
-/// published port stands for what is behind it.
+/// Returns a domain's routes in match order, as `node` serves them. If `domain` is a number,
+/// returns the service behind that published port instead.
 ///
 /// # Errors
+///
 /// `route_not_found`.
 pub fn detail(
     state: &ClusterState,
@@ -81,7 +82,7 @@ pub fn detail(
 ) -> Result<DomainDetail, Error> {
     let port = domain.as_str().parse::<u16>().ok();
     let published: BTreeSet<u16> = live(state).flat_map(ports).map(|(_, it)| it.host).collect();
-    let is_meant = |address: &str| {
+    let matches = |address: &str| {
         let at = address
             .rsplit_once(':')
             .and_then(|(_, port)| port.parse().ok());
@@ -90,7 +91,7 @@ pub fn detail(
             None => !at.is_some_and(|at| published.contains(&at)),
         }
     };
-    let closed = closed(state, is_meant);
+    let closed = closed(state, matches);
     let mut routes = Vec::new();
     for deployment in live(state) {
         let specs = deployment.spec().routes.iter();
@@ -158,16 +159,16 @@ fn ports(deployment: &Arc<Deployment>) -> impl Iterator<Item = (&ServiceName, &P
     services.flat_map(|(name, service)| service.ports.iter().map(move |port| (name, port)))
 }
 
-/// Nodes whose listener cannot open, a note each.
-fn closed(state: &ClusterState, is_meant: impl Fn(&str) -> bool) -> Vec<String> {
+/// Returns a note for each matching listener that a node failed to open.
+fn closed(state: &ClusterState, matches: impl Fn(&str) -> bool) -> Vec<String> {
     let nodes = state.nodes.values();
     let all = nodes.flat_map(|node| {
         let closed = node.report.iter().flat_map(|report| &report.closed);
         closed.map(move |(address, reason)| (&node.name, address, reason))
     });
-    let meant = all.filter(|(_, address, _)| is_meant(address));
+    let matching = all.filter(|(_, address, _)| matches(address));
     let note = |(node, address, reason)| format!("{node} cannot listen on {address}: {reason}");
-    meant.map(note).collect()
+    matching.map(note).collect()
 }
 
 fn note(node: &NodeName, ready: usize, reached: usize) -> Option<String> {

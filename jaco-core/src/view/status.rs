@@ -1,4 +1,4 @@
-//! `jaco status`: deployments, replicas, routes, certificates.
+//! The status of deployments, replicas, routes and certificates (`jaco status`).
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::Placement;
 use crate::scheduler::explain;
 
-/// The answer to `jaco status`.
+/// The output of `jaco status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub deployments: Vec<DeploymentRow>,
@@ -24,34 +24,34 @@ pub struct Status {
     pub certs: Vec<CertRow>,
 }
 
-/// The answer to `jaco get deployments`.
+/// The output of `jaco get deployments`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentList {
     pub deployments: Vec<DeploymentRow>,
 }
 
-/// The answer to `jaco get replicas`.
+/// The output of `jaco get replicas`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaList {
     pub replicas: Vec<ReplicaRow>,
 }
 
-/// The answer to `jaco get routes`.
+/// The output of `jaco get routes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteList {
     pub routes: Vec<RouteRow>,
 }
 
-/// One deployment.
+/// A deployment in the output of `jaco status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentRow {
     pub name: DeploymentName,
     pub applied_revision: u64,
-    /// The newest kept one before it. `jaco rollback` passes over those that failed.
+    /// The newest kept revision before the applied one. `jaco rollback` skips it if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
     pub status: DeploymentStatus,
-    /// Per service that is not as wanted: why.
+    /// The reason why each unconverged service is not in its desired state.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub status_details: BTreeMap<String, String>,
     /// The latest rollout of each service that had one.
@@ -60,14 +60,14 @@ pub struct DeploymentRow {
 }
 
 impl DeploymentRow {
-    /// True when a rollout waits for the next apply.
+    /// Returns true if a rollout is paused until the next apply.
     fn is_paused(&self) -> bool {
         let mut rollouts = self.rollouts.values();
         rollouts.any(|status| *status == RolloutStatus::Paused)
     }
 }
 
-/// A deployment's state (spec 03, States).
+/// The status of a deployment. See `docs/reference/states.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeploymentStatus {
@@ -78,34 +78,35 @@ pub enum DeploymentStatus {
     Deleting,
 }
 
-/// How far one service of a deployment is.
+/// The progress of one service toward its desired state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceProgress {
     pub service: ServiceName,
     pub wanted: usize,
-    /// Running, or completed for a job, with the present spec.
+    /// Replicas with the current spec that are running or, for a job, completed.
     pub ready: usize,
-    /// Of the present spec, in any state.
+    /// Replicas with the current spec, in any state.
     pub current: usize,
-    /// Old or surplus replicas that are still there.
+    /// Old or surplus replicas that still exist.
     pub leaving: usize,
-    /// Failed for good.
+    /// Replicas with the current spec that have failed.
     pub failed: usize,
-    /// True when a further replica starts with empty volumes of its own.
+    /// True if each additional replica starts with its own empty volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub data_per_replica: bool,
 }
 
 impl ServiceProgress {
-    /// True when the service is exactly as wanted.
-    pub fn is_steady(&self) -> bool {
+    /// Returns true if the service is in its desired state.
+    pub fn is_converged(&self) -> bool {
         self.ready == self.wanted && self.leaving == 0 && self.current == self.wanted
     }
 }
 
-/// The whole status, or that of one deployment, or of one of its services.
+/// Returns the status of everything, of one deployment, or of one of its services.
 ///
 /// # Errors
+///
 /// `deployment_not_found`, `service_not_found`.
 pub fn status(
     state: &ClusterState,
@@ -187,7 +188,7 @@ fn condition(
     let rolls_back = rollouts.any(|rollout| rollout.is_rollback);
     let mut pending = false;
     for progress in progress(state, deployment) {
-        if progress.is_steady() {
+        if progress.is_converged() {
             continue;
         }
         steady = false;
@@ -199,7 +200,8 @@ fn condition(
             pending = true;
             details.insert(progress.service.to_string(), reason);
         } else if progress.failed > 0 {
-            // Why a rollout was taken back says more than that what was there before fails too.
+            // Keep the reason for a rollback, which is more useful than the old revision failing
+            // too.
             let service = details.entry(progress.service.to_string());
             service.or_insert_with(|| failures(state, deployment, &progress));
         }
@@ -218,7 +220,7 @@ fn condition(
     (status, details)
 }
 
-/// Why the first replica of a service waits for its node, if one does.
+/// Returns a message for the first replica of a service that is waiting for its node, if any.
 fn waiting(state: &ClusterState, deployment: &Deployment, service: &ServiceName) -> Option<String> {
     let mut replicas = deployment.replicas_of(service);
     replicas.find_map(|replica| {
@@ -227,7 +229,7 @@ fn waiting(state: &ClusterState, deployment: &Deployment, service: &ServiceName)
     })
 }
 
-/// How many replicas of a service failed, and the first one's reason.
+/// Describes how many replicas of a service failed, with the reason for the first.
 fn failures(state: &ClusterState, deployment: &Deployment, progress: &ServiceProgress) -> String {
     let replicas = deployment.replicas_of(&progress.service);
     let rows = replicas.map(|replica| replica::row(state, deployment, replica));
@@ -238,7 +240,7 @@ fn failures(state: &ClusterState, deployment: &Deployment, progress: &ServicePro
     format!("{failed} of {wanted} replicas failed{reason}")
 }
 
-/// Which rollouts stopped or were taken back, and why.
+/// Returns the reason for each rollout that was paused or rolled back.
 fn rollout_details(deployment: &Deployment) -> BTreeMap<String, String> {
     let words = |(service, rollout): (&ServiceName, &Rollout)| {
         let cause = &rollout.cause.as_ref()?.message;
@@ -251,7 +253,7 @@ fn rollout_details(deployment: &Deployment) -> BTreeMap<String, String> {
     deployment.rollouts.iter().filter_map(words).collect()
 }
 
-/// How far each service is, in name order.
+/// Returns the progress of each service, sorted by name.
 pub fn progress(state: &ClusterState, deployment: &Deployment) -> Vec<ServiceProgress> {
     let spec = deployment.spec();
     let count = |name: &ServiceName| {
@@ -301,43 +303,48 @@ pub fn progress(state: &ClusterState, deployment: &Deployment) -> Vec<ServicePro
     spec.services.keys().map(count).collect()
 }
 
-/// What somebody who waits for a deployment makes of its status.
+/// The outcome of checking a deployment's status while waiting for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitOutcome {
-    /// Everything is as wanted.
+    /// The deployment has converged.
     Steady,
-    /// Not yet.
+    /// The deployment is still converging.
     Moving,
-    /// It will not become as wanted without a change; the first reason.
+    /// The deployment cannot converge without a change, for this reason.
     Stuck(String),
 }
 
-/// What the first replica that does not run says of itself.
-pub fn first_obstacle(status: &Status) -> Option<String> {
+/// Returns the message of the first replica that is not running.
+pub fn first_failure_reason(status: &Status) -> Option<String> {
     let present = status.replicas.iter().filter(|row| row.counts());
     let idle = present.filter(|row| row.state != ReplicaState::Running);
-    let mut told = idle.filter_map(|row| Some(format!("{}: {}", row.id, row.message.as_ref()?)));
-    told.next()
+    let mut reasons = idle.filter_map(|row| Some(format!("{}: {}", row.id, row.message.as_ref()?)));
+    reasons.next()
 }
 
-/// How many pull attempts are waited for before the image counts as missing.
-const PULL_PATIENCE: u64 = 3;
+/// The former name of [`first_failure_reason`].
+pub use first_failure_reason as first_obstacle;
 
-/// Whether waiting for this deployment makes sense.
-pub fn verdict(status: &Status) -> WaitOutcome {
+/// Number of failed pull attempts after which a waiting client treats the image as missing.
+const MAX_PULL_ATTEMPTS: u64 = 3;
+
+/// Decides whether a client should keep waiting for a deployment.
+pub fn wait_outcome(status: &Status) -> WaitOutcome {
     let present = status.replicas.iter().filter(|row| row.counts());
     let applied = status.deployments.first().map(|row| row.applied_revision);
     let stuck = present.into_iter().find_map(|row| {
         let message = row.message.as_deref().unwrap_or_default();
         let number = |key| row.details.get(key)?.parse::<u64>().ok();
-        // A new revision tries at once, whatever the attempts of the one before have given.
+        // Ignore pull failures of older revisions, since a new revision retries immediately.
         let is_of_old = number("revision").is_some_and(|revision| Some(revision) < applied);
-        let given_up = match row.code? {
+        let is_stuck = match row.code? {
             ErrorCode::RestartExhausted => true,
-            ErrorCode::ImagePullFailed => !is_of_old && number("attempt") >= Some(PULL_PATIENCE),
+            ErrorCode::ImagePullFailed => {
+                !is_of_old && number("attempt") >= Some(MAX_PULL_ATTEMPTS)
+            }
             _ => false,
         };
-        given_up.then(|| format!("{}: {message}", row.id))
+        is_stuck.then(|| format!("{}: {message}", row.id))
     });
     if let Some(reason) = stuck {
         return WaitOutcome::Stuck(reason);
@@ -353,6 +360,9 @@ pub fn verdict(status: &Status) -> WaitOutcome {
             WaitOutcome::Stuck(first.map_or_else(String::new, |(s, why)| format!("{s}: {why}")))
         }
         Some(_) => WaitOutcome::Moving,
-        None => WaitOutcome::Stuck("the deployment is gone".to_owned()),
+        None => WaitOutcome::Stuck("the deployment was deleted".to_owned()),
     }
 }
+
+/// The former name of [`wait_outcome`].
+pub use wait_outcome as verdict;

@@ -1,4 +1,4 @@
-//! `jaco top`: what nodes and replicas use, how routes serve their visitors, and what is changing.
+//! Resource usage of nodes and replicas, traffic of routes, and changes in progress (`jaco top`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -15,53 +15,53 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::{Responses, Traffic};
 use crate::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 
-/// The answer to `jaco top`.
+/// The output of `jaco top`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Top {
     pub nodes: Vec<NodeRow>,
-    /// Those that use the most CPU time first.
+    /// The replicas, by descending CPU usage.
     pub replicas: Vec<ReplicaUsage>,
-    /// Those with the most requests first.
+    /// The routes, by descending request rate.
     #[serde(default)]
     pub routes: Vec<RouteUsage>,
-    /// The deployments that are not as wanted.
+    /// The deployments that have not converged.
     pub changing: Vec<DeploymentRow>,
 }
 
-/// What a replica uses.
+/// The resource usage of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaUsage {
     pub id: ReplicaId,
     pub host: NodeName,
     pub state: ReplicaState,
-    /// Thousandths of a core, averaged over five minutes. Absent until its node has measured it.
+    /// The five-minute average in thousandths of a core, or `None` until its node has measured it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_millis: Option<u64>,
-    /// Averaged likewise.
+    /// The five-minute average in bytes, or `None` until its node has measured it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
 }
 
-/// How a route serves its visitors, over all nodes.
+/// The traffic of a route, summed over all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteUsage {
     pub domain: Domain,
     pub path: String,
     pub deployment: DeploymentName,
     pub service: ServiceName,
-    /// As of the last report of each node, like the rest.
+    /// The request rate. Like the other figures, it comes from each node's last report.
     pub requests_per_minute: u64,
-    /// Those that were answered with a status of 500 or above.
+    /// The rate of responses with status 500 or above.
     pub errors_per_minute: u64,
-    /// Half of the responses took no longer than this. Absent without requests.
+    /// The median response time, or `None` if there were no requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub median_micros: Option<u64>,
-    /// 95 of 100 responses took no longer than this.
+    /// The 95th percentile of the response time, or `None` if there were no requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p95_micros: Option<u64>,
 }
 
-/// What is used in this state.
+/// Returns the resource usage and traffic recorded in the state.
 pub fn top(state: &ClusterState) -> Top {
     let mut replicas: Vec<ReplicaUsage> = state
         .replicas()
@@ -77,7 +77,7 @@ pub fn top(state: &ClusterState) -> Top {
         let used = |row: &ReplicaUsage| (row.cpu_millis, row.memory_bytes);
         used(b).cmp(&used(a)).then_with(|| a.id.cmp(&b.id))
     });
-    // Only one that is named can be missing.
+    // This can fail only for a named deployment or service.
     let all = status(state, None, None).unwrap_or_default();
     let mut changing = all.deployments;
     changing.retain(|row| row.status != DeploymentStatus::Active);
@@ -89,7 +89,7 @@ pub fn top(state: &ClusterState) -> Top {
     }
 }
 
-/// What nodes that were heard of lately have served on these routes.
+/// Returns the traffic on these routes, from all nodes with a recent report.
 fn routes(state: &ClusterState, rows: Vec<RouteRow>) -> Vec<RouteUsage> {
     let heard = |node: &&Arc<Node>| node.usage.is_some_and(|usage| usage.counts(state.clock));
     let traffic = state.nodes.values().filter(heard);
@@ -100,8 +100,8 @@ fn routes(state: &ClusterState, rows: Vec<RouteRow>) -> Vec<RouteUsage> {
         for node in &traffic {
             if let Some(served) = node.routes.get(&name) {
                 all.add(served);
-                requests += a_minute(served.count(), node.span);
-                errors += a_minute(served.errors, node.span);
+                requests += per_minute(served.count(), node.span);
+                errors += per_minute(served.errors, node.span);
             }
         }
         RouteUsage {
@@ -120,8 +120,8 @@ fn routes(state: &ClusterState, rows: Vec<RouteRow>) -> Vec<RouteUsage> {
     routes
 }
 
-/// A count in `span` as a rate, rounded.
-fn a_minute(count: u64, span: Duration) -> u64 {
+/// Converts a count over `span` to a rounded rate per minute.
+fn per_minute(count: u64, span: Duration) -> u64 {
     let span = span.as_millis().max(1);
     let rate = (u128::from(count) * 60_000 + span / 2) / span;
     u64::try_from(rate).unwrap_or(u64::MAX)

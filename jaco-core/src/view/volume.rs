@@ -1,4 +1,4 @@
-//! The volumes of deployments on the nodes.
+//! Views of the deployments' volumes on the nodes.
 
 use std::collections::BTreeMap;
 
@@ -7,31 +7,31 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::volumes::VolumeId;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 
-/// `jaco volume list`.
+/// The output of `jaco volume list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeList {
     pub volumes: Vec<VolumeRow>,
-    /// The nodes that could not be asked, and why.
+    /// The nodes that could not be queried, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silent: BTreeMap<NodeName, String>,
 }
 
-/// One volume on one node.
+/// A volume on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeRow {
     pub deployment: DeploymentName,
-    /// Its key in the compose file; for a relative bind, the path; for an unnamed volume, its
-    /// service and its path in the container: `db:/var/lib/db`.
+    /// The volume's key in the compose file. For a relative bind this is its path, and for an
+    /// anonymous volume its service and mount path, such as `db:/var/lib/db`.
     pub volume: String,
     pub node: NodeName,
-    /// What the engine calls it.
+    /// The Docker name of the volume.
     pub engine_name: String,
     /// The replicas that mount it.
     pub used_by: Vec<ReplicaId>,
 }
 
 impl VolumeRow {
-    /// Returns its identity in the cluster's state.
+    /// Returns the volume's id in the cluster state.
     pub fn id(&self) -> VolumeId {
         let is_unnamed = self.volume.contains(':');
         let name = if is_unnamed {

@@ -1,7 +1,7 @@
-//! Which deployment an existing volume of the engine belongs to.
+//! Determines which deployment owns an existing Docker volume.
 //!
-//! JACO labels its volumes. The Go version did not, and labels cannot be added later, so a volume
-//! without labels is adopted by its name.
+//! JACO labels its volumes. The Go version did not, and labels cannot be added later, so an
+//! unlabelled volume is adopted by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 use crate::ports::volume_store::LocalVolume;
 
-/// Returns true if a deployment may use the existing volume with these labels as `volume`.
+/// Returns true if a deployment can use the existing volume with these labels as `volume`.
 ///
-/// An unlabelled volume whose name is not that of the deployment may belong to another program, so
-/// it takes the right `host`.
+/// An unlabelled volume that is not named after the deployment may belong to another program, so it
+/// requires the `host` right.
 pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: Granted) -> bool {
     if labels.is_empty() {
         let deployment = volume.labels.get(DEPLOYMENT_LABEL).map(String::as_str);
@@ -46,7 +46,7 @@ pub fn adopted(state: &ClusterState, node: &NodeName, name: &str) -> Option<Loca
     })
 }
 
-/// Returns the engine's names of the managed volumes of `spec` that no node is recorded to have.
+/// Returns the Docker names of the managed volumes in `spec` that no node is recorded to have.
 pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
     let recorded = state.volumes.get(&spec.name);
     let managed = spec.volumes.values().filter(|volume| !volume.external);
@@ -56,7 +56,8 @@ pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSe
         .collect()
 }
 
-/// Splits `jaco_<deployment>_<key>`. The name of a deployment has no underscore.
+/// Splits `jaco_<deployment>_<key>`. This is unambiguous because deployment names have no
+/// underscores.
 pub(crate) fn split_name(name: &str) -> Option<(&str, &str)> {
     let parts = name.strip_prefix("jaco_")?.split_once('_');
     parts.filter(|(deployment, _)| is_dns_label(deployment, 63))

@@ -1,5 +1,5 @@
-//! The certificate machine (spec 08, Certificates).
+//! Tests of the certificate state machine.
 
-mod course;
+mod issuance_props;
 mod rules;
 mod support;

@@ -1,4 +1,5 @@
-//! What is wanted, by whom it is ordered, when it is renewed and when it goes.
+//! Rules for which certificates are ordered, with which account, and when they are renewed or
+//! removed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use super::support::{
 };
 
 #[test]
-fn a_certificate_is_renewed_at_two_thirds_of_its_life_or_in_the_cas_window() {
+fn renews_at_two_thirds_or_in_the_ca_window() {
     let mut cluster = shop();
     issue(&mut cluster, &settings());
     let served = certificate(&cluster).served.clone().unwrap();
@@ -32,7 +33,7 @@ fn a_certificate_is_renewed_at_two_thirds_of_its_life_or_in_the_cas_window() {
     assert!(renews(&cluster).is_none());
     cluster.now = due;
     assert_eq!(renews(&cluster), Some(Environment::Prod));
-    // A window wins over the rule.
+    // The CA's window overrides the default.
     let window = (served.not_before + DAY * 20, served.not_before + DAY * 21);
     let after = certificate(&cluster).steps;
     let renewal = Renewal {
@@ -58,45 +59,45 @@ fn renews(cluster: &Cluster) -> Option<Environment> {
 }
 
 #[test]
-fn what_nothing_renews_is_told_days_before_it_expires() {
+fn overdue_renewal_is_reported_before_expiry() {
     let mut cluster = shop();
     issue(&mut cluster, &settings());
     let served = certificate(&cluster).served.clone().unwrap();
-    let told = |cluster: &Cluster| expiring(&cluster.state, cluster.now);
+    let reported = |cluster: &Cluster| expiring(&cluster.state, cluster.now);
     let overdue = served.not_before + DAY * 70;
-    // Ten days beside the point when it should have been renewed.
+    // The warning starts ten days after the renewal date.
     cluster.now = overdue - MINUTE;
-    assert_eq!(told(&cluster), []);
+    assert_eq!(reported(&cluster), []);
     assert_eq!(wake(&cluster.state, cluster.now), Some(overdue));
     for (day, left) in [(70, 20), (80, 10), (89, 1)] {
         cluster.now = served.not_before + DAY * day;
-        let expiring = told(&cluster).remove(0);
+        let expiring = reported(&cluster).remove(0);
         assert_eq!((expiring.domain, expiring.days), (domain(), left));
         let start = format!("expires in {left} days, at {}; ", served.not_after);
         assert!(expiring.reason.starts_with(&start), "{}", expiring.reason);
-        assert!(expiring.reason.contains("nothing has renewed it since"));
+        assert!(expiring.reason.contains("renewal has been overdue since"));
     }
-    // What stands in the way is told, and the same by `jaco status`.
+    // The warning includes the failure, and `jaco status` shows it too.
     let after = certificate(&cluster).steps;
     step(&mut cluster, after, failed(Environment::Prod, None));
-    assert!(told(&cluster).remove(0).reason.ends_with("; order: no"));
+    assert!(reported(&cluster).remove(0).reason.ends_with("; order: no"));
     let row = cert::list(&cluster.state).certs.remove(0);
     assert!(row.warning.unwrap().starts_with("expires in "));
     cluster.now = cluster.now + MINUTE * 60;
     issue(&mut cluster, &settings());
-    assert_eq!(told(&cluster), []);
+    assert_eq!(reported(&cluster), []);
     assert_eq!(cert::list(&cluster.state).certs.remove(0).warning, None);
 }
 
 #[test]
-fn an_address_of_a_domain_is_tried_for_a_while() {
+fn preflight_retries_until_timeout() {
     let seconds = std::time::Duration::from_secs;
     assert!(retry_after(seconds(0)).is_some() && retry_after(seconds(9)).is_some());
     assert_eq!(retry_after(seconds(10)), None);
 }
 
 #[test]
-fn an_expired_certificate_is_served_until_it_is_replaced() {
+fn expired_certificate_is_served_until_replaced() {
     let mut cluster = shop();
     issue(&mut cluster, &settings());
     cluster.now = certificate(&cluster).served.clone().unwrap().not_after;
@@ -105,7 +106,7 @@ fn an_expired_certificate_is_served_until_it_is_replaced() {
         ..settings()
     };
     let CertAction::Commit(command) = planned(&cluster, &off).remove(0) else {
-        panic!("it expires");
+        panic!("expected an expiry step");
     };
     let newest = certificate(&cluster).served.clone();
     cluster.must(command);
@@ -127,13 +128,13 @@ fn an_expired_certificate_is_served_until_it_is_replaced() {
 }
 
 #[test]
-fn nothing_is_asked_when_acme_is_switched_off() {
+fn no_actions_when_acme_is_disabled() {
     let off = CertSettings::new(false, "", "", false);
     assert_eq!(planned(&shop(), &off), []);
 }
 
 #[test]
-fn routes_without_tls_want_no_certificate() {
+fn routes_without_tls_need_no_certificate() {
     let mut cluster = Cluster::of(1);
     let mut plain = spec("shop", &["shop.test"]);
     plain.routes[0].tls = false;
@@ -144,7 +145,7 @@ fn routes_without_tls_want_no_certificate() {
 }
 
 #[test]
-fn only_lets_encrypt_is_staged_and_not_when_it_is_skipped() {
+fn staging_is_used_only_for_lets_encrypt() {
     for (ca, skip, staged) in [
         ("", false, true),
         ("", true, false),
@@ -159,7 +160,7 @@ fn only_lets_encrypt_is_staged_and_not_when_it_is_skipped() {
             ..
         } = planned(&shop(), &settings).remove(0)
         else {
-            panic!("an order");
+            panic!("expected an order");
         };
         assert!(preflight);
         assert_eq!(environment == Environment::Staging, staged);
@@ -168,7 +169,7 @@ fn only_lets_encrypt_is_staged_and_not_when_it_is_skipped() {
 }
 
 #[test]
-fn each_contact_of_each_directory_has_one_account_of_its_own() {
+fn one_account_per_directory_and_contact() {
     let mut cluster = Cluster::of(1);
     cluster.deploy(spec("a", &["a.test", "a2.test"])).unwrap();
     let mut own = spec("b", &["b.test"]);
@@ -177,13 +178,13 @@ fn each_contact_of_each_directory_has_one_account_of_its_own() {
     let first = planned(&cluster, &settings());
     let contacts = first.iter().map(|action| {
         let CertAction::Register { account, .. } = action else {
-            panic!("an account");
+            panic!("expected a registration");
         };
         account.contact.clone().unwrap()
     });
     let contacts: Vec<String> = contacts.collect();
     assert_eq!(contacts, ["ops@example.com", "b@example.com"]);
-    // While one is being made nobody else asks for it.
+    // While the account is being registered, no other domain requests it.
     let busy: BTreeSet<Domain> = first
         .iter()
         .filter_map(CertAction::domain)
@@ -202,7 +203,7 @@ fn each_contact_of_each_directory_has_one_account_of_its_own() {
 }
 
 #[test]
-fn the_first_of_two_leaders_that_make_an_account_has_made_it() {
+fn first_registered_account_wins() {
     let mut cluster = shop();
     let account = AccountKey {
         directory: PRODUCTION.to_owned(),
@@ -217,7 +218,7 @@ fn the_first_of_two_leaders_that_make_an_account_has_made_it() {
 }
 
 #[test]
-fn an_account_that_the_ca_lost_is_made_anew() {
+fn unknown_account_is_registered_again() {
     let mut cluster = shop();
     let account = AccountKey {
         directory: STAGING.to_owned(),
@@ -234,7 +235,7 @@ fn an_account_that_the_ca_lost_is_made_anew() {
 }
 
 #[test]
-fn certificates_go_with_their_deployment_and_survive_scaling_and_rollbacks() {
+fn certificate_lives_as_long_as_its_deployment() {
     let mut cluster = shop();
     issue(&mut cluster, &settings());
     let first = Arc::clone(certificate(&cluster));
@@ -245,7 +246,7 @@ fn certificates_go_with_their_deployment_and_survive_scaling_and_rollbacks() {
     });
     assert_eq!(*certificate(&cluster), first);
     assert_eq!(planned(&cluster, &settings()), []);
-    // A route that goes and comes back finds its certificate.
+    // A route that is removed and restored reuses its certificate.
     cluster.deploy(spec("shop", &[])).unwrap();
     let table = ingress::table(&cluster.state, &NodeName::new("n1"));
     assert!(table.certificates.is_empty());
@@ -260,7 +261,7 @@ fn certificates_go_with_their_deployment_and_survive_scaling_and_rollbacks() {
 }
 
 #[test]
-fn an_operator_has_a_certificate_ordered_at_once() {
+fn operator_can_force_immediate_renewal() {
     let mut cluster = shop();
     step(&mut cluster, 0, failed(Environment::Staging, None));
     assert_eq!(planned(&cluster, &settings()), []);
@@ -274,7 +275,7 @@ fn an_operator_has_a_certificate_ordered_at_once() {
 }
 
 #[test]
-fn only_so_many_domains_are_worked_on_at_once() {
+fn concurrent_orders_are_limited() {
     let mut cluster = shop();
     let names: Vec<String> = (0..30).map(|n| format!("d{n}.test")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -290,7 +291,7 @@ fn only_so_many_domains_are_worked_on_at_once() {
 }
 
 #[test]
-fn a_leaf_must_be_valid_and_for_the_domain() {
+fn leaf_must_be_valid_and_match_the_domain() {
     let now = Timestamp(1_000_000);
     let leaf = |names: &[&str], not_after| Leaf {
         serial: "01".to_owned(),
@@ -306,7 +307,7 @@ fn a_leaf_must_be_valid_and_for_the_domain() {
 }
 
 #[test]
-fn a_preflight_tells_this_cluster_from_everything_else() {
+fn preflight_recognizes_only_this_cluster() {
     let cluster = shop();
     let ours = probe_answer(cluster.state.cluster.as_ref().unwrap());
     let answered = |status, body: &str| Probed::Answered {

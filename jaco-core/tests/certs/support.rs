@@ -1,4 +1,4 @@
-//! A shop on three nodes, and a CA that never fails.
+//! Fixtures: a shop on three nodes, and a CA that never fails.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) fn spec(name: &str, domains: &[&str]) -> DeploymentSpec {
     spec
 }
 
-/// Three nodes, a shop with one domain, and the accounts that it needs.
+/// Returns three nodes with a single-domain shop and the accounts that it needs.
 pub(crate) fn shop() -> Cluster {
     let mut cluster = Cluster::of(3);
     cluster.deploy(spec("shop", &["shop.test"])).unwrap();
@@ -74,7 +74,7 @@ pub(crate) fn state(cluster: &Cluster) -> CertState {
     certificate(cluster).state()
 }
 
-/// The plan of a leader that does nothing else.
+/// Returns the plan of a leader with no actions in progress.
 pub(crate) fn planned(cluster: &Cluster, settings: &CertSettings) -> Vec<CertAction> {
     plan(&cluster.state, settings, &BTreeSet::new(), cluster.now)
 }
@@ -119,7 +119,7 @@ pub(crate) fn failed(environment: Environment, retry_at: Option<Timestamp>) -> C
     }
 }
 
-/// A CA that never fails: what it makes of an action, as the driver would report it.
+/// Returns the command that the driver would commit for an action if the CA succeeds.
 pub(crate) fn answer(cluster: &Cluster, action: &CertAction) -> Option<Command> {
     let (domain, after, step) = match action {
         CertAction::Register { account, .. } => {
@@ -164,7 +164,7 @@ pub(crate) fn answer(cluster: &Cluster, action: &CertAction) -> Option<Command> 
     })
 }
 
-/// Carries everything out until nothing is planned.
+/// Executes actions until the plan is empty.
 pub(crate) fn issue(cluster: &mut Cluster, settings: &CertSettings) {
     for _ in 0..20 {
         for action in planned(cluster, settings) {

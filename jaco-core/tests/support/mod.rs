@@ -1,6 +1,6 @@
-//! A project in memory, and one-line renderings of what resolution finds.
+//! An in-memory project, and helpers that render violations as single lines.
 
-pub mod words;
+pub mod describe;
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 /// The smallest `jaco.yaml`.
 pub const JACO: &str = "deployment: shop\n";
 
-/// Files and variables, and how the manifests are named.
+/// The files, variables and options of an in-memory project.
 #[derive(Clone, Default)]
 pub struct Project {
     pub files: BTreeMap<String, (u32, Vec<u8>)>,
@@ -21,7 +21,7 @@ pub struct Project {
     pub stdin: bool,
     pub strict: bool,
     pub directory: String,
-    /// Names and texts of compose files that are merged over the first.
+    /// The names and contents of compose files that are merged over the first.
     pub overrides: Vec<(String, String)>,
 }
 
@@ -78,22 +78,24 @@ impl Project {
         resolve(&request, self)
     }
 
-    /// The spec, which the daemon must arrive at too.
+    /// Returns the resolved spec, and asserts that the daemon resolves the same one.
     pub fn spec(&self, jaco: &str, compose: &str) -> DeploymentSpec {
         let resolved = self.resolve(jaco, compose);
         assert_eq!(lines(&resolved.report), "", "{compose}");
-        let bundle = resolved
-            .bundle
-            .expect("a bundle comes with an empty report");
-        let spec = resolved.spec.expect("a spec comes with an empty report");
+        let bundle = resolved.bundle.expect("an empty report implies a bundle");
+        let spec = resolved.spec.expect("an empty report implies a spec");
         match parse(&bundle) {
             Ok(parsed) => assert_eq!(parsed, spec, "{}", bundle.compose),
-            Err(report) => panic!("the daemon refuses: {}\n{}", lines(&report), bundle.compose),
+            Err(report) => panic!(
+                "the daemon rejected the bundle: {}\n{}",
+                lines(&report),
+                bundle.compose
+            ),
         }
         spec
     }
 
-    /// The service `web` of the spec.
+    /// Returns the resolved `web` service.
     pub fn web(&self, jaco: &str, compose: &str) -> ServiceSpec {
         self.spec(jaco, compose).services["web"].clone()
     }
@@ -136,7 +138,7 @@ impl ProjectFiles for Project {
     }
 }
 
-/// `file:line:column code path: message`, one violation a line.
+/// Renders each violation as a line of the form `file:line:column code path: message`.
 pub fn lines(report: &Report) -> String {
     let lines: Vec<String> = report.violations.iter().map(line).collect();
     lines.join("\n")
@@ -157,27 +159,27 @@ fn line(violation: &Violation) -> String {
     format!("{file}{place} {code} {path}: {message}")
 }
 
-/// Checks what a compose file is refused for, under the smallest `jaco.yaml`.
+/// Asserts the violations of a compose file, using the minimal `jaco.yaml`.
 pub fn check_compose(compose: &str, expect: &[&str]) {
     let got = Project::default().refused(JACO, compose);
     assert_eq!(got, expect.join("\n"), "\n{compose}");
 }
 
-/// Checks what a `jaco.yaml` is refused for, over two plain services.
+/// Asserts the violations of a `jaco.yaml`, using a compose file with two plain services.
 pub fn check_jaco(jaco: &str, expect: &[&str]) {
     let got = Project::default().refused(jaco, TWO_SERVICES);
     assert_eq!(got, expect.join("\n"), "\n{jaco}");
 }
 
-/// `web` and `db`.
+/// A compose file with the plain services `web` and `db`.
 pub const TWO_SERVICES: &str = "services:\n  web: {image: w}\n  db: {image: d}\n";
 
-/// Checks what the keys of one service are refused for; the first stands on line 4.
+/// Asserts the violations of one service's keys. The first key is on line 4.
 pub fn check_service(keys: &str, expect: &[&str]) {
     check_compose(&service(keys), expect);
 }
 
-/// A compose file of one service `web` with these keys.
+/// Returns a compose file with a single service `web` that has the given keys.
 pub fn service(keys: &str) -> String {
     let mut text = "services:\n  web:\n    image: w\n".to_owned();
     for line in keys.lines() {

@@ -1,8 +1,9 @@
-//! A certificate authority for the bed: Pebble, with a DNS server that tests can fill.
+//! The certificate authority of a test cluster: Pebble, with a DNS server whose records tests can
+//! set.
 //!
-//! Both run in the switch's namespace. Pebble asks that DNS server for the names it
-//! validates and then dials ports 80 and 443 of the answer, where the hosts' ingress is. The
-//! server also does as an upstream for a daemon's `dns.forwarders`.
+//! Both run in the switch's namespace. Pebble resolves the names that it validates with that DNS
+//! server, and then connects to ports 80 and 443 of the hosts. Daemons can also use the server in
+//! `dns.forwarders`.
 
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
@@ -22,14 +23,14 @@ use super::process::Process;
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 const ACME_PORT: u16 = 14000;
 const ACME_CONTROL_PORT: u16 = 15000;
-/// Those of the second one.
+/// The ports of the staging server.
 const STAGING_PORT: u16 = 14001;
 const STAGING_CONTROL_PORT: u16 = 15001;
-/// Where daemons look for their `dns.forwarders`.
+/// The default port of `dns.forwarders`.
 const DNS_PORT: u16 = 53;
 const DNS_CONTROL_PORT: u16 = 8055;
 
-/// Pebble and its DNS server; not running until [`Acme::start`].
+/// Pebble and its DNS server. Neither runs until [`Acme::start`].
 #[derive(Debug)]
 pub struct Acme {
     directory: PathBuf,
@@ -53,15 +54,15 @@ impl Acme {
         }
     }
 
-    /// Starts both; `settings` are environment variables of Pebble, such as
-    /// `PEBBLE_WFE_NONCEREJECT` (percent of good nonces refused, 5 by default).
+    /// Starts Pebble and the DNS server. `settings` are Pebble's environment variables, such as
+    /// `PEBBLE_WFE_NONCEREJECT` (the percentage of valid nonces to reject, 5 by default).
     ///
-    /// Every start makes a new issuing authority and forgets accounts and orders.
+    /// Every start creates a new issuer and discards all accounts and orders.
     pub fn start(&self, settings: &[(&str, &str)]) -> Result<()> {
         self.start_one(&self.pebble, [ACME_PORT, ACME_CONTROL_PORT], settings)
     }
 
-    /// Starts a second Pebble, which has authorities, accounts and orders of its own.
+    /// Starts a second Pebble for staging, with its own issuer, accounts and orders.
     pub fn start_staging(&self, settings: &[(&str, &str)]) -> Result<()> {
         let ports = [STAGING_PORT, STAGING_CONTROL_PORT];
         self.start_one(&self.staging, ports, settings)
@@ -97,57 +98,57 @@ impl Acme {
         Ok(())
     }
 
-    /// Ends Pebble: from now on orders fail. Names are still resolved.
+    /// Stops Pebble, so that orders fail. The DNS server keeps running.
     pub fn stop(&self) -> Result<()> {
         self.pebble.kill()
     }
 
-    /// Where the two Pebbles serve ACME, the second for staging.
+    /// Returns the ACME addresses of production and staging.
     pub fn sockets(&self) -> [SocketAddrV4; 2] {
         [ACME_PORT, STAGING_PORT].map(|port| SocketAddrV4::new(self.address, port))
     }
 
-    /// Where both run.
+    /// Returns the namespace in which the servers run.
     pub fn namespace(&self) -> &Namespace {
         &self.namespace
     }
 
-    /// The value for `acme_ca`.
+    /// Returns the value for `acme_ca`.
     pub fn directory_url(&self) -> String {
         format!("https://{}:{ACME_PORT}/dir", self.address)
     }
 
-    /// The value for `acme_ca_root`: who signed the certificate of the directory itself.
+    /// Returns the value for `acme_ca_root`: the CA of the directory's own TLS certificate.
     pub fn root_file(&self) -> PathBuf {
         self.directory.join("ca.pem")
     }
 
-    /// The root of the certificates that are issued, as PEM.
+    /// Returns the root of the issued certificates, as PEM.
     pub fn issuer_root(&self) -> Result<String> {
         self.fetch(ACME_CONTROL_PORT, "/roots/0")
     }
 
-    /// The value for `dns.forwarders`.
+    /// Returns the value for `dns.forwarders`.
     pub fn resolver(&self) -> String {
         self.address.to_string()
     }
 
-    /// Where names are resolved.
+    /// Returns the address and port of the DNS server.
     pub fn dns_address(&self) -> String {
         format!("{}:{DNS_PORT}", self.address)
     }
 
-    /// Makes `domain` resolve to `addresses`; other names resolve to nothing.
+    /// Sets the A records of `domain`. Names without records resolve to no address.
     pub fn set_addresses(&self, domain: &str, addresses: &[Ipv4Addr]) -> Result<()> {
         let name = format!("{domain}.");
-        self.tell_dns("/clear-a", &json!({ "host": name }))?;
-        self.tell_dns("/add-a", &json!({ "host": name, "addresses": addresses }))
+        self.post_to_dns("/clear-a", &json!({ "host": name }))?;
+        self.post_to_dns("/add-a", &json!({ "host": name, "addresses": addresses }))
     }
 
-    /// Gives `domain` an AAAA record.
+    /// Adds an AAAA record for `domain`.
     pub fn add_ipv6_address(&self, domain: &str, address: Ipv6Addr) -> Result<()> {
         let record = json!({ "host": format!("{domain}."), "addresses": [address] });
-        self.tell_dns("/add-aaaa", &record)
+        self.post_to_dns("/add-aaaa", &record)
     }
 
     fn start_dns(&self) -> Result<()> {
@@ -162,7 +163,7 @@ impl Acme {
             .args(["-defaultIPv4", "", "-defaultIPv6", ""]);
         self.dns.start(&self.namespace, command)?;
         poll_ok(START_TIMEOUT, "the DNS server answers", || {
-            self.tell_dns("/clear-a", &json!({ "host": "start.test." }))
+            self.post_to_dns("/clear-a", &json!({ "host": "start.test." }))
         })
         .with_context(|| self.dns.log_tail(15))
     }
@@ -180,7 +181,7 @@ impl Acme {
         }})
     }
 
-    fn tell_dns(&self, path: &str, message: &Value) -> Result<()> {
+    fn post_to_dns(&self, path: &str, message: &Value) -> Result<()> {
         let address = format!("{}:{DNS_CONTROL_PORT}", self.address);
         let mut request = Request::get(&address, path);
         request.method = "POST".to_owned();
@@ -212,8 +213,8 @@ impl Acme {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// An authority and a leaf: strict clients refuse a leaf that is its own authority. The
-    /// authority is written last, since its presence tells that all are there.
+    /// Creates a CA and a leaf, because strict clients reject a self-signed leaf. The CA is written
+    /// last, so its presence means that all files exist.
     fn make_certificates(&self) -> Result<()> {
         self.make("-subj /CN=bed-ca -keyout ca-key.pem -out ca.new", &[])?;
         let leaf = format!("subjectAltName=IP:{}", self.address);
@@ -222,8 +223,8 @@ impl Acme {
         Ok(())
     }
 
-    /// A certificate of the same authority for other names: chain and key, PEM. Only after a
-    /// start there is the authority.
+    /// Issues a certificate for other names from the same CA, and returns its chain and key as PEM.
+    /// The CA exists only after a start.
     pub fn certificate(&self, names: &[&str]) -> Result<(String, String)> {
         let names: Vec<String> = names.iter().map(|name| format!("DNS:{name}")).collect();
         let names = format!("subjectAltName={}", names.join(","));
@@ -256,7 +257,7 @@ impl Acme {
         Ok(())
     }
 
-    /// Reaps ended children; used when a bed goes.
+    /// Reaps exited child processes when the test cluster is removed.
     pub(super) fn reap(&self) {
         self.pebble.reap();
         self.staging.reap();

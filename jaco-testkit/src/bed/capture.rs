@@ -1,4 +1,4 @@
-//! What goes over the wires of a namespace, as a test reads it.
+//! Packet capture in a network namespace.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -11,30 +11,28 @@ use nix::sys::socket::{
 
 use super::namespace::Namespace;
 
-/// Bytes that the kernel keeps for us; a test reads everything at its end.
+/// The size of the socket buffer. A test reads the capture only at its end.
 const BUFFER: usize = 64 << 20;
-/// No frame is larger, also with offloading.
+/// The maximum size of a frame, even with offloading.
 const MAX_PACKET_BYTES: usize = 1 << 17;
 
-/// All frames on all interfaces of a namespace, from its start on.
+/// A capture of all frames on all interfaces of a namespace.
 #[derive(Debug)]
 pub struct Capture(OwnedFd);
 
-/// One IPv4 packet.
+/// A captured IPv4 packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// 6 is TCP, 17 is UDP. The ports are 0 for what has none.
+    /// The IP protocol: 6 for TCP, 17 for UDP. For other protocols, the ports are 0.
     pub protocol: u8,
-    /// Where it comes from.
     pub source: SocketAddrV4,
-    /// Where it goes.
     pub destination: SocketAddrV4,
-    /// What is behind the IP header.
+    /// The bytes after the IP header.
     pub body: Vec<u8>,
 }
 
 impl Capture {
-    /// Starts to record.
+    /// Starts capturing in a namespace.
     pub fn start(namespace: &Namespace) -> Result<Self> {
         let open = || {
             let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
@@ -48,7 +46,7 @@ impl Capture {
         Ok(Self(socket))
     }
 
-    /// The frames so far.
+    /// Ends the capture and returns its frames.
     pub fn frames(self) -> Result<Vec<Vec<u8>>> {
         let mut frames = Vec::new();
         let mut buffer = vec![0; MAX_PACKET_BYTES];
@@ -63,7 +61,7 @@ impl Capture {
 }
 
 impl Packet {
-    /// The packet in an Ethernet frame, if there is one.
+    /// Parses the IPv4 packet in an Ethernet frame, if it has one.
     pub fn of(frame: &[u8]) -> Option<Self> {
         let ip = frame.get(14..)?;
         if frame[12..14] != [8, 0] || ip.len() < 20 {

@@ -1,7 +1,7 @@
-//! Control groups: mounting them on a bare machine, and finding a bed's containers in them.
+//! Mounts control groups on a bare machine, and finds the containers of a test cluster in them.
 //!
-//! Each engine runs its containers below a group named after its host, so that a container
-//! whose engine and shim are gone is still found.
+//! Each engine runs its containers below a group named after its host, so containers can be found
+//! even after their engine and shim have died.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,14 +13,13 @@ use nix::sched::{CloneFlags, unshare};
 use super::layout::belongs_to;
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// The version-1 controllers that tell what a group uses.
+/// The cgroup v1 controllers that report resource usage.
 const MEASURED: [&str; 2] = ["cpuacct", "memory"];
 
-/// Mounts the control groups where nothing has done so; does nothing elsewhere.
+/// Mounts the control groups unless they are already mounted.
 ///
-/// A machine without an init has no mount here, and the engine then refuses to start. The
-/// version-1 controllers are mounted one by one because engine 20.10 has no other use for
-/// them.
+/// A machine without an init system has no such mount, and the engine then fails to start. The v1
+/// controllers are mounted separately, as engine 20.10 requires.
 pub(super) fn ensure_mounted() -> Result<()> {
     let root = Path::new(ROOT);
     if root.join("cgroup.controllers").exists() || root.join("devices/tasks").exists() {
@@ -54,9 +53,8 @@ pub(super) fn limit_memory(name: &str, pid: i32, bytes: u64) -> Result<()> {
     Ok(fs::write(group.join("cgroup.procs"), pid.to_string())?)
 }
 
-/// Puts the group called `name` in the place of the root, for this thread and those that it
-/// starts.
-pub(super) fn take_for_root(name: &str) -> Result<()> {
+/// Bind-mounts the group `name` over the root, for this thread and its children.
+pub(super) fn bind_as_root(name: &str) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, private, None::<&str>)?;
@@ -81,7 +79,7 @@ pub(super) fn take_for_root(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The control groups of the bed called `name`, in every mounted hierarchy.
+/// Returns the control groups of the test cluster `name` in every mounted hierarchy.
 pub(super) fn groups_of(name: &str) -> Vec<PathBuf> {
     let mut hierarchies = vec![PathBuf::from(ROOT)];
     hierarchies.extend(folders(Path::new(ROOT)));
@@ -95,7 +93,7 @@ pub(super) fn groups_of(name: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// The processes in `group` and below.
+/// Returns the processes in `group` and its descendants.
 pub(super) fn members(group: &Path) -> Vec<i32> {
     let own = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
     let mut pids: Vec<i32> = own.lines().filter_map(|line| line.parse().ok()).collect();
@@ -105,10 +103,10 @@ pub(super) fn members(group: &Path) -> Vec<i32> {
     pids
 }
 
-/// Lets the paused processes in `group` and below go on: only then can they be killed.
+/// Thaws `group` and its descendants, because frozen processes cannot be killed.
 pub(super) fn thaw(group: &Path) {
     for (file, word) in [("freezer.state", "THAWED"), ("cgroup.freeze", "0")] {
-        // Each hierarchy has one of the two files, or none.
+        // A hierarchy has at most one of the two files.
         let _ = fs::write(group.join(file), word);
     }
     for child in folders(group) {
@@ -116,7 +114,7 @@ pub(super) fn thaw(group: &Path) {
     }
 }
 
-/// Removes `group` and all below it; they must be empty of processes.
+/// Removes `group` and its descendants, which must contain no processes.
 pub(super) fn remove(group: &Path) -> Result<()> {
     for child in folders(group) {
         remove(&child)?;
@@ -146,7 +144,7 @@ fn folders(parent: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Names from `/proc/cgroups` whose last column is 1 (a comment line leads the table).
+/// Returns the enabled controllers in `/proc/cgroups`: those whose last column is 1.
 fn enabled_controllers(table: &str) -> impl Iterator<Item = &str> {
     table
         .lines()

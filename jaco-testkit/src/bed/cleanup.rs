@@ -1,7 +1,7 @@
-//! Removing a bed, also one whose program crashed.
+//! Removes a test cluster, even if the process that created it has crashed.
 //!
-//! Nothing is remembered: what belongs to a bed is found by namespace, control group,
-//! environment and directory, so removal works from any state and may be repeated.
+//! Its resources are found by namespace, control group, environment and directory rather than from
+//! a record, so removal works from any state and is idempotent.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,23 +22,23 @@ use super::state::State;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Everything that a bed of this name still has on the machine; empty after [`destroy`].
+/// The resources that a test cluster still has on the machine. Empty after [`destroy`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remains {
-    /// Namespaces under `/run/netns`.
+    /// Network namespaces under `/run/netns`.
     pub namespaces: Vec<String>,
-    /// Processes by namespace, control group and environment.
+    /// Processes, found by namespace, control group and environment.
     pub processes: BTreeSet<i32>,
-    /// Mount points below the bed's directory.
+    /// Mount points below the cluster's directory.
     pub mounts: Vec<PathBuf>,
-    /// Control groups of its containers.
+    /// The control groups of its containers.
     pub control_groups: Vec<PathBuf>,
-    /// The bed's directory, if it exists.
+    /// The cluster's directory, if it exists.
     pub directory: Option<PathBuf>,
 }
 
 impl Remains {
-    /// Looks for what the bed called `name` has on the machine now.
+    /// Finds the current resources of the test cluster `name`.
     pub fn of(name: &str) -> Self {
         let directory = Layout::directory_of(name);
         Self {
@@ -50,27 +50,27 @@ impl Remains {
         }
     }
 
-    /// True when nothing is left.
+    /// Returns true if no resources remain.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Removes every trace of the bed called `name`; nothing to remove is fine.
+/// Removes all resources of the test cluster `name`, if it has any.
 pub fn destroy(name: &str) -> Result<()> {
     check_name(name)?;
     let directory = Layout::directory_of(name);
     let shim_sockets = shim_sockets(&directory);
     poll_until(
         DEADLINE,
-        &format!("the processes of bed {name} end"),
+        &format!("the processes of test cluster {name} exit"),
         || {
             cgroup::groups_of(name)
                 .iter()
                 .for_each(|it| cgroup::thaw(it));
             let alive = processes(name);
             for pid in &alive {
-                // A process that cannot be signalled is still there at the next look.
+                // If the signal fails, the next poll finds the process again.
                 let _ = send(*pid, Signal::SIGKILL);
             }
             alive.is_empty()
@@ -83,7 +83,7 @@ pub fn destroy(name: &str) -> Result<()> {
     for namespace in namespaces(name) {
         Namespace::named(namespace).remove()?;
     }
-    // The kernel empties a group a moment after its last process is reaped.
+    // The kernel empties a group shortly after its last process is reaped.
     poll_ok(DEADLINE, "the control groups are removed", || {
         cgroup::groups_of(name)
             .iter()
@@ -102,7 +102,7 @@ pub fn destroy(name: &str) -> Result<()> {
     )
 }
 
-/// Removes the beds that a crashed program left; beds in use and those kept on purpose stay.
+/// Removes the test clusters of crashed processes, except those in use or kept on purpose.
 pub(super) fn destroy_leftovers() -> Result<()> {
     let Ok(entries) = fs::read_dir(BEDS) else {
         return Ok(());
@@ -150,7 +150,7 @@ fn processes(name: &str) -> BTreeSet<i32> {
     for group in cgroup::groups_of(name) {
         found.extend(cgroup::members(&group));
     }
-    // `jaco-lab down` may be typed in a shell that lives inside the bed.
+    // `jaco-lab down` can be run from a shell inside the cluster.
     for pid in own_ancestry() {
         found.remove(&pid);
     }
@@ -171,7 +171,7 @@ fn parent_of(pid: i32) -> Option<i32> {
     stat(pid)?.get(1)?.parse().ok()
 }
 
-/// Innermost first, so that they can be unmounted in order.
+/// Returns the mounts below a directory, innermost first, in the order for unmounting.
 fn mounts_below(directory: &Path) -> Vec<PathBuf> {
     let table = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let mut found: Vec<PathBuf> = table
@@ -184,8 +184,8 @@ fn mounts_below(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// containerd keeps its shims' sockets in one folder for the whole machine, under names that
-/// only the running task's `address` file tells.
+/// Returns the sockets of the cluster's containerd shims. They are in one folder for the whole
+/// machine, and only each task's `address` file has their names.
 fn shim_sockets(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for index in 1.. {

@@ -1,7 +1,7 @@
-//! A wall clock of a host's own, apart from that of the machine.
+//! A separate wall clock for one host.
 //!
-//! Hosts share the machine's clock, and there is no namespace for the time of day. So the daemon
-//! loads a few lines of C that add what a file says to each answer of the system's clock.
+//! All hosts share the machine's clock, and Linux has no namespace for the time of day. The daemon
+//! therefore preloads a small C library that adds an offset from a file to every clock reading.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -12,7 +12,7 @@ use anyhow::Result;
 
 use super::namespace::feed;
 
-/// Names the file to the code below.
+/// The environment variable that passes the offset file to the library.
 const VARIABLE: &str = "JACO_BED_CLOCK";
 
 const CODE: &str = r#"
@@ -48,12 +48,13 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 #[derive(Debug)]
 pub(super) struct Clock {
     library: PathBuf,
-    /// By how many seconds it is ahead, as the machine writes a number.
+    /// The file with the offset in seconds, as a native-endian integer.
     ahead: PathBuf,
 }
 
 impl Clock {
-    /// Makes one that is right, in the host's directory. Needs a C compiler, as cargo does.
+    /// Creates a clock with no offset in the host's directory. Requires a C compiler, as cargo
+    /// does.
     pub(super) fn new(directory: &Path) -> Result<Self> {
         let clock = Self {
             library: directory.join("clock.so"),
@@ -66,15 +67,15 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Has a program go by this clock.
-    pub(super) fn show_to(&self, command: &mut Command) {
+    /// Configures a command to use this clock.
+    pub(super) fn apply_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library);
         command.env(VARIABLE, &self.ahead);
     }
 
-    /// Sets it; negative: behind.
+    /// Sets the offset. A negative value puts the clock behind.
     pub(super) fn set(&self, seconds_ahead: i64) -> Result<()> {
-        // In place: programs have the file in their memory.
+        // Write in place, because processes have the file mapped.
         let file = File::options().write(true).open(&self.ahead)?;
         Ok(file.write_all_at(&seconds_ahead.to_ne_bytes(), 0)?)
     }
@@ -88,14 +89,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_goes_by_the_clock_that_it_is_shown() {
+    fn process_reads_the_shifted_clock() {
         let directory = env::temp_dir().join(format!("jaco-clock-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let clock = Clock::new(&directory).unwrap();
         for ahead in [0_i64, 3_600, -3_600] {
             clock.set(ahead).unwrap();
             let mut command = Command::new("date");
-            clock.show_to(command.arg("+%s"));
+            clock.apply_to(command.arg("+%s"));
             let shown = String::from_utf8(command.output().unwrap().stdout).unwrap();
             let shown = Duration::from_secs(shown.trim().parse().unwrap());
             let right = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();

@@ -1,4 +1,5 @@
-//! Forming a cluster of a bed's daemons through the command line, as an operator does.
+//! Forms a cluster from the daemons of a test cluster through the command line, as an operator
+//! would.
 
 use std::thread;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::poll::poll_ok;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Bed {
-    /// Starts `jacod` on every host, all at once.
+    /// Starts `jacod` on all hosts concurrently.
     pub fn start_daemons(&self) -> Result<()> {
         thread::scope(|scope| {
             let starting: Vec<_> = self
@@ -27,13 +28,13 @@ impl Bed {
         })
     }
 
-    /// Starts the daemons that do not run, makes a cluster on host 1, joins the others, and
-    /// waits until every node sees all of them ready.
+    /// Starts any stopped daemons, creates a cluster on host 1, joins the other hosts, and waits
+    /// until every node reports all of them as ready.
     pub fn form_cluster(&self) -> Result<()> {
         self.form_cluster_of(self.hosts().len())
     }
 
-    /// The same with the first `members` hosts; the others can [`join`] later.
+    /// Forms a cluster of the first `members` hosts. The others can [`join`] later.
     pub fn form_cluster_of(&self, members: usize) -> Result<()> {
         let hosts = &self.hosts()[..members];
         for host in hosts.iter().filter(|host| host.daemon().pid().is_none()) {
@@ -60,7 +61,7 @@ impl Bed {
     }
 }
 
-/// `jaco cluster status -o json` of one host.
+/// Returns the output of `jaco cluster status -o json` on a host.
 pub fn cluster_status(host: &Host) -> Result<Value> {
     host.jaco_json(&["cluster", "status"])
 }
@@ -74,14 +75,14 @@ pub fn join(member: &Host, host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// The printed line without the program's name, as arguments.
+/// Splits the printed join command into arguments, without the program name.
 fn join_arguments(line: &str) -> Result<Vec<&str>> {
     let mut words = line.split_whitespace();
-    ensure!(words.next() == Some("jaco"), "not a line to run: {line:?}");
+    ensure!(words.next() == Some("jaco"), "not a jaco command: {line:?}");
     let words: Vec<&str> = words.collect();
     ensure!(
         words.starts_with(&["node", "join"]),
-        "not a line to join with: {line:?}"
+        "not a join command: {line:?}"
     );
     Ok(words)
 }
@@ -104,7 +105,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_join_line_is_taken_apart() {
+    fn join_command_is_split_into_arguments() {
         let words = join_arguments("jaco node join --peer 10.99.0.1:7000 --token 0a\n").unwrap();
         assert_eq!(
             words,

@@ -1,4 +1,4 @@
-//! One host's `jacod`: its configuration and its process.
+//! The configuration and the process of one host's `jacod`.
 
 use std::env;
 use std::fs::{self, File};
@@ -23,11 +23,11 @@ use super::poll::poll_until;
 use super::process::Process;
 use super::state::State;
 
-/// Where a tmpfs is mounted below a host's directory.
+/// The folder below a host's directory where a tmpfs is mounted.
 pub(super) const MEMORY: &str = "memory";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The environment variable that says where `jaco` and `jacod` are.
+/// The environment variable with the folder of `jaco` and `jacod`.
 const BINARIES: &str = "JACO_BIN_DIR";
 
 /// A `jacod` with all its files below the host's directory.
@@ -42,12 +42,12 @@ pub struct Daemon {
     manager: OnceLock<Manager>,
     enclosed: AtomicBool,
     clock: OnceLock<Clock>,
-    /// In the place of the `jacod` that the bed was given.
+    /// A replacement for the cluster's `jacod` binary.
     program: Mutex<Option<PathBuf>>,
 }
 
 impl Daemon {
-    /// The names of its loops.
+    /// The names of the daemon's supervised loops.
     pub const LOOPS: [&str; 21] = [
         "audit",
         "backups",
@@ -100,22 +100,22 @@ impl Daemon {
         }
     }
 
-    /// The configuration file.
+    /// Returns the path of the configuration file.
     pub fn config_file(&self) -> PathBuf {
         self.directory.join("jacod.yaml")
     }
 
-    /// The socket of its API.
+    /// Returns the path of the API socket.
     pub fn socket(&self) -> PathBuf {
         self.directory.join("jaco.sock")
     }
 
-    /// The data directory; the log is in `raft/` below it.
+    /// Returns the data directory, which has the log in `raft/`.
     pub fn data(&self) -> PathBuf {
         self.directory.join("data")
     }
 
-    /// Gives the data directory a disk of its own of so many bytes, before the first start.
+    /// Mounts a file system of `bytes` as the data directory. Call this before the first start.
     pub fn limit_disk(&self, bytes: usize) -> Result<()> {
         fs::create_dir_all(self.data())?;
         let (kind, options) = (Some("tmpfs"), format!("size={bytes},mode=0700"));
@@ -124,7 +124,7 @@ impl Daemon {
             .with_context(|| format!("cannot mount {}", self.data().display()))
     }
 
-    /// Leaves no room on the disk of the data directory, until the file that this gives is removed.
+    /// Fills the disk of the data directory with a file, and returns the path of that file.
     pub fn fill_disk(&self) -> Result<PathBuf> {
         let path = self.data().join("filler");
         let mut file = File::create(&path)?;
@@ -132,31 +132,31 @@ impl Daemon {
         Ok(path)
     }
 
-    /// The key that seals the state, outside the data directory.
+    /// Returns the path of the state key, which is outside the data directory.
     pub fn state_key(&self) -> PathBuf {
         self.directory.join("state.key")
     }
 
-    /// Its output, over all starts.
+    /// Returns the path of the log, which spans all starts.
     pub fn log(&self) -> PathBuf {
         self.process.log()
     }
 
-    /// Finds `jaco` or `jacod`: in the folder that the bed was given, else in
-    /// `$JACO_BIN_DIR`, else where cargo puts this build.
+    /// Finds `jaco` or `jacod` in the cluster's configured folder, in `$JACO_BIN_DIR`, or in
+    /// cargo's output, in that order.
     pub fn binary(&self, name: &str) -> Result<PathBuf> {
         binary(name, self.binaries.as_deref())
     }
 
-    /// Writes the configuration: the bed's values, then `extra`, which wins; `null` removes a
-    /// key so that the daemon's default holds.
+    /// Writes the configuration. `extra` overrides the cluster's values, and `null` removes a key
+    /// so that the daemon's default applies.
     pub fn write_config(&self, extra: &[(&str, Value)]) -> Result<()> {
         let mut config = self.config.clone();
         for (key, value) in extra {
             config.insert((*key).to_owned(), value.clone());
         }
         config.retain(|_, value| !value.is_null());
-        // YAML contains JSON.
+        // JSON is valid YAML.
         fs::write(
             self.config_file(),
             serde_json::to_vec_pretty(&Value::Object(config))?,
@@ -181,7 +181,7 @@ impl Daemon {
             .env("RUST_BACKTRACE", "1")
             .envs(self.environment.iter().cloned());
         if let Some(clock) = self.clock.get() {
-            clock.show_to(&mut command);
+            clock.apply_to(&mut command);
         }
         if let Some(manager) = self.manager.get() {
             command = manager.hand_over(&command)?;
@@ -189,7 +189,7 @@ impl Daemon {
         let enclosed = self.enclosed.load(Ordering::Relaxed);
         self.process.start_after(&self.namespace, command, || {
             if enclosed {
-                cgroup::take_for_root(self.namespace.name())?;
+                cgroup::bind_as_root(self.namespace.name())?;
             }
             Ok(())
         })?;
@@ -200,14 +200,14 @@ impl Daemon {
         });
         ready
             .and_then(|()| {
-                ensure!(alive, "jacod ended at once");
+                ensure!(alive, "jacod exited immediately");
                 Ok(())
             })
             .with_context(|| format!("{}:\n{}", self.namespace.name(), self.process.log_tail(15)))
     }
 
-    /// From its next start on its sockets are kept for it while it is away, as systemd does.
-    /// Ends with this program.
+    /// Keeps the daemon's sockets open between starts, as systemd does. Applies from the next start
+    /// until this process exits.
     pub fn manage(&self) -> Result<()> {
         if self.manager.get().is_none() {
             let _ = self.manager.set(Manager::start(&self.directory)?);
@@ -215,13 +215,13 @@ impl Daemon {
         Ok(())
     }
 
-    /// From its next start on it sees the control group of its host's containers in the place of
-    /// the root, as in a container that is a host: what they use is what the host uses.
+    /// Restricts the daemon's view to the control group of its host's containers, so that their
+    /// usage counts as the host's. Applies from the next start.
     pub fn enclose(&self) {
         self.enclosed.store(true, Ordering::Relaxed);
     }
 
-    /// From its next start on it has a clock of its own, for [`Self::set_clock`].
+    /// Enables a separate clock for [`Self::set_clock`], from the next start on.
     pub fn own_clock(&self) -> Result<()> {
         if self.clock.get().is_none() {
             let _ = self.clock.set(Clock::new(&self.directory)?);
@@ -229,60 +229,64 @@ impl Daemon {
         Ok(())
     }
 
-    /// Has its clock jump to so many seconds ahead of the right time; negative: behind.
+    /// Sets the daemon's clock ahead of the real time, or behind it for a negative value.
     pub fn set_clock(&self, seconds_ahead: i64) -> Result<()> {
-        let clock = self.clock.get().context("it goes by the machine's clock")?;
+        let clock = self
+            .clock
+            .get()
+            .context("the daemon uses the machine's clock")?;
         clock.set(seconds_ahead)
     }
 
-    /// From its next start on it is another program; `None`: the bed's `jacod` again.
+    /// Runs another binary from the next start on. `None` restores the cluster's `jacod`.
     pub fn replace_program(&self, program: Option<&Path>) {
         *self.program.lock() = program.map(Path::to_owned);
     }
 
-    /// How many sockets are kept under a name.
+    /// Counts the sockets that the service manager keeps under a name.
     pub fn kept_sockets(&self, name: &str) -> usize {
         self.manager.get().map_or(0, |manager| manager.count(name))
     }
 
-    /// The pid, while it runs.
+    /// Returns the process ID if the daemon is running.
     pub fn pid(&self) -> Option<i32> {
         self.process.pid()
     }
 
-    /// Reaps the ended process; used when a bed goes.
+    /// Reaps the exited process when the test cluster is removed.
     pub(super) fn reap(&self) {
         self.process.reap();
     }
 
-    /// SIGTERM, then waits for the end.
+    /// Sends SIGTERM and waits for the daemon to exit.
     pub fn stop(&self) -> Result<()> {
         self.process.stop(STOP_TIMEOUT)
     }
 
-    /// SIGKILL: a crash.
+    /// Simulates a crash with SIGKILL.
     pub fn kill(&self) -> Result<()> {
         self.process.kill()
     }
 
-    /// The last `count` lines of its output.
+    /// Returns the last `count` lines of the log.
     pub fn log_tail(&self, count: usize) -> String {
         self.process.log_tail(count)
     }
 
-    /// Makes the next pass of a loop `panic` or `hang`. Needs a debug build of `jacod`.
+    /// Injects a `panic` or a `hang` into the next pass of a loop. Requires a debug build of
+    /// `jacod`.
     pub fn inject_fault(&self, name: &str, fault: &str) -> Result<()> {
         let request = self.data().join("inject-fault");
         fs::write(&request, format!("{name} {fault}"))?;
         poll_until(START_TIMEOUT, "jacod reads the fault", || !request.exists())
     }
 
-    /// Freezes the daemon (SIGSTOP): connections stay open, nothing answers.
+    /// Freezes the daemon with SIGSTOP. Its connections stay open, but it does not respond.
     pub fn pause(&self) -> Result<()> {
         self.process.signal(nix::sys::signal::Signal::SIGSTOP)
     }
 
-    /// Lets a frozen daemon go on.
+    /// Resumes a frozen daemon.
     pub fn resume(&self) -> Result<()> {
         self.process.signal(nix::sys::signal::Signal::SIGCONT)
     }
@@ -316,9 +320,10 @@ fn binary(name: &str, given: Option<&Path>) -> Result<PathBuf> {
     })
 }
 
-/// Beside the program, above it (tests run from `deps/`), then the workspace's target folder.
+/// Returns the folders to search: this program's, its parent (tests run from `deps/`), and the
+/// workspace's target folder.
 fn build_folders() -> Result<Vec<PathBuf>> {
-    let program = env::current_exe().context("cannot tell where this program is")?;
+    let program = env::current_exe().context("cannot determine the path of this program")?;
     let mut folders: Vec<PathBuf> = program
         .ancestors()
         .skip(1)
@@ -337,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tail_longer_than_the_file_empties_it() {
+    fn truncating_more_than_the_file_empties_it() {
         let path = env::temp_dir().join(format!("jaco-truncate-{}", std::process::id()));
         fs::write(&path, b"0123456789").unwrap();
         truncate_tail(&path, 4).unwrap();

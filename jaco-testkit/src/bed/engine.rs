@@ -1,4 +1,4 @@
-//! One host's Docker Engine.
+//! The Docker Engine of one host.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -17,26 +17,26 @@ use super::process::{Incarnation, Process, owner_of, path_with_sbin, send};
 use super::state::State;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The engine gives its containers 15 seconds to stop.
+/// Longer than the 15 seconds that the engine waits for its containers to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// A `dockerd` with a containerd, storage, bridge and firewall of its own.
+/// A `dockerd` with its own containerd, storage, bridge and firewall.
 #[derive(Debug)]
 pub struct Engine {
     bed: String,
     directory: PathBuf,
     namespace: Namespace,
     registry: String,
-    /// Of a private registry.
+    /// The certificate of the private registry.
     certificate: PathBuf,
     cgroup: String,
     flags: Vec<String>,
-    /// Where its programs are, unless it is the installed one.
+    /// The folder of the engine's binaries, or `None` for the installed engine.
     programs: Option<PathBuf>,
     process: Process,
 }
 
-/// Finds the programs of a Docker Engine that is not installed; unpacks them if need be.
+/// Returns the folder of another Docker Engine version, unpacking it if necessary.
 pub(super) fn unpacked(version: &str) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/engine.sh");
     let output = Command::new(script).arg(version).output()?;
@@ -61,17 +61,18 @@ impl Engine {
         }
     }
 
-    /// The socket of its API.
+    /// Returns the path of the API socket.
     pub fn socket(&self) -> PathBuf {
         self.directory.join("docker.sock")
     }
 
-    /// The settings folder of the `docker` command on this host.
+    /// Returns the settings folder of the `docker` command on this host.
     pub(super) fn client_settings(&self) -> PathBuf {
         self.directory.join("docker-config")
     }
 
-    /// Makes `docker build` use the buildx of an unpacked engine, as on a current host.
+    /// Links the plugins of an unpacked engine, so that `docker build` uses buildx as on a current
+    /// host.
     fn link_plugins(&self) -> Result<()> {
         let plugins = self.client_settings().join("cli-plugins");
         if let Some(programs) = &self.programs
@@ -86,9 +87,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Starts the engine and waits until its API answers.
+    /// Starts the engine and waits until its API responds.
     pub fn start(&self) -> Result<()> {
-        ensure!(self.pid().is_none(), "the engine runs already");
+        ensure!(self.pid().is_none(), "the engine is already running");
         self.clear_after_crash(self.containerd())?;
         self.link_plugins()?;
         let mut command = Command::new("dockerd");
@@ -117,39 +118,39 @@ impl Engine {
         });
         ready
             .and_then(|()| {
-                ensure!(alive, "the engine ended at once");
+                ensure!(alive, "the engine exited immediately");
                 Ok(())
             })
             .with_context(|| format!("{}:\n{}", self.cgroup, self.process.log_tail(15)))
     }
 
-    /// True while the API answers.
+    /// Returns true if the API responds.
     pub fn answers(&self) -> bool {
         self.ping()
             .is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
     }
 
-    /// The pid, while it runs.
+    /// Returns the process ID if the engine is running.
     pub fn pid(&self) -> Option<i32> {
         self.process.pid()
     }
 
-    /// The last `count` lines of its output.
+    /// Returns the last `count` lines of the log.
     pub fn log_tail(&self, count: usize) -> String {
         self.process.log_tail(count)
     }
 
-    /// Reaps the ended process; used when a bed goes.
+    /// Reaps the exited process when the test cluster is removed.
     pub(super) fn reap(&self) {
         self.process.reap();
     }
 
-    /// Stops the engine, and with it its containers.
+    /// Stops the engine and its containers.
     pub fn stop(&self) -> Result<()> {
         self.process.stop(STOP_TIMEOUT)
     }
 
-    /// Ends the engine with SIGKILL; containers go on until it starts again.
+    /// Kills the engine with SIGKILL. Its containers keep running until it starts again.
     pub fn kill(&self) -> Result<()> {
         let containerd = self.containerd();
         self.process.kill()?;
@@ -172,7 +173,7 @@ impl Engine {
         self.namespace.output(&mut command)
     }
 
-    /// Like [`Self::docker`], but a failure is an error; returns the trimmed output.
+    /// Runs [`Self::docker`], fails on a non-zero status, and returns the trimmed output.
     pub fn docker_text(&self, arguments: &[&str]) -> Result<String> {
         let output = self.docker(arguments)?;
         ensure!(
@@ -183,14 +184,14 @@ impl Engine {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// The search path that finds its programs.
+    /// Returns a `PATH` that contains the engine's binaries.
     pub(super) fn path(&self) -> String {
         let programs = self.programs.iter().map(|folder| folder.display());
         let programs: String = programs.map(|folder| format!("{folder}:")).collect();
         programs + &path_with_sbin()
     }
 
-    /// This engine's containerd, while it runs.
+    /// Returns this engine's containerd if it is running.
     fn containerd(&self) -> Option<Incarnation> {
         let text = fs::read_to_string(self.containerd_pid_file()).ok()?;
         let pid = text.trim().parse().ok()?;
@@ -198,10 +199,10 @@ impl Engine {
         ours.then(|| Incarnation::of(pid)).flatten()
     }
 
-    /// Ends the containerd that a killed engine left, and removes both pid files.
+    /// Kills the containerd that a crashed engine left behind, and removes both pid files.
     ///
-    /// The next engine trusts these files as long as the pid exists, be it a zombie's or
-    /// recycled, and then waits in vain for a containerd that is not there.
+    /// The next engine trusts these files as long as the pid exists, even as a zombie or a reused
+    /// pid, and would wait forever for that containerd.
     fn clear_after_crash(&self, containerd: Option<Incarnation>) -> Result<()> {
         if let Some(left) = containerd {
             send(left.pid(), Signal::SIGKILL)?;

@@ -1,7 +1,7 @@
-//! Network faults between hosts, made in the switch.
+//! Injects network faults between hosts at the switch.
 //!
-//! All faults of a bed are one nftables table, rewritten as a whole on every change, so that
-//! the rules in force are always exactly the blocked pairs.
+//! All faults are in one nftables table that is replaced on every change, so the active rules
+//! always match the blocked pairs.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,7 +10,7 @@ use anyhow::Result;
 
 use super::namespace::Namespace;
 
-/// The directed pairs of switch ports between which nothing passes.
+/// The directed pairs of switch ports whose traffic is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Blocked {
     pairs: BTreeSet<(String, String)>,
@@ -22,18 +22,18 @@ impl Blocked {
         self.pairs.insert((from, to));
     }
 
-    /// Forgets all pairs.
+    /// Unblocks all pairs without updating the switch.
     pub(super) fn clear(&mut self) {
         self.pairs.clear();
     }
 
-    /// Puts the pairs in force in the switch.
+    /// Loads the rules for the blocked pairs into the switch.
     pub(super) fn enforce(&self, switch: &Namespace) -> Result<()> {
         switch.nft(&self.script())
     }
 
     fn script(&self) -> String {
-        // The first line makes the second valid when there is no table yet.
+        // Create the table first, so that deleting it cannot fail.
         let mut script = "table bridge faults\ndelete table bridge faults\n".to_owned();
         if self.pairs.is_empty() {
             return script;

@@ -1,4 +1,4 @@
-//! One host of a bed, as a test sees it.
+//! One host of a test cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,8 +18,8 @@ use super::layout::{Layout, OWNER};
 use super::namespace::{Namespace, ip, stderr_of};
 use super::state::State;
 
-/// A network namespace with an engine and a `jacod`; all methods take `&self`, so that
-/// several threads of a test can use one host.
+/// A network namespace with an engine and a `jacod`. All methods take `&self`, so several threads
+/// can share a host.
 #[derive(Debug)]
 pub struct Host {
     layout: Layout,
@@ -45,7 +45,7 @@ impl Host {
         }
     }
 
-    /// Makes the namespace and joins it to the switch.
+    /// Creates the namespace and connects it to the switch.
     pub(super) fn create(&self) -> Result<()> {
         let memory = self.directory.join(MEMORY);
         fs::create_dir_all(&memory)?;
@@ -64,50 +64,50 @@ impl Host {
         self.namespace.sysctl("net/ipv4/ip_forward", "1")
     }
 
-    /// The name of its bed.
+    /// Returns the name of the host's test cluster.
     pub(super) fn bed(&self) -> &str {
         &self.layout.name
     }
 
-    /// Counted from 1.
+    /// Returns the host's number, starting at 1.
     pub fn index(&self) -> usize {
         self.index
     }
 
-    /// The hostname that its `jacod` is given: `node-<index>`.
+    /// Returns the node name, `node-<index>`.
     pub fn name(&self) -> String {
         format!("node-{}", self.index)
     }
 
-    /// Its address on the switch.
+    /// Returns the host's address on the switch.
     pub fn address(&self) -> Ipv4Addr {
         self.layout.host_address(self.index)
     }
 
-    /// Where its files are.
+    /// Returns the directory with the host's files.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Its network namespace.
+    /// Returns the host's network namespace.
     pub fn namespace(&self) -> &Namespace {
         &self.namespace
     }
 
-    /// Its engine.
+    /// Returns the host's Docker Engine.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
 
-    /// Its `jacod`.
+    /// Returns the host's `jacod`.
     pub fn daemon(&self) -> &Daemon {
         &self.daemon
     }
 
     /// Sets the memory above which the kernel kills the running daemon. Returns its process id.
     pub fn limit_daemon_memory(&self, bytes: u64) -> Result<i32> {
-        let pid = self.daemon.pid().context("the daemon does not run")?;
-        // The host's group is removed with the bed.
+        let pid = self.daemon.pid().context("the daemon is not running")?;
+        // The host's group is removed with the test cluster.
         super::cgroup::limit_memory(self.namespace().name(), pid, bytes)?;
         Ok(pid)
     }
@@ -117,12 +117,13 @@ impl Host {
         self.namespace.enter(work)
     }
 
-    /// Runs a command inside with the host's environment, and collects its output.
+    /// Runs a command in the host's namespace and environment, and collects its output.
     pub fn run(&self, command: &mut Command) -> Result<Output> {
         self.namespace.output(command.envs(self.environment()))
     }
 
-    /// What makes `jaco` and `docker` talk to this host, and a shell find them.
+    /// Returns the environment that puts `jaco` and `docker` in `PATH` and connects them to this
+    /// host.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         let binaries = self
             .daemon
@@ -148,7 +149,7 @@ impl Host {
         ]
     }
 
-    /// Starts the stopped or killed engine and waits until it answers.
+    /// Starts a stopped or killed engine and waits until it responds.
     pub fn start_engine(&self) -> Result<()> {
         self.engine.start()
     }
@@ -158,7 +159,7 @@ impl Host {
         self.engine.stop()
     }
 
-    /// Ends the engine with SIGKILL.
+    /// Kills the engine with SIGKILL.
     pub fn kill_engine(&self) -> Result<()> {
         self.engine.kill()
     }
@@ -168,7 +169,7 @@ impl Host {
         self.engine.docker(arguments)
     }
 
-    /// Like [`Self::docker`], but a failure is an error; returns the trimmed output.
+    /// Runs [`Self::docker`], fails on a non-zero status, and returns the trimmed output.
     pub fn docker_text(&self, arguments: &[&str]) -> Result<String> {
         self.engine.docker_text(arguments)
     }
@@ -183,7 +184,7 @@ impl Host {
         self.daemon.write_config(extra)
     }
 
-    /// The IPv4 addresses that a name has for a container of this host; none if it has none.
+    /// Resolves a name to IPv4 addresses from inside a container of this host.
     pub fn addresses_of(&self, container: &str, name: &str) -> Result<BTreeSet<Ipv4Addr>> {
         let output = self.docker(&["exec", container, "nslookup", "-type=a", name])?;
         let text = String::from_utf8_lossy(&output.stdout);
@@ -200,22 +201,22 @@ impl Host {
         self.daemon.start()
     }
 
-    /// SIGTERM, then waits for the end of `jacod`.
+    /// Sends SIGTERM to `jacod` and waits for it to exit.
     pub fn stop_daemon(&self) -> Result<()> {
         self.daemon.stop()
     }
 
-    /// Ends `jacod` with SIGKILL.
+    /// Kills `jacod` with SIGKILL.
     pub fn kill_daemon(&self) -> Result<()> {
         self.daemon.kill()
     }
 
-    /// Runs the command line on this host.
+    /// Runs `jaco` on this host.
     pub fn jaco(&self, arguments: &[&str]) -> Result<Output> {
         self.run(Command::new(self.daemon.binary("jaco")?).args(arguments))
     }
 
-    /// Like [`Self::jaco`], but a failure is an error; returns the trimmed output.
+    /// Runs [`Self::jaco`], fails on a non-zero status, and returns the trimmed output.
     pub fn jaco_text(&self, arguments: &[&str]) -> Result<String> {
         let output = self.jaco(arguments)?;
         let stdout = String::from_utf8_lossy(&output.stdout).trim().to_owned();
@@ -229,13 +230,13 @@ impl Host {
         Ok(stdout)
     }
 
-    /// Runs the command line with `-o json`; a failure is an error.
+    /// Runs `jaco` with `-o json`, fails on a non-zero status, and parses the output.
     pub fn jaco_json(&self, arguments: &[&str]) -> Result<Value> {
         let text = self.jaco_text(&[arguments, &["-o", "json"]].concat())?;
         serde_json::from_str(&text).with_context(|| format!("jaco {arguments:?}: not JSON: {text}"))
     }
 
-    /// GET from inside this host: `address` is where to connect (`10.99.0.2:80`), `host` the
+    /// Sends a GET request from this host to `address` (`10.99.0.2:80`), with `host` as the `Host`
     /// header.
     pub fn http_get(&self, host: &str, address: &str, path: &str) -> Result<Response> {
         self.http(address, &Request::get(host, path))
@@ -269,22 +270,22 @@ impl Host {
         Ok(())
     }
 
-    /// Pulls the host's cable: no carrier until [`Self::link_up`].
+    /// Disconnects the host: its link has no carrier until [`Self::link_up`].
     pub fn link_down(&self) -> Result<()> {
         self.set_link("down")
     }
 
-    /// Puts the cable back.
+    /// Reconnects the host to the switch.
     pub fn link_up(&self) -> Result<()> {
         self.set_link("up")
     }
 
-    /// The name of the switch's port for this host.
+    /// Returns the name of this host's switch port.
     pub(super) fn port(&self) -> String {
         format!("port{}", self.index)
     }
 
-    /// Reaps ended children; used when a bed goes.
+    /// Reaps exited child processes when the test cluster is removed.
     pub(super) fn reap(&self) {
         self.engine.reap();
         self.daemon.reap();

@@ -1,5 +1,5 @@
-//! A blocking HTTP/1.1 client, just large enough for tests, that connects from wherever its
-//! thread is: call it inside [`super::namespace::Namespace::enter`].
+//! A minimal blocking HTTP/1.1 client for tests. It connects from the namespace of its thread, so
+//! call it inside [`super::namespace::Namespace::enter`].
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -9,25 +9,22 @@ use anyhow::{Context, Result, bail, ensure};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One request; `Connection: close` and `Content-Length` are added.
+/// An HTTP request. `Connection: close` and `Content-Length` are added when it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// GET, POST, …
     pub method: String,
-    /// Path and query.
+    /// The path, including the query.
     pub path: String,
-    /// The `Host` header.
+    /// The value of the `Host` header.
     pub host: String,
-    /// Further headers.
     pub headers: Vec<(String, String)>,
-    /// The body.
     pub body: Vec<u8>,
-    /// Bound for connecting and for every read.
+    /// The timeout for connecting and for each read.
     pub timeout: Duration,
 }
 
 impl Request {
-    /// A GET.
+    /// Creates a GET request.
     pub fn get(host: &str, path: &str) -> Self {
         Self {
             method: "GET".to_owned(),
@@ -39,14 +36,14 @@ impl Request {
         }
     }
 
-    /// Adds a header.
+    /// Adds a header to the request.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Changes the bound for connecting and for every read.
+    /// Sets the timeout for connecting and for each read.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -71,19 +68,18 @@ impl Request {
     }
 }
 
-/// One answer.
+/// A complete HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
-    /// The status code.
     pub status: u16,
-    /// Headers in order, names in lower case.
+    /// The headers in their original order, with lower-case names.
     pub headers: Vec<(String, String)>,
-    /// The body, decoded if it came in chunks.
+    /// The body, without chunked encoding.
     pub body: Vec<u8>,
 }
 
 impl Response {
-    /// The first header of this name (lower case).
+    /// Returns the first header with this lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
             .iter()
@@ -91,16 +87,16 @@ impl Response {
             .map(|(_, value)| value.as_str())
     }
 
-    /// The body as text.
+    /// Returns the body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
-/// Sends one request to `address` (host and port) and reads the whole answer.
+/// Sends a request to `address` (host and port) and reads the complete response.
 ///
-/// An answer that ends before its `Content-Length` or last chunk is an error: a test that
-/// counts failed requests must see it.
+/// A response that ends before its `Content-Length` or last chunk is an error, so that tests count
+/// it as a failed request.
 pub fn send(address: impl ToSocketAddrs, request: &Request) -> Result<Response> {
     let address: SocketAddr = address.to_socket_addrs()?.next().context("no address")?;
     let mut stream = TcpStream::connect_timeout(&address, request.timeout)
@@ -111,13 +107,13 @@ pub fn send(address: impl ToSocketAddrs, request: &Request) -> Result<Response> 
     let mut bytes = Vec::new();
     stream
         .read_to_end(&mut bytes)
-        .with_context(|| format!("no whole answer from {address}"))?;
+        .with_context(|| format!("incomplete response from {address}"))?;
     parse(&bytes)
 }
 
 fn parse(bytes: &[u8]) -> Result<Response> {
     let split = bytes.windows(4).position(|window| window == b"\r\n\r\n");
-    let split = split.context("the answer has no end of headers")?;
+    let split = split.context("the response ends inside its headers")?;
     let head = std::str::from_utf8(&bytes[..split]).context("the headers are not text")?;
     let rest = &bytes[split + 4..];
 
@@ -144,7 +140,7 @@ fn parse(bytes: &[u8]) -> Result<Response> {
     response.body = if chunked {
         dechunk(rest)?
     } else if let Some(length) = response.header("content-length") {
-        let length: usize = length.parse().context("content-length is no number")?;
+        let length: usize = length.parse().context("content-length is not a number")?;
         ensure!(
             rest.len() >= length,
             "the body ends after {} of {length} bytes",
@@ -183,14 +179,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chunked_body_is_joined() {
+    fn chunked_body_is_decoded() {
         let bytes = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
                       3\r\nabc\r\n2;x=y\r\nde\r\n0\r\n\r\n";
         assert_eq!(parse(bytes).unwrap().text(), "abcde");
     }
 
     #[test]
-    fn a_cut_answer_is_an_error() {
+    fn truncated_response_is_an_error() {
         for bytes in [
             &b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nabc"[..],
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n",

@@ -1,8 +1,7 @@
-//! The images of a bed: what they do, and how they get into a registry or an engine.
+//! Defines the test images and loads them into a registry or an engine.
 //!
-//! All are made of one static busybox and a start script. They end at once on SIGTERM, so
-//! that a rollout in a test does not wait for the engine's grace period; `stubborn` is the
-//! one that does not.
+//! Each consists of a static busybox and a start script. All except `stubborn` exit immediately on
+//! SIGTERM, so that rollouts do not wait for the grace period.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,29 +15,29 @@ use super::engine::Engine;
 use super::layout::CACHE;
 use super::namespace::stderr_of;
 
-/// One image: a name with a tag, its start script, and further `docker import` changes.
+/// An image definition: its name and tag, start script, and additional `docker import` changes.
 struct Image {
     name: &'static str,
     script: &'static str,
     changes: &'static [&'static str],
 }
 
-/// Version 1 of a web server; see [`names`].
+/// Version 1 of the test web server; see [`names`].
 pub const WEB_1: &str = "web:1";
-/// Version 2 of the same.
+/// Version 2 of the test web server.
 pub const WEB_2: &str = "web:2";
 
-/// The names of all images.
+/// Returns the names of all images.
 ///
-/// - `web:1`, `web:2`: HTTP on `$PORT` (80) after `$START_DELAY` (0) seconds. `/` says `web
-///   <version> <hostname>`; `/health` says `ok` while `/www/health` exists;
-///   `/cgi-bin/hostname` prints the hostname, `/cgi-bin/env` the request's variables,
-///   `/cgi-bin/slow?N` answers after N seconds. SIGTERM closes the port, lets requests in
-///   flight finish and ends.
-/// - `web:broken`: ends with status 1 at once.
-/// - `tcp-echo:1`: echoes on `$PORT` (7). `tcp-name:1`: says its hostname and closes.
-/// - `job:1`: prints `job <arguments>`, takes `$SECONDS_LONG` (0), ends with `$EXIT` (0).
-/// - `sleep:1`: does nothing until SIGTERM. `stubborn:1`: ignores SIGTERM.
+/// - `web:1`, `web:2`: serve HTTP on `$PORT` (80) after `$START_DELAY` (0) seconds. `/` returns
+///   `web <version> <hostname>`; `/health` returns `ok` while `/www/health` exists;
+///   `/cgi-bin/hostname` returns the hostname and `/cgi-bin/env` the request's variables;
+///   `/cgi-bin/slow?N` responds after N seconds. On SIGTERM, the server closes its port, finishes
+///   the requests in flight and exits.
+/// - `web:broken`: exits immediately with status 1.
+/// - `tcp-echo:1`: echoes on `$PORT` (7). `tcp-name:1`: sends its hostname and closes.
+/// - `job:1`: prints `job <arguments>`, sleeps `$SECONDS_LONG` (0) and exits with `$EXIT` (0).
+/// - `sleep:1`: sleeps until SIGTERM. `stubborn:1`: ignores SIGTERM.
 pub fn names() -> impl Iterator<Item = &'static str> {
     IMAGES.iter().map(|image| image.name)
 }
@@ -110,23 +109,24 @@ const CGI: &[(&str, &str)] = &[
 
 const BUSYBOX: &str = "/usr/bin/busybox";
 
-/// The stored images of this machine, or the place where they will be.
+/// Returns the path of this machine's image cache, which might not exist yet.
 ///
-/// Holds `registry/` (a registry's storage) and one archive for each image. The folder's
-/// name changes with the definitions above and with busybox, so it is never stale.
+/// It contains `registry/` (a registry's storage) and an archive of each image. Its name depends on
+/// the image definitions and on busybox, so it is never stale.
 pub(super) fn cache() -> Result<PathBuf> {
     let mut hasher = DefaultHasher::new();
     for image in IMAGES {
         (image.name, image.script, image.changes).hash(&mut hasher);
     }
     CGI.hash(&mut hasher);
-    let busybox = fs::metadata(BUSYBOX).context("there is no busybox (busybox-static)")?;
+    let busybox =
+        fs::metadata(BUSYBOX).context("busybox is not installed (package busybox-static)")?;
     busybox.len().hash(&mut hasher);
     Ok(Path::new(CACHE).join(format!("images-{:016x}", hasher.finish())))
 }
 
-/// Makes all images with `engine`, pushes them to `registry`, and fills the cache with
-/// archives and a copy of `storage`, the registry's folder. Leaves no image in the engine.
+/// Builds all images with `engine`, pushes them to `registry`, and caches their archives and the
+/// registry's `storage` folder. Removes the images from the engine afterwards.
 pub(super) fn build(engine: &Engine, registry: &str, storage: &Path) -> Result<()> {
     let cache = cache()?;
     fs::create_dir_all(CACHE)?;
@@ -143,11 +143,10 @@ pub(super) fn build(engine: &Engine, registry: &str, storage: &Path) -> Result<(
     Ok(())
 }
 
-/// Puts an image from the cache into an engine, without a registry, under its short name and
-/// under the name that it has in `registry`.
+/// Loads a cached image into an engine, tagged with its short name and with its name in `registry`.
 pub(super) fn load(engine: &Engine, registry: &str, name: &str) -> Result<()> {
     let archive = cache()?.join(archive_name(name));
-    ensure!(archive.exists(), "there is no image {name}");
+    ensure!(archive.exists(), "unknown image {name}");
     engine.docker_text(&["load", "--input", &archive.to_string_lossy()])?;
     engine.docker_text(&["tag", name, &format!("{registry}/{name}")])?;
     Ok(())

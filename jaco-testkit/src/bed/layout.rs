@@ -1,7 +1,7 @@
-//! Names, addresses and paths of a bed: everything that can be computed from its name.
+//! Derives the names, addresses and paths of a test cluster from its name.
 //!
-//! Invariant (tests below): every name that the kernel shows to others starts with
-//! `jb-<bed>-`, so that whatever a crashed bed left behind can be found by name alone.
+//! Every machine-wide name starts with `jb-<cluster>-`, so that the remains of a crashed cluster
+//! can be found by name alone.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -9,32 +9,32 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-/// Where the working directories of all beds are, one folder each.
+/// The parent of the working directories of all test clusters.
 pub const BEDS: &str = "/var/lib/jaco-bed";
-/// What survives a bed: the images of its registry.
+/// The image cache, which outlives test clusters.
 pub(super) const CACHE: &str = "/var/cache/jaco-bed";
-/// Environment variable that marks every process of a bed with the bed's name.
+/// The environment variable that marks each process with the name of its test cluster.
 pub(super) const OWNER: &str = "JACO_BED_OWNER";
-/// Port of the bed's image registry.
+/// The port of the test registry.
 pub(super) const REGISTRY_PORT: u16 = 5000;
 
-/// The computed side of one bed.
+/// The name, subnet and size of a test cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// The bed's name: 1 to 16 lower-case letters and digits.
+    /// The cluster's name: 1 to 16 lower-case letters and digits.
     pub name: String,
     /// The first three octets of the hosts' /24.
     pub subnet: [u8; 3],
-    /// How many hosts there are.
+    /// The number of hosts.
     pub hosts: usize,
 }
 
 impl Layout {
-    /// Checks name and host count; 250 hosts fit the subnet beside the switch.
+    /// Validates the name and the host count. The subnet has room for 250 hosts and the switch.
     pub fn new(name: &str, subnet: [u8; 3], hosts: usize) -> Result<Self> {
         check_name(name)?;
         if hosts == 0 || hosts > 250 {
-            bail!("a bed has 1 to 250 hosts, not {hosts}");
+            bail!("a test cluster must have 1 to 250 hosts, got {hosts}");
         }
         Ok(Self {
             name: name.to_owned(),
@@ -43,48 +43,48 @@ impl Layout {
         })
     }
 
-    /// The working directory of the bed called `name`.
+    /// Returns the working directory of the test cluster `name`.
     pub fn directory_of(name: &str) -> PathBuf {
         Path::new(BEDS).join(name)
     }
 
-    /// The bed's working directory.
+    /// Returns the cluster's working directory.
     pub fn directory(&self) -> PathBuf {
         Self::directory_of(&self.name)
     }
 
-    /// The file that describes the bed to a later process.
+    /// Returns the path of the file that describes the cluster to other processes.
     pub fn state_file(&self) -> PathBuf {
         self.directory().join("state.json")
     }
 
-    /// The namespace that holds the switch and the registry.
+    /// Returns the namespace of the switch and the registry.
     pub fn switch_namespace(&self) -> String {
         format!("jb-{}-sw", self.name)
     }
 
-    /// The namespace of host `index` (from 1).
+    /// Returns the namespace of host `index`, starting at 1.
     pub fn host_namespace(&self, index: usize) -> String {
         format!("jb-{}-{index}", self.name)
     }
 
-    /// The switch's address, on which the registry listens.
+    /// Returns the switch's address, on which the registry listens.
     pub fn switch_address(&self) -> Ipv4Addr {
         self.address(254)
     }
 
-    /// The address of host `index` (from 1).
+    /// Returns the address of host `index`, starting at 1.
     pub fn host_address(&self, index: usize) -> Ipv4Addr {
         let last = u8::try_from(index).expect("a layout has at most 250 hosts");
         self.address(last)
     }
 
-    /// The certificate of the registry once that is private.
+    /// Returns the path of the certificate that the registry uses in private mode.
     pub fn registry_certificate(&self) -> PathBuf {
         self.directory().join("registry.crt")
     }
 
-    /// The registry as it is written in an image reference.
+    /// Returns the registry as it appears in an image reference.
     pub fn registry(&self) -> String {
         format!("{}:{REGISTRY_PORT}", self.switch_address())
     }
@@ -95,7 +95,7 @@ impl Layout {
     }
 }
 
-/// Tells whether `namespace` (or a control group) belongs to the bed called `name`.
+/// Returns true if a namespace or control group belongs to the test cluster `name`.
 pub(super) fn belongs_to(name: &str, namespace: &str) -> bool {
     let Some(rest) = namespace
         .strip_prefix("jb-")
@@ -110,13 +110,13 @@ pub(super) fn belongs_to(name: &str, namespace: &str) -> bool {
     }
 }
 
-/// A bed's name goes into paths, namespaces and control groups, so it is kept plain.
+/// Checks that a name is safe to use in paths, namespaces and control groups.
 pub(super) fn check_name(name: &str) -> Result<()> {
     let plain = name
         .bytes()
         .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     if name.is_empty() || name.len() > 16 || !plain {
-        bail!("a bed's name is 1 to 16 lower-case letters and digits, not {name:?}");
+        bail!("a test cluster's name must be 1 to 16 lower-case letters and digits, got {name:?}");
     }
     Ok(())
 }
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_namespace_is_found_by_the_beds_name() {
+    fn namespaces_are_found_by_cluster_name() {
         let layout = Layout::new("x", [10, 99, 0], 12).unwrap();
         assert!(belongs_to("x", &layout.switch_namespace()));
         for index in 1..=12 {
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn another_beds_namespace_is_left_alone() {
+    fn namespaces_of_other_clusters_do_not_match() {
         for namespace in [
             "jb-xy-1", "jb-x-", "jb-x-1-1", "jb-x-s", "x-1", "jb-x", "jb-y-1",
         ] {
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_could_leave_the_directory_are_refused() {
+    fn names_that_escape_the_directory_are_rejected() {
         for name in ["", "..", "a/b", "a-b", "A", "seventeenletters1"] {
             assert!(Layout::new(name, [10, 99, 0], 1).is_err(), "{name}");
         }

@@ -1,7 +1,7 @@
-//! File locks that beds hold while they exist; the kernel releases them after a crash.
+//! File locks that test clusters hold while they exist. The kernel releases them after a crash.
 //!
-//! Each bed locks its name, so that no other bed removes it as a leftover. It also locks the
-//! machine: shared with other shared beds, or exclusively.
+//! Each cluster locks its name, so that no other process removes it as stale. It also locks the
+//! machine, either shared or exclusively.
 
 use std::fs::{self, File};
 
@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use super::layout::{BEDS, Layout};
 
-/// The locks of one bed.
+/// The locks of one test cluster.
 #[derive(Debug)]
 pub(super) struct Locks {
     _machine: File,
@@ -17,7 +17,7 @@ pub(super) struct Locks {
 }
 
 impl Locks {
-    /// Waits for the machine and for the name.
+    /// Waits for the locks on the machine and on the name.
     pub(super) fn take(name: &str, is_shared: bool) -> Result<Self> {
         let machine = open("machine")?;
         let is_free = if is_shared {
@@ -26,7 +26,7 @@ impl Locks {
             machine.try_lock().is_ok()
         };
         if !is_free {
-            eprintln!("the machine is used by another bed; waiting for it");
+            eprintln!("waiting for another test cluster to release the machine");
             if is_shared {
                 machine.lock_shared()?;
             } else {
@@ -35,7 +35,7 @@ impl Locks {
         }
         let own = open(name)?;
         if own.try_lock().is_err() {
-            eprintln!("another bed is called {name:?}; waiting for it");
+            eprintln!("waiting for another test cluster named {name:?}");
             own.lock()?;
         }
         Ok(Self {
@@ -45,14 +45,14 @@ impl Locks {
     }
 }
 
-/// Waits for the one lock under which beds install packages, make images and clean up.
+/// Waits for the lock that serialises package installation, image builds and clean-up.
 pub(super) fn preparation() -> Result<File> {
     let file = open("preparation")?;
     file.lock()?;
     Ok(file)
 }
 
-/// The lock of a bed that no program uses; none while one does.
+/// Locks an unused test cluster. Returns `None` if a process is using it.
 pub(super) fn abandoned(name: &str) -> Result<Option<File>> {
     let file = open(name)?;
     Ok(file.try_lock().is_ok().then_some(file))

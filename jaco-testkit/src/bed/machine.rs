@@ -1,5 +1,5 @@
-//! A host with a Debian, a systemd and an engine of its own, on which packages are installed for
-//! real. It takes the place of the engine of one of the bed's hosts.
+//! A host that boots its own Debian with systemd and Docker, for testing real package
+//! installations. It replaces the engine of one host of a test cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,12 +16,12 @@ use super::namespace::{Namespace, stderr_of};
 use super::poll::poll_until;
 use super::process::Process;
 
-/// Makes the files that all machines begin with.
+/// The script that builds the root file system of all machines.
 const ROOT: &str = include_str!("../../../packaging/debian-root.sh");
 
 const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What udev and a kernel without limits would have done, then the engine.
+/// Does the set-up that udev and an unrestricted kernel would do, then starts the engine.
 const PREPARE: &str = "
     chmod 666 /dev/net/tun
     for group in /sys/fs/cgroup /sys/fs/cgroup/*/; do
@@ -42,7 +42,7 @@ pub enum Debian {
 }
 
 impl Debian {
-    /// As its mirrors call it.
+    /// Returns the release's code name.
     fn name(self) -> &'static str {
         match self {
             Self::Bookworm => "bookworm",
@@ -51,7 +51,7 @@ impl Debian {
     }
 }
 
-/// A booted machine; it ends with its bed.
+/// A booted machine, which is stopped with its test cluster.
 #[derive(Debug)]
 pub struct Machine {
     process: Process,
@@ -59,12 +59,12 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Boots a machine with Debian 12 at the address of `host`, whose own engine ends.
+    /// Boots Debian 12 at the address of `host`, and stops that host's own engine.
     pub fn boot(host: &Host, registry: &str) -> Result<Self> {
         Self::boot_release(host, registry, Debian::Bookworm)
     }
 
-    /// The same with a release of Debian.
+    /// Boots the given Debian release, like [`Self::boot`].
     pub fn boot_release(host: &Host, registry: &str, release: Debian) -> Result<Self> {
         host.stop_engine()?;
         let root = root(release)?;
@@ -86,7 +86,7 @@ impl Machine {
             ))
             .env("SYSTEMD_NSPAWN_API_VFS_WRITABLE", "yes");
         let process = Process::new(bed, "machine", directory);
-        // In the machine's own mounts, not in those of the host's namespace.
+        // Use the machine's own mounts, not those of the host's namespace.
         process.start(&Namespace::named(host.namespace().name()), command)?;
         let machine = Self {
             process,
@@ -103,12 +103,12 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Its address on the bed.
+    /// Returns the machine's address in the test cluster.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Puts a file into the machine.
+    /// Copies a file into the machine.
     pub fn put(&self, file: &Path, place: &str) -> Result<()> {
         let mut cat = self.enter()?;
         cat.args(["sh", "-c", "cat > \"$0\"", place]);
@@ -116,26 +116,26 @@ impl Machine {
         self.checked(&mut cat).map(drop)
     }
 
-    /// Runs a line of shell as root, whatever its status.
+    /// Runs a shell command as root, without checking its status.
     pub fn run(&self, line: &str) -> Result<Output> {
         Ok(self.enter()?.args(["sh", "-c", line]).output()?)
     }
 
-    /// The same; a failure is an error. Returns the output.
+    /// Runs a shell command as root, fails on a non-zero status, and returns the output.
     pub fn shell(&self, line: &str) -> Result<String> {
         self.checked(self.enter()?.args(["sh", "-c", line]))
     }
 
     fn checked(&self, command: &mut Command) -> Result<String> {
         let output = command.output()?;
-        let said = text(&output);
-        ensure!(output.status.success(), "{said}{}", stderr_of(&output));
-        Ok(said)
+        let printed = text(&output);
+        ensure!(output.status.success(), "{printed}{}", stderr_of(&output));
+        Ok(printed)
     }
 
-    /// The begin of a command inside.
+    /// Returns a command that enters the machine; the caller appends the program.
     fn enter(&self) -> Result<Command> {
-        let nspawn = self.process.pid().context("the machine has ended")?;
+        let nspawn = self.process.pid().context("the machine has stopped")?;
         let children = fs::read_to_string(format!("/proc/{nspawn}/task/{nspawn}/children"))?;
         let init = children.split_whitespace().next();
         let init = init.context("the machine has no init yet")?;
@@ -155,7 +155,7 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The files that machines begin with, made once for each version of the script.
+/// Returns the root file system of a release, which is built once per version of the script.
 fn root(release: Debian) -> Result<PathBuf> {
     install("machine")?;
     let version = &sha256_hex(ROOT.as_bytes())[..16];
@@ -169,7 +169,7 @@ fn root(release: Debian) -> Result<PathBuf> {
         .output()?;
     ensure!(
         made.status.success(),
-        "cannot make {}: {}{}",
+        "cannot build {}: {}{}",
         root.display(),
         text(&made),
         stderr_of(&made)

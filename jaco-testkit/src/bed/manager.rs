@@ -1,5 +1,5 @@
-//! A service manager in small, as far as a daemon's sockets are concerned: it keeps what the
-//! daemon stores with it (`FDSTORE`), and hands that to the next start.
+//! A minimal service manager. It keeps the sockets that a daemon stores with it (`FDSTORE`) and
+//! passes them to the next start.
 
 use std::io::IoSliceMut;
 use std::mem::MaybeUninit;
@@ -15,14 +15,14 @@ use command_fds::{CommandFdExt, FdMapping};
 use parking_lot::Mutex;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
-/// The first number that handed-over sockets get.
+/// The descriptor number of the first passed socket.
 const FIRST: i32 = 3;
 const MAX_MESSAGE_BYTES: usize = 4096;
 
-/// Sockets by the names that the daemon gave them.
+/// The stored sockets, each with the name that the daemon chose.
 type Stored = Arc<Mutex<Vec<(String, OwnedFd)>>>;
 
-/// Keeps the sockets of one daemon for as long as this program runs.
+/// Keeps the sockets of one daemon until this process exits.
 #[derive(Debug)]
 pub(super) struct Manager {
     socket: PathBuf,
@@ -30,14 +30,14 @@ pub(super) struct Manager {
 }
 
 impl Manager {
-    /// Listens on a socket of its own in `directory`.
+    /// Listens on a notify socket in `directory`.
     pub(super) fn start(directory: &Path) -> Result<Self> {
         let socket = directory.join("notify.sock");
         let _ = fs::remove_file(&socket);
         let messages = UnixDatagram::bind(&socket).context("cannot open the notify socket")?;
         let stored = Stored::default();
         let kept = Arc::clone(&stored);
-        // Ends with the program: what is kept must outlive every start of the daemon.
+        // The thread runs until this process exits, because the sockets must outlive each daemon.
         thread::spawn(move || {
             while let Ok((text, sockets)) = receive(&messages) {
                 note(&mut kept.lock(), &text, sockets);
@@ -46,11 +46,11 @@ impl Manager {
         Ok(Self { socket, stored })
     }
 
-    /// The same command with what is kept, as systemd passes it.
+    /// Wraps a command so that it receives the stored sockets, as it would from systemd.
     pub(super) fn hand_over(&self, command: &Command) -> Result<Command> {
         let stored = self.stored.lock();
         let names: Vec<&str> = stored.iter().map(|(name, _)| name.as_str()).collect();
-        // The pid is known to the new process only.
+        // Only the new process knows its pid.
         let script = "export LISTEN_PID=$$; exec \"$0\" \"$@\"";
         let mut managed = Command::new("/bin/sh");
         managed
@@ -77,7 +77,7 @@ impl Manager {
         Ok(managed)
     }
 
-    /// How many sockets are kept under a name.
+    /// Counts the sockets that are stored under a name.
     pub(super) fn count(&self, name: &str) -> usize {
         self.stored
             .lock()
@@ -110,7 +110,7 @@ fn receive(messages: &UnixDatagram) -> io::Result<(String, Vec<OwnedFd>)> {
 }
 
 fn note(stored: &mut Vec<(String, OwnedFd)>, text: &str, sockets: Vec<OwnedFd>) {
-    let has = |line: &str| text.lines().any(|told| told == line);
+    let has = |line: &str| text.lines().any(|reported| reported == line);
     let name = text.lines().find_map(|line| line.strip_prefix("FDNAME="));
     let name = name.unwrap_or("stored");
     if has("FDSTOREREMOVE=1") {

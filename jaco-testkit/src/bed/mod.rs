@@ -1,8 +1,8 @@
-//! The bed: several real hosts on one machine.
+//! Test clusters: several real hosts on one machine.
 //!
-//! A host is a network namespace with a Docker Engine and a `jacod` of its own; a bridge in
-//! one more namespace joins them, and a real image registry listens there. Needs root and
-//! Linux; installs the Debian packages that it runs on.
+//! Each host is a network namespace with its own Docker Engine and `jacod`. A bridge in another
+//! namespace connects them, and a real image registry listens there. A test cluster needs Linux and
+//! root, and installs the Debian packages that it depends on.
 //!
 //! ```no_run
 //! use jaco_testkit::bed::Bed;
@@ -16,10 +16,10 @@
 //! # }
 //! ```
 //!
-//! Invariants (`tests/bed_selftest.rs`): whatever a bed makes carries its name; dropping it,
-//! or the start of the next bed after a crash, removes all of it. A bed has the machine to itself,
-//! and others wait for it, unless all of them are [`shared`](BedBuilder::shared). A failing test
-//! prints the daemons' last lines; with `JACO_BED_KEEP=1` it also leaves its bed for `jaco-lab`.
+//! Every resource carries the cluster's name. Dropping the [`Bed`] removes them all, and after a
+//! crash the next cluster does. A cluster has the machine to itself unless all running clusters are
+//! [`shared`](BedBuilder::shared). A failing test prints the end of the daemons' logs; with
+//! `JACO_BED_KEEP=1`, it also leaves its cluster running for `jaco-lab`.
 
 mod acme;
 mod capture;
@@ -73,17 +73,17 @@ use faults::Blocked;
 use locks::Locks;
 use namespace::{ip, stderr_of};
 
-/// The packages' script, compiled in so that it is found from any working directory.
+/// The installation script, embedded so that it works from any directory.
 const INSTALL: &str = include_str!("../../../packaging/install-deps.sh");
 
-/// Set in the environment, it leaves the bed of a failed test running.
+/// The environment variable that keeps the cluster of a failed test running.
 const KEEP_FAILED: &str = "JACO_BED_KEEP";
-/// The version of the Docker Engine that beds run, such as `28`; unset: the installed one.
+/// The environment variable that selects a Docker Engine version, such as `28`.
 const ENGINE: &str = "JACO_ENGINE";
-/// How many lines of each daemon's log a failed test prints.
+/// The number of log lines per daemon that a failed test prints.
 const LOG_LINES: usize = 60;
 
-/// Several hosts joined by a switch; removed on drop unless kept.
+/// A test cluster: several hosts connected by a switch. It is removed on drop unless it is kept.
 #[derive(Debug)]
 pub struct Bed {
     state: State,
@@ -91,11 +91,11 @@ pub struct Bed {
     registry: Registry,
     acme: Acme,
     blocked: Mutex<Blocked>,
-    /// Held as long as the bed lives; a bed that was attached to holds none.
+    /// The cluster's locks, or `None` if it was attached to rather than built.
     lock: Option<Locks>,
 }
 
-/// What a bed is to be like; see [`Bed::builder`].
+/// The settings of a test cluster; see [`Bed::builder`].
 #[derive(Clone, Debug)]
 pub struct BedBuilder {
     name: String,
@@ -109,7 +109,7 @@ pub struct BedBuilder {
 }
 
 impl Bed {
-    /// Starts describing a bed: by default three hosts in 10.99.0.0/24 named `bed`.
+    /// Returns a builder. The default is three hosts in 10.99.0.0/24, named `bed`.
     pub fn builder() -> BedBuilder {
         BedBuilder {
             name: "bed".to_owned(),
@@ -123,75 +123,78 @@ impl Bed {
         }
     }
 
-    /// Goes on with a bed that was kept; dropping it leaves the bed running.
+    /// Attaches to a kept test cluster, which keeps running after the drop.
     pub fn attach(name: &str) -> Result<Self> {
         let state = State::load(name)?;
-        ensure!(state.kept, "bed {name:?} belongs to a running program");
+        ensure!(
+            state.kept,
+            "test cluster {name:?} is in use by another process"
+        );
         Ok(Self::describe(state, None))
     }
 
-    /// Removes every trace of the bed called `name`, however its program ended.
+    /// Removes all resources of the test cluster `name`, even after a crash.
     pub fn destroy(name: &str) -> Result<()> {
         destroy(name)
     }
 
-    /// Leaves the bed running after this program; [`Bed::destroy`] removes it.
+    /// Leaves the cluster running after this process exits; [`Bed::destroy`] removes it.
     pub fn keep(mut self) -> Result<()> {
         self.state.kept = true;
         self.state.save()
     }
 
-    /// The bed's name.
+    /// Returns the name of the test cluster.
     pub fn name(&self) -> &str {
         &self.state.layout.name
     }
 
-    /// All hosts in order.
+    /// Returns all hosts in order.
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
     }
 
-    /// Host `index`, counted from 1 as in its name `node-<index>`; panics if there is none.
+    /// Returns host `index`, starting at 1 as in `node-<index>`. Panics if it does not exist.
     pub fn host(&self, index: usize) -> &Host {
         assert!(
             (1..=self.hosts.len()).contains(&index),
-            "the bed has no host {index}"
+            "the test cluster has no host {index}"
         );
         &self.hosts[index - 1]
     }
 
-    /// The image registry.
+    /// Returns the image registry.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// The certificate authority; start it before use.
+    /// Returns the certificate authority, which must be started before use.
     pub fn acme(&self) -> &Acme {
         &self.acme
     }
 
-    /// The full reference of one of the bed's images: `web:1` → `10.99.0.254:5000/web:1`.
+    /// Returns the full reference of a test image: `web:1` → `10.99.0.254:5000/web:1`.
     pub fn image(&self, name: &str) -> String {
         format!("{}/{name}", self.registry.address())
     }
 
-    /// The namespace of the switch and the registry.
+    /// Returns the namespace of the switch and the registry.
     pub fn switch(&self) -> Namespace {
         Namespace::named(self.state.layout.switch_namespace())
     }
 
-    /// Cuts the hosts in `left` from those in `right`, both ways; adds to earlier cuts. The
-    /// registry stays reachable from both sides.
+    /// Blocks traffic between `left` and `right` in both directions, in addition to earlier
+    /// partitions. Both sides still reach the registry.
     pub fn partition(&self, left: &[usize], right: &[usize]) -> Result<()> {
         self.block_pairs(left, right, true)
     }
 
-    /// Drops what goes from `from` to `to`, and lets the other direction pass.
+    /// Blocks traffic from `from` to `to`, but not in the other direction.
     pub fn block(&self, from: &[usize], to: &[usize]) -> Result<()> {
         self.block_pairs(from, to, false)
     }
 
-    /// Ends all partitions and blocks.
+    /// Removes all partitions and blocks.
     pub fn heal(&self) -> Result<()> {
         let mut blocked = self.blocked.lock();
         blocked.clear();
@@ -229,8 +232,8 @@ impl Bed {
         }
     }
 
-    /// After a failure: prints the last lines of the daemons, and leaves the bed if the
-    /// environment says so. Done by itself for a test that fails.
+    /// Prints the end of the daemons' logs, and keeps the cluster if `JACO_BED_KEEP` is set. A
+    /// panicking test calls this automatically.
     pub fn fail(&mut self) {
         self.show_logs();
         if env::var_os(KEEP_FAILED).is_some() {
@@ -240,7 +243,7 @@ impl Bed {
         }
     }
 
-    /// What the daemons and the engines said last.
+    /// Prints the last log lines of the daemons and the engines.
     fn show_logs(&self) {
         let hosts = self.hosts.iter();
         for host in hosts.filter(|host| host.daemon().log().exists()) {
@@ -268,7 +271,7 @@ impl Bed {
         for host in &self.hosts {
             host.create()?;
         }
-        // The first bed builds the images; the others wait for them.
+        // The first test cluster builds the images; the others wait for it.
         let preparation = locks::preparation()?;
         let filled = self.registry.fill_from_cache()?;
         let preparation = (!filled).then_some(preparation);
@@ -305,7 +308,10 @@ impl Drop for Bed {
             }
         }
         if let Err(error) = destroy(self.name()) {
-            eprintln!("bed {} is not wholly removed: {error:#}", self.name());
+            eprintln!(
+                "failed to remove test cluster {} completely: {error:#}",
+                self.name()
+            );
         }
         self.hosts.iter().for_each(Host::reap);
         self.registry.reap();
@@ -314,37 +320,37 @@ impl Drop for Bed {
 }
 
 impl BedBuilder {
-    /// Names the bed (lower-case letters and digits); a kept bed of that name is replaced.
+    /// Sets the name (lower-case letters and digits). A kept cluster of that name is replaced.
     #[must_use]
     pub fn name(mut self, name: &str) -> Self {
         name.clone_into(&mut self.name);
         self
     }
 
-    /// How many hosts.
+    /// Sets the number of hosts.
     #[must_use]
     pub fn hosts(mut self, hosts: usize) -> Self {
         self.hosts = hosts;
         self
     }
 
-    /// The first three octets of the hosts' /24. Keep off 10.244 and 10.245, JACO's pools,
-    /// and 172.17, the engine's.
+    /// Sets the first three octets of the hosts' /24. Avoid JACO's pools (10.244, 10.245) and the
+    /// engine's (172.17).
     #[must_use]
     pub fn subnet(mut self, subnet: [u8; 3]) -> Self {
         self.subnet = subnet;
         self
     }
 
-    /// Takes the Docker Engine of this version, such as `28`, in place of `$JACO_ENGINE` or the
-    /// installed one, which serves where it cannot be had.
+    /// Selects a Docker Engine version, such as `28`, overriding `$JACO_ENGINE`. Falls back to the
+    /// installed engine if that version is not available.
     #[must_use]
     pub fn engine(mut self, version: &str) -> Self {
         self.engine = Some(version.to_owned());
         self
     }
 
-    /// Adds an argument to every engine's start, as `--live-restore`.
+    /// Adds an argument to every engine, such as `--live-restore`.
     #[must_use]
     pub fn engine_flag(mut self, flag: &str) -> Self {
         self.engine_flags.push(flag.to_owned());
@@ -358,26 +364,26 @@ impl BedBuilder {
         self
     }
 
-    /// Takes `jaco` and `jacod` from this folder.
+    /// Uses the `jaco` and `jacod` in this folder.
     #[must_use]
     pub fn binaries(mut self, folder: &Path) -> Self {
         self.binaries = Some(folder.to_owned());
         self
     }
 
-    /// Allows other shared beds at the same time; not for measurements.
+    /// Allows other shared test clusters at the same time. Not suitable for measurements.
     #[must_use]
     pub fn shared(mut self) -> Self {
         self.is_shared = true;
         self
     }
 
-    /// Waits for the machine, installs what is missing, removes what a crash left, and starts
-    /// switch, registry and engines. No `jacod` runs yet.
+    /// Locks the machine, installs missing packages, removes stale clusters, and starts the switch,
+    /// the registry and the engines. Does not start `jacod`.
     pub fn build(self) -> Result<Bed> {
         let layout = Layout::new(&self.name, self.subnet, self.hosts)?;
         if !nix::unistd::geteuid().is_root() {
-            bail!("a bed needs root: it makes network namespaces and runs engines");
+            bail!("a test cluster needs root to create network namespaces and run engines");
         }
         let locks = Locks::take(&layout.name, self.is_shared)?;
         let preparation = locks::preparation()?;
@@ -397,16 +403,17 @@ impl BedBuilder {
         };
         let bed = Bed::describe(state, Some(locks));
         bed.start()
-            .with_context(|| format!("cannot start bed {}", bed.name()))?;
+            .with_context(|| format!("cannot start test cluster {}", bed.name()))?;
         Ok(bed)
     }
 }
 
-/// The programs of an engine; none, with a word on why, where the installed one has to serve.
+/// Returns the folder of an engine version, or prints a warning and returns `None` if it is not
+/// available.
 fn engine_or_installed(version: &str) -> Option<PathBuf> {
     let programs = engine::unpacked(version);
     let complain = |error: &_| {
-        eprintln!("Docker Engine {version} cannot be had; the installed one serves: {error:#}");
+        eprintln!("Docker Engine {version} is not available; using the installed one: {error:#}");
     };
     programs.inspect_err(complain).ok()
 }

@@ -1,4 +1,4 @@
-//! Network namespaces: making them, joining them by links, and running code inside.
+//! Creates and links network namespaces, and runs code inside them.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -10,7 +10,7 @@ use std::{panic, thread};
 use anyhow::{Context, Result, bail, ensure};
 use nix::sched::{CloneFlags, setns};
 
-/// Where `ip netns` keeps its handles.
+/// The folder in which `ip netns` keeps its handles.
 pub(super) const NAMESPACES: &str = "/run/netns";
 
 /// A named network namespace.
@@ -20,12 +20,12 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Names a namespace; it need not exist.
+    /// Refers to a namespace by name, without creating it.
     pub fn named(name: impl Into<String>) -> Self {
         Self { name: name.into() }
     }
 
-    /// Makes the namespace with its loopback up.
+    /// Creates the namespace and brings up its loopback interface.
     pub fn create(&self) -> Result<()> {
         ip(&[
             format!("netns add {}", self.name),
@@ -33,30 +33,30 @@ impl Namespace {
         ])
     }
 
-    /// Removes the name; the kernel frees the namespace when its last process has gone.
+    /// Removes the name. The kernel frees the namespace when its last process exits.
     pub fn remove(&self) -> Result<()> {
         ip(&[format!("netns del {}", self.name)])
     }
 
-    /// The name under `/run/netns`.
+    /// Returns the name under `/run/netns`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The handle under `/run/netns`.
+    /// Returns the path of the handle under `/run/netns`.
     pub fn path(&self) -> PathBuf {
         Path::new(NAMESPACES).join(&self.name)
     }
 
-    /// What `/proc/<pid>/ns/net` of a member shows: device and inode.
+    /// Returns the device and inode that `/proc/<pid>/ns/net` shows for processes in this
+    /// namespace.
     pub fn identity(&self) -> Result<(u64, u64)> {
         identity(&self.path())
     }
 
-    /// Runs `work` on a thread of its own inside the namespace.
+    /// Runs `work` on a separate thread inside the namespace.
     ///
-    /// Sockets opened there stay in the namespace, also after they are handed out; processes
-    /// started there are born in it.
+    /// Sockets that it opens and processes that it starts stay in the namespace afterwards.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
         let handle = File::open(self.path())
             .with_context(|| format!("cannot open namespace {}", self.name))?;
@@ -72,20 +72,20 @@ impl Namespace {
         })
     }
 
-    /// Runs a command inside and collects its output, whatever its status.
+    /// Runs a command inside the namespace and collects its output, without checking its status.
     pub fn output(&self, command: &mut Command) -> Result<Output> {
         let program = command.get_program().to_owned();
         self.enter(|| command.output())?
             .with_context(|| format!("cannot run {program:?}"))
     }
 
-    /// Feeds a script to `nft -f -` inside.
+    /// Runs an `nft` script inside the namespace.
     pub fn nft(&self, script: &str) -> Result<()> {
         let mut command = Command::new("nft");
         self.enter(|| feed(command.args(["-f", "-"]), script))?
     }
 
-    /// Sets a `/proc/sys` value (slashes, not dots) inside.
+    /// Sets a `/proc/sys` value inside the namespace. The key uses slashes, not dots.
     pub fn sysctl(&self, key: &str, value: &str) -> Result<()> {
         let path = Path::new("/proc/sys").join(key);
         self.enter(|| fs::write(&path, value))?
@@ -93,7 +93,7 @@ impl Namespace {
     }
 }
 
-/// Device and inode of a namespace handle.
+/// Returns the device and inode of a namespace handle.
 pub(super) fn identity(path: &Path) -> Result<(u64, u64)> {
     let metadata = fs::metadata(path)?;
     Ok((metadata.dev(), metadata.ino()))
@@ -111,7 +111,7 @@ pub(super) fn ip(lines: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The trimmed error stream of a finished command.
+/// Returns the trimmed stderr of a finished command.
 pub(super) fn stderr_of(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).trim().to_owned()
 }

@@ -1,16 +1,16 @@
-//! Waiting with a deadline: the only place of the bed that sleeps.
+//! Polling with a deadline. No other part of the test cluster sleeps.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-/// Longer than any wait that ends well, on a machine that is slow and busy too: a test that gives
-/// up later only fails later.
+/// The default deadline. It is generous enough for a slow, busy machine, because it delays only
+/// tests that fail anyway.
 pub const SOON: Duration = Duration::from_secs(150);
 
-/// The pause between two looks: short at first, then a tenth of the time waited so far. Many looks
-/// start a program, and on a busy machine they would hold up what is waited for.
+/// Returns the pause before the next poll: short at first, then a tenth of the time waited so far.
+/// Many polls start a process, and frequent ones would slow down a busy machine.
 fn pause(waited: Duration) -> Duration {
     (waited / 10).clamp(Duration::from_millis(20), Duration::from_millis(300))
 }
@@ -27,7 +27,7 @@ pub fn poll_until(
             return Ok(());
         }
         if start.elapsed() >= deadline {
-            bail!("gave up after {deadline:?} waiting until {what}");
+            bail!("timed out after {deadline:?} waiting until {what}");
         }
         thread::sleep(pause(start.elapsed()));
     }
@@ -46,7 +46,7 @@ pub fn poll_ok<T>(
             Ok(value) => return Ok(value),
             Err(error) if start.elapsed() >= deadline => {
                 return Err(error)
-                    .with_context(|| format!("gave up after {deadline:?} waiting until {what}"));
+                    .with_context(|| format!("timed out after {deadline:?} waiting until {what}"));
             }
             Err(_) => thread::sleep(pause(start.elapsed())),
         }

@@ -1,8 +1,8 @@
-//! Long-running processes of a bed: starting, finding and ending them.
+//! Starts, finds and stops the long-running processes of a test cluster.
 //!
-//! A process is known by a pid file beside its log, so that a later program can go on with
-//! it; with the pid goes its start time, so that a recycled pid is never taken for it. Its
-//! environment carries the bed's name, for whoever cleans up without that file.
+//! Each process has a pid file next to its log, so that another program can take it over. The file
+//! includes the start time, to detect a reused pid. The process environment carries the cluster's
+//! name, for clean-up without that file.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -21,8 +21,8 @@ use super::layout::OWNER;
 use super::namespace::Namespace;
 use super::poll::poll_until;
 
-/// What the caller's environment must not tell a bed: a proxy that is not reachable from
-/// inside, and settings that would win over the bed's.
+/// Variables that are not inherited: proxies, which are unreachable from a test cluster, and
+/// settings that would override the cluster's.
 const FOREIGN: &[&str] = &[
     "HTTP_PROXY",
     "HTTPS_PROXY",
@@ -32,7 +32,7 @@ const FOREIGN: &[&str] = &[
     "JACO_DATA_DIR",
 ];
 
-/// One long-running process of a bed, running or not.
+/// A long-running process of a test cluster, which can be running or stopped.
 #[derive(Debug)]
 pub(super) struct Process {
     bed: String,
@@ -53,17 +53,17 @@ impl Process {
         }
     }
 
-    /// Where its output is appended, over all its starts.
+    /// Returns the path of the log, which spans all starts.
     pub(super) fn log(&self) -> PathBuf {
         self.directory.join(self.name).with_extension("log")
     }
 
-    /// Starts `command` inside `namespace`; it is an error if the process runs already.
+    /// Starts `command` inside `namespace`. Fails if the process is already running.
     pub(super) fn start(&self, namespace: &Namespace, command: Command) -> Result<()> {
         self.start_after(namespace, command, || Ok(()))
     }
 
-    /// The same, after `prepare` has run on the thread that the process is born of.
+    /// Starts `command` like [`Self::start`], after running `prepare` on the spawning thread.
     pub(super) fn start_after(
         &self,
         namespace: &Namespace,
@@ -71,7 +71,7 @@ impl Process {
         prepare: impl FnOnce() -> Result<()> + Send,
     ) -> Result<()> {
         if let Some(pid) = self.pid() {
-            bail!("{} already runs as {pid}", self.name);
+            bail!("{} is already running as {pid}", self.name);
         }
         let log = File::options().create(true).append(true).open(self.log())?;
         if command.get_envs().all(|(name, _)| name != "PATH") {
@@ -90,14 +90,14 @@ impl Process {
         let child = namespace
             .enter(|| prepare().and_then(|()| Ok(command.spawn()?)))?
             .with_context(|| format!("cannot start {program:?}"))?;
-        let pid = i32::try_from(child.id()).expect("the kernel's pids fit");
+        let pid = i32::try_from(child.id()).expect("pids fit in an i32");
         let incarnation = Incarnation::of(pid).context("a child vanished before it was reaped")?;
         fs::write(self.pid_file(), serde_json::to_vec(&incarnation)?)?;
         *self.child.lock() = Some(child);
         Ok(())
     }
 
-    /// The pid, while the process runs.
+    /// Returns the process ID if the process is running.
     pub(super) fn pid(&self) -> Option<i32> {
         let record = fs::read_to_string(self.pid_file()).ok()?;
         let incarnation: Incarnation = serde_json::from_str(&record).ok()?;
@@ -108,7 +108,7 @@ impl Process {
         None
     }
 
-    /// Takes an ended child off the process table; works without the pid file.
+    /// Reaps the child if it has exited. Works without the pid file.
     pub(super) fn reap(&self) {
         let mut child = self.child.lock();
         let ended = |child: &mut Child| child.try_wait().is_ok_and(|status| status.is_some());
@@ -117,12 +117,12 @@ impl Process {
         }
     }
 
-    /// Ends the process with SIGKILL and waits until it is gone; fine if it does not run.
+    /// Kills the process with SIGKILL and waits for it to exit. Does nothing if it is not running.
     pub(super) fn kill(&self) -> Result<()> {
         self.end(Signal::SIGKILL, Duration::from_secs(10))
     }
 
-    /// Asks the process to end (SIGTERM) and waits; still running at the deadline is an error.
+    /// Sends SIGTERM and waits for the process to exit. Fails at the deadline.
     pub(super) fn stop(&self, deadline: Duration) -> Result<()> {
         self.end(Signal::SIGTERM, deadline)
     }
@@ -131,12 +131,12 @@ impl Process {
     pub(super) fn signal(&self, signal: Signal) -> Result<()> {
         let pid = self
             .pid()
-            .with_context(|| format!("{} does not run", self.name))?;
+            .with_context(|| format!("{} is not running", self.name))?;
         send(pid, signal)
     }
 
-    /// The last `count` lines of its log, for error messages; requests of visitors would fill
-    /// them all.
+    /// Returns the last `count` log lines for error messages, without the access log, which would
+    /// crowd out the rest.
     pub(super) fn log_tail(&self, count: usize) -> String {
         let text = fs::read(self.log()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -158,30 +158,30 @@ impl Process {
     }
 }
 
-/// One life of a pid.
+/// A process, identified by its pid and start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Incarnation {
     pid: i32,
-    /// In ticks since boot.
+    /// The start time in clock ticks since boot.
     started: u64,
 }
 
 impl Incarnation {
-    /// What `pid` is now.
+    /// Identifies the process that currently has `pid`.
     pub(super) fn of(pid: i32) -> Option<Self> {
         let started = stat(pid)?.get(19)?.parse().ok()?;
         Some(Self { pid, started })
     }
 
-    /// The pid.
+    /// Returns the process ID.
     pub(super) fn pid(self) -> i32 {
         self.pid
     }
 
-    /// False once the process can hold nothing any more: no file, no lock, no socket.
+    /// Returns false once the process has released all its files, locks and sockets.
     ///
-    /// A process loses its memory first, its files later, and its main thread may be a zombie
-    /// while others still end; so only a zombie without further threads is over.
+    /// An exiting process frees its memory before its files, and its main thread can be a zombie
+    /// while others are still exiting. Only a zombie without other threads has finished.
     pub(super) fn is_running(self) -> bool {
         if Self::of(self.pid) != Some(self) {
             return false;
@@ -191,19 +191,20 @@ impl Incarnation {
     }
 }
 
-/// The fields of `/proc/<pid>/stat` from the third, the state, on: the second is the name and
-/// may hold spaces.
+/// Returns the fields of `/proc/<pid>/stat` from the third (the state) on. The second is the name,
+/// which can contain spaces.
 pub(super) fn stat(pid: i32) -> Option<Vec<String>> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, after_name) = text.rsplit_once(')')?;
     Some(after_name.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Bytes of memory of a process, by the kernel's name for them: `VmRSS` for what it holds now,
-/// `VmHWM` for the most that it ever held.
+/// Returns a memory figure of a process in bytes: `VmRSS` for the current size, or `VmHWM` for the
+/// peak.
 ///
 /// # Errors
-/// When the process has ended.
+///
+/// Fails if the process has exited.
 pub fn memory_of(pid: i32, field: &str) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix(field));
@@ -218,7 +219,7 @@ fn thread_count(pid: i32) -> usize {
         .unwrap_or(0)
 }
 
-/// Sends a signal; a process that is gone already is no error.
+/// Sends a signal. Succeeds if the process has already exited.
 pub(super) fn send(pid: i32, signal: Signal) -> Result<()> {
     match kill(Pid::from_raw(pid), signal) {
         Ok(()) | Err(Errno::ESRCH) => Ok(()),
@@ -226,7 +227,8 @@ pub(super) fn send(pid: i32, signal: Signal) -> Result<()> {
     }
 }
 
-/// The bed that a live process was started by; none for zombies, which have no environment.
+/// Returns the test cluster that started a process. Returns `None` for zombies, which have no
+/// environment.
 pub(super) fn owner_of(pid: i32) -> Option<String> {
     let environment = fs::read(format!("/proc/{pid}/environ")).ok()?;
     let prefix = format!("{OWNER}=");
@@ -236,7 +238,7 @@ pub(super) fn owner_of(pid: i32) -> Option<String> {
         .map(|value| String::from_utf8_lossy(value).into_owned())
 }
 
-/// Every pid of the machine.
+/// Returns all process IDs of the machine.
 pub(super) fn all_pids() -> Vec<i32> {
     let Ok(entries) = fs::read_dir("/proc") else {
         return Vec::new();
@@ -246,7 +248,7 @@ pub(super) fn all_pids() -> Vec<i32> {
         .collect()
 }
 
-/// The caller's search path with the system folders, which a plain user's shell leaves out.
+/// Returns `PATH` with the `sbin` folders, which a normal user's shell omits.
 pub(super) fn path_with_sbin() -> String {
     let path = std::env::var("PATH").unwrap_or_default();
     format!("{path}:/usr/local/sbin:/usr/sbin:/sbin:/usr/bin:/bin")

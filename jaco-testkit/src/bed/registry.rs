@@ -1,4 +1,4 @@
-//! The bed's image registry: the real one, in the switch's namespace.
+//! The image registry of a test cluster: a real registry in the switch's namespace.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,16 +15,16 @@ use super::namespace::{Namespace, stderr_of};
 use super::poll::poll_until;
 use super::process::Process;
 
-/// The kind of manifest that the bed's engines push.
+/// The media type of the manifests that the engines push.
 const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 
-/// Who may pull from a private registry, and the password.
+/// The user name and password of the private registry.
 pub const USER: (&str, &str) = ("ci", "correct horse");
 
-/// Of that password, by bcrypt.
+/// The bcrypt hash of that password.
 const PASSWORD_HASH: &str = "$2a$05$aqgNFOt07./SHOtyO7Ng8.7Oq991r4OiBbRd0LonFTnl3NC4uIHV2";
 
-/// A registry with storage of its own, so that pushes of one bed are not seen by the next.
+/// A registry with its own storage, so that pushes do not leak between test clusters.
 #[derive(Debug)]
 pub struct Registry {
     directory: PathBuf,
@@ -35,7 +35,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Describes the bed's registry.
+    /// Describes the registry of a test cluster, without starting it.
     pub fn new(layout: &Layout) -> Self {
         let directory = layout.directory();
         Self {
@@ -47,17 +47,17 @@ impl Registry {
         }
     }
 
-    /// `<address>:<port>`, as in an image reference.
+    /// Returns `<address>:<port>`, as in an image reference.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Where its blobs are.
+    /// Returns the storage folder.
     pub fn storage(&self) -> PathBuf {
         self.directory.join("registry")
     }
 
-    /// Takes over stored images; false when there are none yet.
+    /// Copies the cached images into the registry. Returns false if there is no cache yet.
     pub fn fill_from_cache(&self) -> Result<bool> {
         let cached = images::cache()?.join("registry");
         if !cached.exists() {
@@ -67,12 +67,13 @@ impl Registry {
         Ok(true)
     }
 
-    /// Starts the registry and waits until it answers.
+    /// Starts the registry and waits until it responds.
     pub fn start(&self) -> Result<()> {
         self.start_with(&json!({}), &json!({}))
     }
 
-    /// Starts it again with TLS, for [`USER`] only. Engines trust it from their next start on.
+    /// Restarts the registry with TLS and a login for [`USER`]. Engines trust it after their next
+    /// start.
     pub fn restart_private(&self) -> Result<()> {
         self.stop()?;
         let key = self.directory.join("registry.key");
@@ -110,7 +111,7 @@ impl Registry {
         .with_context(|| self.process.log_tail(15))
     }
 
-    /// Has a tag stand for another image of its repository, as a push does: `web:1`, `2`.
+    /// Points the tag of `image` (`web:1`) at the image of another tag (`2`), as a push would.
     pub fn move_tag(&self, image: &str, to: &str) -> Result<()> {
         let (repository, tag) = image.split_once(':').context("an image without a tag")?;
         let path = |tag: &str| format!("/v2/{repository}/manifests/{tag}");
@@ -128,25 +129,25 @@ impl Registry {
         Ok(())
     }
 
-    /// Ends the registry: from now on pulls fail.
+    /// Stops the registry, so that pulls fail.
     pub fn stop(&self) -> Result<()> {
         self.process.kill()
     }
 
-    /// True while `/v2/` answers, if only to say that it wants TLS.
+    /// Returns true if `/v2/` responds, even with a demand for TLS.
     pub fn answers(&self) -> bool {
         let request = Request::get(&self.address, "/v2/");
         let answer = self.namespace.enter(|| http::send(&self.address, &request));
         matches!(answer, Ok(Ok(response)) if [200, 400].contains(&response.status))
     }
 
-    /// Reaps the process if it has ended; used when a bed goes.
+    /// Reaps the exited process when the test cluster is removed.
     pub(super) fn reap(&self) {
         self.process.reap();
     }
 }
 
-/// The registry reads YAML, of which JSON is a part.
+/// Renders the configuration as JSON, which is valid YAML.
 fn config_text(storage: &Path, address: &str, tls: &Value, auth: &Value) -> String {
     let config = json!({
         "version": "0.1",

@@ -1,4 +1,4 @@
-//! Following a deployment's status on one host, as its daemon publishes it.
+//! Follows the status of a deployment on one host.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -11,7 +11,7 @@ use jaco_core::view::status::Status;
 
 use super::host::Host;
 
-/// A running `jaco status -w`; ends when dropped.
+/// A running `jaco status -w`, which is killed on drop.
 #[derive(Debug)]
 pub struct StatusWatch {
     child: Child,
@@ -19,7 +19,7 @@ pub struct StatusWatch {
 }
 
 impl StatusWatch {
-    /// Begins with the present status of the deployment.
+    /// Starts the watch, whose first item is the current status.
     pub fn start(host: &Host, deployment: &str) -> Result<Self> {
         let mut command = Command::new(host.daemon().binary("jaco")?);
         command
@@ -29,7 +29,10 @@ impl StatusWatch {
             .stdout(Stdio::piped())
             .stderr(Stdio::null());
         let mut child = host.enter(|| command.spawn())??;
-        let lines = child.stdout.take().context("its output is piped")?;
+        let lines = child
+            .stdout
+            .take()
+            .context("stdout was configured as piped")?;
         let (sender, seen) = mpsc::channel();
         thread::spawn(move || {
             for line in BufReader::new(lines).lines().map_while(Result::ok) {
@@ -44,13 +47,13 @@ impl StatusWatch {
         Ok(Self { child, seen })
     }
 
-    /// The next status that differs from the one before, and when it came.
+    /// Waits for the next changed status, and returns it with its arrival time.
     pub fn next(&self, deadline: Duration) -> Result<(Instant, Status)> {
         let next = self.seen.recv_timeout(deadline);
-        next.context("the status says nothing any more")
+        next.context("no further status arrived")
     }
 
-    /// What came since the last call.
+    /// Returns the statuses that arrived since the last call.
     pub fn pending(&self) -> impl Iterator<Item = (Instant, Status)> {
         self.seen.try_iter()
     }
@@ -58,7 +61,7 @@ impl StatusWatch {
 
 impl Drop for StatusWatch {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process can have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

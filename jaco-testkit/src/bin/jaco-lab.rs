@@ -1,4 +1,4 @@
-//! The bed for a person: makes it, shows it, opens shells in it, removes it.
+//! An interactive test cluster: creates it, shows it, opens shells in it and removes it.
 
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -13,95 +13,95 @@ use jaco_testkit::smoke;
 use jaco_testkit::soak::rows;
 use serde_json::{Value, json};
 
-/// Several real hosts on this machine: a namespace, a Docker Engine and a jacod each.
+/// Run several real hosts on this machine, each with a namespace, a Docker Engine and a jacod
 #[derive(Parser)]
 #[command(name = "jaco-lab", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Action,
-    /// Which lab.
+    /// The name of the lab
     #[arg(long, global = true, default_value = "lab")]
     name: String,
 }
 
 #[derive(Subcommand)]
 enum Action {
-    /// Makes a lab and leaves it running.
+    /// Create a lab and leave it running
     Up(Up),
-    /// Starts the lab's certificate authority and prints where it is.
+    /// Start the lab's certificate authority and print its address
     Acme,
-    /// Shows the hosts.
+    /// Show the hosts
     Status {
-        /// How to print.
+        /// The output format
         #[arg(short, long, value_enum, default_value_t = Format::Table)]
         output: Format,
     },
-    /// Opens a shell on a host.
+    /// Open a shell on a host
     Shell {
-        /// Which host, from 1.
+        /// The host number, starting at 1
         host: usize,
     },
-    /// Runs a command on a host and ends with its status.
+    /// Run a command on a host and exit with its status
     Run {
-        /// Which host, from 1.
+        /// The host number, starting at 1
         host: usize,
-        /// The command, after `--`.
+        /// The command, after `--`
         #[arg(last = true, required = true)]
         command: Vec<String>,
     },
-    /// Breaks or mends something.
+    /// Inject or heal a fault
     #[command(subcommand)]
     Fault(Fault),
-    /// Removes the lab.
+    /// Remove the lab
     Down,
-    /// Runs the smoke suite on every kind of host: Docker Engine, image store, firewall
+    /// Run the smoke suite on every combination of Docker Engine, image store and firewall
     Smoke {
-        /// How many clusters run at the same time.
+        /// The number of clusters to run concurrently
         #[arg(long, default_value_t = 2)]
         at_once: usize,
     },
-    /// Repeats a fault on a bed of its own and counts what went wrong
+    /// Repeat a fault on a separate test cluster and count the failures
     #[command(subcommand)]
     Soak(Soak),
 }
 
 #[derive(Subcommand)]
 enum Soak {
-    /// SIGKILLs random daemons under a stream of applies.
+    /// Kill random daemons during a stream of applies
     Kills {
-        /// How many kills.
+        /// The number of kills
         #[arg(long, default_value_t = 200)]
         rounds: usize,
-        /// Repeats a run.
+        /// The random seed, to reproduce a run
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// SIGKILLs the leader in the middle of each step of a rollout.
+    /// Kill the leader in the middle of each rollout step
     LeaderKills {
-        /// How many rollouts are disturbed so.
+        /// The number of rollouts to disturb
         #[arg(long, default_value_t = 30)]
         rounds: usize,
     },
-    /// Cuts a host off from the others and mends the cut.
+    /// Partition a host from the others and heal the partition
     Partitions {
-        /// How many cuts.
+        /// The number of partitions
         #[arg(long, default_value_t = 5)]
         rounds: usize,
     },
-    /// Has replicas come and go, and looks for what stays behind.
+    /// Churn replicas and check for leaks
     Churn {
-        /// How often the size of the service changes.
+        /// The number of times to scale the service
         #[arg(long, default_value_t = 200)]
         rounds: usize,
     },
-    /// Loads one node until a replica is moved, which takes ten minutes or more.
+    /// Load one node until a replica is moved, which takes at least ten minutes
     Pressure,
-    /// Has every kind of fault strike at random while the cluster is used.
+    /// Inject random faults of every kind while the cluster is in use
     Days {
-        /// How long.
+        /// The duration of the run
         #[arg(long, default_value_t = 30)]
         minutes: u64,
-        /// Chooses the faults, and what clients do.
+        /// The random seed for faults and client actions
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
@@ -109,54 +109,54 @@ enum Soak {
 
 #[derive(Args)]
 struct Up {
-    /// How many hosts.
+    /// The number of hosts
     #[arg(long, default_value_t = 3)]
     hosts: usize,
-    /// Starts a jacod on every host.
+    /// Start jacod on every host
     #[arg(long)]
     daemons: bool,
-    /// Makes one cluster of all hosts; starts the daemons too.
+    /// Start the daemons and form a cluster of all hosts
     #[arg(long)]
     cluster: bool,
-    /// Where jaco and jacod are; default: beside this program, then the target folder.
+    /// The folder of jaco and jacod; default: next to this program, then the target folder
     #[arg(long, env = "JACO_BIN_DIR")]
     binaries: Option<PathBuf>,
-    /// Which Docker Engine, such as 28; default: the installed one.
+    /// The Docker Engine version, such as 28; default: the installed one
     #[arg(long, env = "JACO_ENGINE")]
     engine: Option<String>,
-    /// An argument for every engine, such as --live-restore.
+    /// An argument for every engine, such as --live-restore
     #[arg(long, allow_hyphen_values = true)]
     engine_flag: Vec<String>,
 }
 
 #[derive(Subcommand)]
 enum Fault {
-    /// Cuts hosts off from all others, both ways, in place of earlier cuts.
+    /// Partition hosts from all others in both directions, replacing earlier partitions
     Isolate {
-        /// Which hosts, from 1.
+        /// The host numbers, starting at 1
         #[arg(required = true)]
         hosts: Vec<usize>,
     },
-    /// Ends all cuts.
+    /// Remove all partitions
     Heal,
-    /// Kills a host's jacod.
+    /// Kill a host's jacod
     KillDaemon {
-        /// Which host, from 1.
+        /// The host number, starting at 1
         host: usize,
     },
-    /// Starts a host's jacod.
+    /// Start a host's jacod
     StartDaemon {
-        /// Which host, from 1.
+        /// The host number, starting at 1
         host: usize,
     },
-    /// Kills a host's engine.
+    /// Kill a host's engine
     KillEngine {
-        /// Which host, from 1.
+        /// The host number, starting at 1
         host: usize,
     },
-    /// Starts a host's engine.
+    /// Start a host's engine
     StartEngine {
-        /// Which host, from 1.
+        /// The host number, starting at 1
         host: usize,
     },
 }
@@ -179,7 +179,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whoever read the output has seen enough.
+/// Returns true if the reader of the output has closed the pipe.
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let kinds = error.chain().filter_map(|cause| {
         let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
@@ -346,7 +346,7 @@ fn align<const N: usize>(rows: &[[String; N]]) -> String {
     text
 }
 
-/// Runs the command on a host with this program's terminal and passes its status on.
+/// Runs a command on a host, attached to this terminal, and returns its exit code.
 fn execute(bed: &Bed, host: usize, command: &mut Command) -> Result<ExitCode> {
     let host = checked(bed, host)?;
     let program = command.get_program().to_owned();
@@ -356,7 +356,7 @@ fn execute(bed: &Bed, host: usize, command: &mut Command) -> Result<ExitCode> {
     Ok(exit_code(status))
 }
 
-/// As a shell reports it: 128 and the signal's number for a command that was killed.
+/// Converts a status as a shell does: a killed command yields 128 plus the signal number.
 fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status
         .code()

@@ -1,5 +1,4 @@
-//! Runs the simulation over many seeds, or for many hours, and prints one line in the form of
-//! `make soak`.
+//! Runs the simulation for many seeds or many hours, and prints one result row like `make soak`.
 
 use std::num::NonZero;
 use std::process::ExitCode;
@@ -10,16 +9,16 @@ use std::time::Instant;
 use clap::Parser;
 use jaco_testkit::sim;
 
-/// Which seeds to run.
+/// Run the cluster simulation
 #[derive(Parser)]
 struct Args {
-    /// How many; default: 1000, and 1 with `--hours`.
+    /// The number of seeds; default: 1000, or 1 with `--hours`
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first one.
+    /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Has each cluster live for so many simulated hours instead of some minutes.
+    /// Run each cluster for this many simulated hours instead of a few minutes
     #[arg(long)]
     hours: Option<u64>,
 }
@@ -30,7 +29,7 @@ fn main() -> ExitCode {
     let start = Instant::now();
     let next = AtomicU64::new(args.from);
     let failures = AtomicU64::new(0);
-    // The same seeds end in the same states, whatever the order: two builds can be compared.
+    // The fingerprint does not depend on the order of seeds, so two builds can be compared.
     let states = AtomicU64::new(0);
     let workers = thread::available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
@@ -71,7 +70,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one seed, and tells what its state came to.
+/// Runs one seed and returns the fingerprint of its final state.
 fn run(seed: u64, hours: Option<u64>) -> Result<u64, String> {
     let Some(hours) = hours else {
         return Ok(sim::run(seed)?.state);

@@ -1,30 +1,30 @@
-//! What every `BridgeNetworks` promises.
+//! The contract of `BridgeNetworks`.
 
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::id::ClusterId;
 use jaco_core::node::bridges::{self, Bridge, CLUSTER_LABEL, ObservedBridge};
 use jaco_core::ports::{BridgeNetworks, RuntimeError};
 
-/// The world around the networks of one node.
+/// The fixtures that the suite needs from an implementation.
 pub struct World<'a> {
-    /// Whose networks are seen; nothing has its label yet.
+    /// A cluster ID that no network has as its label yet.
     pub cluster: ClusterId,
-    /// Puts a container on the network of that engine name.
+    /// Attaches a container to the network with this engine name.
     pub occupy: &'a (dyn Fn(&str) + Sync),
-    /// Takes it off again.
+    /// Detaches that container again.
     pub vacate: &'a (dyn Fn(&str) + Sync),
 }
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(networks: &dyn BridgeNetworks, world: &World<'_>) {
-    a_made_network_is_observed_as_asked(networks, world).await;
-    only_the_cluster_s_own_networks_are_seen(networks, world).await;
+    created_network_is_observed(networks, world).await;
+    other_clusters_networks_are_hidden(networks, world).await;
     a_name_is_not_reused_for_another_network(networks, world).await;
     a_network_in_use_is_kept(networks, world).await;
-    removing_is_final_and_repeatable(networks, world).await;
+    removal_is_idempotent(networks, world).await;
 }
 
-/// The bridge of deployment `contract` on `10.244.<third>.0/24`.
+/// Builds the bridge of deployment `contract` on `10.244.<third>.0/24`.
 pub fn bridge(world: &World<'_>, network: &str, third: u8) -> Bridge {
     let scope = Scope::new(&"contract".into(), &network.into());
     let labels = [
@@ -45,7 +45,7 @@ pub fn bridge(world: &World<'_>, network: &str, third: u8) -> Bridge {
     }
 }
 
-async fn a_made_network_is_observed_as_asked(networks: &dyn BridgeNetworks, world: &World<'_>) {
+async fn created_network_is_observed(networks: &dyn BridgeNetworks, world: &World<'_>) {
     let open = bridge(world, "_default", 7);
     let inner = Bridge {
         internal: true,
@@ -61,10 +61,7 @@ async fn a_made_network_is_observed_as_asked(networks: &dyn BridgeNetworks, worl
     remove(networks, &inner).await;
 }
 
-async fn only_the_cluster_s_own_networks_are_seen(
-    networks: &dyn BridgeNetworks,
-    world: &World<'_>,
-) {
+async fn other_clusters_networks_are_hidden(networks: &dyn BridgeNetworks, world: &World<'_>) {
     let ours = bridge(world, "front", 7);
     ensure(networks, &ours).await;
     let other = ClusterId::from("another-cluster");
@@ -105,7 +102,7 @@ async fn a_network_in_use_is_kept(networks: &dyn BridgeNetworks, world: &World<'
     remove(networks, &used).await;
 }
 
-async fn removing_is_final_and_repeatable(networks: &dyn BridgeNetworks, world: &World<'_>) {
+async fn removal_is_idempotent(networks: &dyn BridgeNetworks, world: &World<'_>) {
     let gone = bridge(world, "front", 7);
     ensure(networks, &gone).await;
     for _ in 0..2 {
@@ -124,7 +121,7 @@ fn seen(bridge: &Bridge) -> ObservedBridge {
 
 async fn ensure(networks: &dyn BridgeNetworks, bridge: &Bridge) {
     let made = networks.ensure(bridge).await;
-    assert_eq!(made, Ok(()), "making {}", bridge.engine_name);
+    assert_eq!(made, Ok(()), "creating {}", bridge.engine_name);
 }
 
 async fn remove(networks: &dyn BridgeNetworks, bridge: &Bridge) {

@@ -1,4 +1,4 @@
-//! What every `CertificateAuthority` promises.
+//! The contract of `CertificateAuthority`.
 
 use jaco_core::cluster::certs::{AccountKey, Stage};
 use jaco_core::id::Domain;
@@ -7,26 +7,26 @@ use jaco_core::ports::certificate_authority::{PlacedOrder, Progress};
 
 use super::wait::until;
 
-/// A CA that takes every challenge as answered.
+/// The fixtures for a CA that accepts every challenge.
 pub struct World {
-    /// Its directory.
+    /// The directory URL of the CA.
     pub directory: String,
-    /// A URL where no CA answers.
+    /// A URL at which no CA responds.
     pub nowhere: String,
-    /// Credentials in the form of this implementation that the CA does not know.
-    pub strange: Vec<u8>,
+    /// Well-formed credentials that the CA does not know.
+    pub unknown_credentials: Vec<u8>,
 }
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(authority: &dyn CertificateAuthority, world: &World) {
-    let credentials = an_account_is_made_with_a_contact_or_without(authority, world).await;
+    let credentials = account_contact_is_optional(authority, world).await;
     an_order_ends_in_a_chain_for_its_domain_and_key(authority, &credentials).await;
     keys_differ(authority);
-    a_ca_that_cannot_be_reached_refuses_with_a_reason(authority, world).await;
-    an_account_that_the_ca_does_not_know_is_told_as_such(authority, world).await;
+    unreachable_ca_fails_with_a_reason(authority, world).await;
+    unknown_account_is_a_distinct_error(authority, world).await;
 }
 
-async fn an_account_is_made_with_a_contact_or_without(
+async fn account_contact_is_optional(
     authority: &dyn CertificateAuthority,
     world: &World,
 ) -> Vec<u8> {
@@ -48,7 +48,7 @@ async fn an_order_ends_in_a_chain_for_its_domain_and_key(
     let domain = Domain::from("contract.test");
     let placed = authority.order(credentials, &domain).await;
     let PlacedOrder { url, challenge } = placed.expect("an order");
-    let challenge = challenge.expect("the CA does not know the domain");
+    let challenge = challenge.expect("the domain needs a challenge");
     let answer = challenge.answer.strip_prefix(&challenge.token);
     assert!(
         answer.is_some_and(|rest| rest.starts_with('.')),
@@ -57,7 +57,7 @@ async fn an_order_ends_in_a_chain_for_its_domain_and_key(
     let key = authority.new_key().expect("a key");
     let (chain, leaf) = until("the CA issues", async || {
         let done = authority.complete(credentials, &url, &domain, &key).await;
-        match done.expect("the order goes on") {
+        match done.expect("the order continues") {
             Progress::Issued { chain, leaf } => Some((chain, leaf)),
             Progress::Pending => None,
         }
@@ -67,14 +67,14 @@ async fn an_order_ends_in_a_chain_for_its_domain_and_key(
     assert!(leaf.not_before < leaf.not_after);
     assert!(!leaf.serial.is_empty());
     assert!(chain.starts_with("-----BEGIN CERTIFICATE-----"), "{chain}");
-    // It goes on from wherever the order is, the end included.
+    // Completion resumes from any state of the order, including the final one.
     let again = authority.complete(credentials, &url, &domain, &key).await;
     let Ok(Progress::Issued { leaf: same, .. }) = again else {
-        panic!("what was issued can be had again: {again:?}")
+        panic!("an issued certificate can be fetched again: {again:?}")
     };
     assert_eq!(same.serial, leaf.serial);
     let offer = authority.renewal(credentials, &chain).await;
-    offer.expect("the CA has a word on renewal, or says that it has none");
+    offer.expect("renewal information is returned or reported as unsupported");
     let again = authority.order_again(credentials, &domain, &chain).await;
     assert_ne!(again.expect("an order for a renewal").url, url);
 }
@@ -86,10 +86,7 @@ fn keys_differ(authority: &dyn CertificateAuthority) {
     assert!(one.contains("PRIVATE KEY"));
 }
 
-async fn a_ca_that_cannot_be_reached_refuses_with_a_reason(
-    authority: &dyn CertificateAuthority,
-    world: &World,
-) {
+async fn unreachable_ca_fails_with_a_reason(authority: &dyn CertificateAuthority, world: &World) {
     let account = AccountKey {
         directory: world.nowhere.clone(),
         contact: None,
@@ -97,18 +94,15 @@ async fn a_ca_that_cannot_be_reached_refuses_with_a_reason(
     let refusal = authority
         .register(&account)
         .await
-        .expect_err("nobody is there");
+        .expect_err("the CA is unreachable");
     assert_eq!(refusal.stage, Stage::Order);
     assert!(!refusal.reason.is_empty());
     assert!(!refusal.rate_limited && !refusal.unknown_account);
 }
 
-async fn an_account_that_the_ca_does_not_know_is_told_as_such(
-    authority: &dyn CertificateAuthority,
-    world: &World,
-) {
+async fn unknown_account_is_a_distinct_error(authority: &dyn CertificateAuthority, world: &World) {
     let domain = Domain::from("contract.test");
-    let refusal = authority.order(&world.strange, &domain).await;
-    let refusal = refusal.expect_err("the account is not the CA's");
+    let refusal = authority.order(&world.unknown_credentials, &domain).await;
+    let refusal = refusal.expect_err("the account is unknown");
     assert!(refusal.unknown_account, "{refusal:?}");
 }

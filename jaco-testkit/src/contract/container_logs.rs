@@ -1,4 +1,4 @@
-//! What every `ContainerLogs` promises.
+//! The contract of `ContainerLogs`.
 
 use std::time::Duration;
 
@@ -8,42 +8,39 @@ use jaco_core::ports::{ContainerLogs, RuntimeError};
 
 use super::wait::{soon, within};
 
-/// How long nothing may come before a followed log counts as waiting.
+/// Time without output after which a followed log counts as waiting.
 const QUIET: Duration = Duration::from_millis(300);
 
-/// The world around the logs of one node.
+/// The fixtures that the suite needs from an implementation.
 pub struct World<'a> {
-    /// A replica whose container has ended.
+    /// A replica whose container has exited.
     pub ended: ReplicaId,
-    /// What it wrote, at least three lines, with true for standard error.
+    /// That replica's output, at least three lines. The flag is true for stderr.
     pub written: Vec<(bool, String)>,
-    /// A replica whose container runs and has written nothing.
+    /// A replica whose container is running and has written nothing.
     pub running: ReplicaId,
-    /// Makes it write a line to its standard output.
+    /// Writes a line to the stdout of the running replica.
     pub write: &'a (dyn Fn(&str) + Sync),
     /// A replica that has no container.
     pub absent: ReplicaId,
 }
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(logs: &dyn ContainerLogs, world: &World<'_>) {
-    a_log_is_read_whole_and_in_each_stream_s_order(logs, world).await;
+    log_is_complete_and_ordered_per_stream(logs, world).await;
     a_tail_is_the_last_lines(logs, world).await;
-    lines_before_the_asked_moment_are_left_out(logs, world).await;
+    since_skips_older_lines(logs, world).await;
     following_an_ended_container_ends(logs, world).await;
     a_followed_log_waits_for_the_next_line(logs, world).await;
     a_log_that_is_not_followed_ends(logs, world).await;
     a_replica_without_a_container_has_no_log(logs, world).await;
 }
 
-async fn a_log_is_read_whole_and_in_each_stream_s_order(
-    logs: &dyn ContainerLogs,
-    world: &World<'_>,
-) {
+async fn log_is_complete_and_ordered_per_stream(logs: &dyn ContainerLogs, world: &World<'_>) {
     let lines = read(logs, &world.ended, &LogOptions::default()).await;
     assert_eq!(lines.len(), world.written.len(), "{lines:?}");
     for stderr in [false, true] {
-        // Between the two streams a container has no order of its own.
+        // The order between stdout and stderr is undefined.
         let seen: Vec<_> = lines.iter().filter(|line| line.stderr == stderr).collect();
         let written = world.written.iter().filter(|line| line.0 == stderr);
         assert!(
@@ -69,7 +66,7 @@ async fn a_tail_is_the_last_lines(logs: &dyn ContainerLogs, world: &World<'_>) {
     }
 }
 
-async fn lines_before_the_asked_moment_are_left_out(logs: &dyn ContainerLogs, world: &World<'_>) {
+async fn since_skips_older_lines(logs: &dyn ContainerLogs, world: &World<'_>) {
     let all = read(logs, &world.ended, &LogOptions::default()).await;
     let last = all
         .last()
@@ -108,8 +105,10 @@ async fn a_followed_log_waits_for_the_next_line(logs: &dyn ContainerLogs, world:
     assert_eq!(within(QUIET, log.next()).await, None, "nothing was written");
     for text in ["first", "second"] {
         (world.write)(text);
-        let line = soon("the line comes", log.next()).await;
-        let line = line.expect("the log goes on").expect("the stream is whole");
+        let line = soon("the line arrives", log.next()).await;
+        let line = line
+            .expect("the log continues")
+            .expect("the stream has no errors");
         assert_eq!((line.text.as_str(), line.stderr), (text, false));
     }
 }
@@ -138,7 +137,7 @@ async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId, options: &LogOption
     let mut log = open(logs, replica, options).await;
     let mut lines = Vec::new();
     while let Some(line) = log.next().await {
-        lines.push(line.expect("the stream is whole"));
+        lines.push(line.expect("the stream has no errors"));
     }
     lines
 }

@@ -1,4 +1,4 @@
-//! What every `ContainerRuntime` promises.
+//! The contract of `ContainerRuntime`.
 
 use std::sync::Mutex;
 
@@ -16,48 +16,45 @@ use crate::builders::data_mount;
 
 pub use super::container_world::{World, request};
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(runtime: &dyn ContainerRuntime, world: &World) {
-    it_describes_itself(runtime).await;
-    a_pull_fetches_an_image_and_tells_its_progress(runtime, world).await;
-    a_pull_of_what_nobody_has_fails_with_the_reason(runtime, world).await;
+    engine_is_described(runtime).await;
+    pull_reports_progress(runtime, world).await;
+    missing_image_fails_with_a_reason(runtime, world).await;
     images::suite(runtime, world).await;
     a_started_container_is_observed_as_asked(runtime, world).await;
-    what_runs_has_used_something(runtime, world).await;
+    running_container_reports_usage(runtime, world).await;
     starting_again_changes_nothing(runtime, world).await;
     an_ended_container_shows_its_status(runtime, world).await;
-    a_leftover_gives_way_to_a_new_attempt(runtime, world).await;
-    removing_is_final_and_repeatable(runtime, world).await;
-    only_the_cluster_s_own_containers_are_seen(runtime, world).await;
+    stale_container_is_replaced(runtime, world).await;
+    removal_is_idempotent(runtime, world).await;
+    other_clusters_containers_are_hidden(runtime, world).await;
     a_start_without_the_image_is_refused(runtime, world).await;
-    a_container_that_cannot_start_stays_to_be_seen(runtime, world).await;
-    a_container_s_namespace_can_be_shared(runtime, world).await;
+    unstartable_container_is_observable(runtime, world).await;
+    network_namespace_can_be_shared(runtime, world).await;
     an_external_volume_must_exist(runtime, world).await;
     a_volume_serves_only_its_deployment(runtime, world).await;
     changes_wake_every_watcher(runtime, world).await;
     assert_eq!(observe(runtime, world).await, []);
 }
 
-async fn what_runs_has_used_something(runtime: &dyn ContainerRuntime, world: &World) {
+async fn running_container_reports_usage(runtime: &dyn ContainerRuntime, world: &World) {
     let running = request(world, "contract-usage", &world.running);
     let id = runtime.start(&running).await.expect("it starts");
     let used = runtime.usage(&id).await.expect("it runs");
     assert!(used.cpu_micros > 0 && used.memory_bytes > 0, "{used:?}");
     runtime.remove(&id).await.expect("it is removed");
-    runtime.usage(&id).await.expect_err("it is gone");
+    runtime.usage(&id).await.expect_err("it was removed");
 }
 
-async fn it_describes_itself(runtime: &dyn ContainerRuntime) {
+async fn engine_is_described(runtime: &dyn ContainerRuntime) {
     let engine = runtime.describe().await.expect("the engine answers");
     assert!(!engine.version.is_empty() && !engine.arch.is_empty());
     assert!(engine.api_version.contains('.'), "{}", engine.api_version);
     assert!(engine.capacity.cpu_millis >= 1000 && engine.capacity.memory_bytes > 0);
 }
 
-async fn a_pull_fetches_an_image_and_tells_its_progress(
-    runtime: &dyn ContainerRuntime,
-    world: &World,
-) {
+async fn pull_reports_progress(runtime: &dyn ContainerRuntime, world: &World) {
     let image = &world.pullable;
     assert_eq!(runtime.has_image(image).await, Ok(false));
     let seen = Mutex::new(Vec::new());
@@ -71,20 +68,17 @@ async fn a_pull_fetches_an_image_and_tells_its_progress(
         .expect("the registry has it");
     assert_eq!(runtime.has_image(image).await, Ok(true));
     let seen = seen.into_inner().expect("no check panics with the lock");
-    let last = seen.last().expect("a pull of something tells its progress");
+    let last = seen.last().expect("a pull reports its progress");
     assert!(
         last.layers > 0 && last.layers_done == last.layers,
         "{last:?}"
     );
     assert!(last.bytes_done <= last.bytes, "{last:?}");
     let again = runtime.pull(image, None, None, &|_| ()).await;
-    assert_eq!(again, Ok(()), "pulling what is there is no error");
+    assert_eq!(again, Ok(()), "pulling an existing image succeeds");
 }
 
-async fn a_pull_of_what_nobody_has_fails_with_the_reason(
-    runtime: &dyn ContainerRuntime,
-    world: &World,
-) {
+async fn missing_image_fails_with_a_reason(runtime: &dyn ContainerRuntime, world: &World) {
     let image = &world.missing;
     match runtime.pull(image, None, None, &|_| ()).await {
         Err(RuntimeError::Pull(reason)) => assert!(!reason.is_empty()),
@@ -129,7 +123,7 @@ async fn an_ended_container_shows_its_status(runtime: &dyn ContainerRuntime, wor
     remove(runtime, &id).await;
 }
 
-async fn a_leftover_gives_way_to_a_new_attempt(runtime: &dyn ContainerRuntime, world: &World) {
+async fn stale_container_is_replaced(runtime: &dyn ContainerRuntime, world: &World) {
     let left = start(runtime, world, "contract-left", &world.ending).await;
     ended(runtime, world, "contract-left").await;
     let id = start(runtime, world, "contract-left", &world.running).await;
@@ -142,7 +136,7 @@ async fn a_leftover_gives_way_to_a_new_attempt(runtime: &dyn ContainerRuntime, w
     remove(runtime, &id).await;
 }
 
-async fn removing_is_final_and_repeatable(runtime: &dyn ContainerRuntime, world: &World) {
+async fn removal_is_idempotent(runtime: &dyn ContainerRuntime, world: &World) {
     let id = start(runtime, world, "contract-goes", &world.running).await;
     for _ in 0..2 {
         remove(runtime, &id).await;
@@ -152,7 +146,7 @@ async fn removing_is_final_and_repeatable(runtime: &dyn ContainerRuntime, world:
     remove(runtime, never).await;
 }
 
-async fn only_the_cluster_s_own_containers_are_seen(runtime: &dyn ContainerRuntime, world: &World) {
+async fn other_clusters_containers_are_hidden(runtime: &dyn ContainerRuntime, world: &World) {
     let id = start(runtime, world, "contract-ours", &world.running).await;
     let other = ClusterId::from("another-cluster");
     assert_eq!(runtime.observe(&other).await, Ok(Vec::new()));
@@ -172,10 +166,7 @@ async fn a_start_without_the_image_is_refused(runtime: &dyn ContainerRuntime, wo
     assert_eq!(observe(runtime, world).await, []);
 }
 
-async fn a_container_that_cannot_start_stays_to_be_seen(
-    runtime: &dyn ContainerRuntime,
-    world: &World,
-) {
+async fn unstartable_container_is_observable(runtime: &dyn ContainerRuntime, world: &World) {
     let name = "contract-stuck";
     let refused = runtime
         .start(&request(world, name, &world.unstartable))
@@ -194,7 +185,7 @@ async fn a_container_that_cannot_start_stays_to_be_seen(
     remove(runtime, &id).await;
 }
 
-async fn a_container_s_namespace_can_be_shared(runtime: &dyn ContainerRuntime, world: &World) {
+async fn network_namespace_can_be_shared(runtime: &dyn ContainerRuntime, world: &World) {
     let host = start(runtime, world, "contract-host", &world.running).await;
     let mut guest = request(world, "contract-guest", &world.running);
     guest.network = ContainerNetwork::SharedWith("contract-host".to_owned());
@@ -239,7 +230,7 @@ async fn a_volume_serves_only_its_deployment(runtime: &dyn ContainerRuntime, wor
     let id = runtime
         .start(&request)
         .await
-        .expect("external ones are not asked for labels");
+        .expect("external volumes need no labels");
     remove(runtime, &id).await;
     assert_eq!(observe(runtime, world).await, []);
 }
@@ -256,10 +247,10 @@ async fn changes_wake_every_watcher(runtime: &dyn ContainerRuntime, world: &Worl
     let id = start(runtime, world, "contract-watched", &world.ending).await;
     soon("the start wakes", first.changed())
         .await
-        .expect("the stream is whole");
+        .expect("the stream has no errors");
     soon("the start wakes", second.changed())
         .await
-        .expect("the stream is whole");
+        .expect("the stream has no errors");
     loop {
         let seen = one(runtime, world, "contract-watched").await;
         if seen.status == ContainerStatus::Exited {
@@ -267,12 +258,12 @@ async fn changes_wake_every_watcher(runtime: &dyn ContainerRuntime, world: &Worl
         }
         soon("the end wakes", first.changed())
             .await
-            .expect("the stream is whole");
+            .expect("the stream has no errors");
     }
     remove(runtime, &id).await;
     soon("the removal wakes", first.changed())
         .await
-        .expect("the stream is whole");
+        .expect("the stream has no errors");
 }
 
 fn owned_volume(world: &World, engine_name: &str, deployment: &str) -> VolumeSpec {

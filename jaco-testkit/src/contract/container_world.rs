@@ -1,4 +1,4 @@
-//! The images and containers that the suites of a `ContainerRuntime` work with.
+//! The images and containers that the `ContainerRuntime` suites use.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use jaco_core::node::bridges::CLUSTER_LABEL;
 use jaco_core::node::containers::VOLUMES_LABEL;
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
 
-/// The world around a runtime. Images are in the engine unless said otherwise.
+/// The fixtures that the suites need. Unless noted, the engine already has the images.
 #[derive(Clone, Debug)]
 pub struct World {
-    /// Whose containers are seen; nothing has its label yet.
+    /// A cluster ID that no container has as its label yet.
     pub cluster: ClusterId,
-    /// Runs until it is stopped.
+    /// A container that runs until it is stopped.
     pub running: ContainerSpec,
-    /// Ends at once, with status 3.
+    /// A container that exits immediately with status 3.
     pub ending: ContainerSpec,
-    /// Is refused by the engine at its start, after it was made.
+    /// A container that the engine creates but fails to start.
     pub unstartable: ContainerSpec,
-    /// An image that a registry has and the engine has not.
+    /// An image that is in a registry but not in the engine.
     pub pullable: String,
-    /// An image that nobody has.
+    /// An image that does not exist anywhere.
     pub missing: String,
 }
 
-/// A request for a container without a network, labelled as the core labels it.
+/// Builds a request for a container without a network, with the labels that the core sets.
 pub fn request(world: &World, name: &str, spec: &ContainerSpec) -> ContainerRequest {
     let labels = [
         (CLUSTER_LABEL, world.cluster.as_str()),

@@ -1,4 +1,4 @@
-//! What every `DnsResponder` promises.
+//! The contract of `DnsResponder`.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -11,29 +11,30 @@ use jaco_core::ports::DnsResponder;
 use super::wait::until;
 use crate::builders::{Cluster, deployment, service};
 
-/// The world around one responder, which has no zones yet.
+/// The fixtures for a responder that has no zones yet.
 pub struct World<'a> {
-    /// Where gateways come from; all of it is reachable.
+    /// The pool for gateway addresses, all of which must be reachable.
     pub pool: Pool,
-    /// True when the responder answers on a gateway.
+    /// Returns true if the responder answers on a gateway.
     pub answers: &'a (dyn Fn(Ipv4Addr) -> bool + Sync),
 }
 
-/// The gateways that the suite uses. Somebody else listens on the second for as long as it runs.
+/// Returns the gateways that the suite uses. Another socket must hold the second one throughout.
 pub fn gateways(pool: Pool) -> [Ipv4Addr; 2] {
     let both: Vec<_> = published(pool, 2).gateways().collect();
     [both[0], both[1]]
 }
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(responder: &dyn DnsResponder, world: &World<'_>) {
     no_zone_opens_nothing(responder, world);
     a_gateway_is_served_for_as_long_as_a_zone_has_it(responder, world).await;
     publishing_zones_again_changes_nothing(responder, world).await;
-    an_address_that_is_taken_is_reported_for_as_long_as_it_is_wanted(responder, world);
+    address_in_use_is_reported(responder, world);
 }
 
-/// The zones of a node with so many deployments of one service, `web`, and one network each.
+/// Builds a node's zones for `deployments` deployments, each with one network and the service
+/// `web`.
 pub fn published(pool: Pool, deployments: usize) -> Arc<Zones> {
     let mut cluster = Cluster::of(1);
     if let Some(formed) = &mut cluster.state.cluster {
@@ -73,7 +74,7 @@ async fn publishing_zones_again_changes_nothing(responder: &dyn DnsResponder, wo
     for _ in 0..3 {
         responder.publish(published(world.pool, 1));
     }
-    // The gateway may have been closing still at the first time.
+    // On the first attempt, the gateway can still be closing.
     until("the gateway answers", async || {
         assert_eq!(responder.failed_listeners(), []);
         (world.answers)(free).then_some(())
@@ -81,10 +82,7 @@ async fn publishing_zones_again_changes_nothing(responder: &dyn DnsResponder, wo
     .await;
 }
 
-fn an_address_that_is_taken_is_reported_for_as_long_as_it_is_wanted(
-    responder: &dyn DnsResponder,
-    world: &World<'_>,
-) {
+fn address_in_use_is_reported(responder: &dyn DnsResponder, world: &World<'_>) {
     let [free, taken] = gateways(world.pool);
     responder.publish(published(world.pool, 2));
     let failed = responder.failed_listeners();
@@ -92,7 +90,7 @@ fn an_address_that_is_taken_is_reported_for_as_long_as_it_is_wanted(
     let (address, reason) = &failed[0];
     assert!(address.starts_with(&format!("{taken}:")), "{address}");
     assert!(!reason.is_empty());
-    assert!((world.answers)(free), "the others answer all the same");
+    assert!((world.answers)(free), "the other gateways still answer");
     responder.publish(published(world.pool, 1));
     assert_eq!(responder.failed_listeners(), []);
 }

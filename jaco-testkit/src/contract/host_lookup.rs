@@ -1,13 +1,13 @@
-//! What every `HostLookup` promises.
+//! The contract of `HostLookup`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use jaco_core::ports::HostLookup;
 
-/// The world as the resolvers behind one lookup know it.
+/// The records of the resolvers behind a lookup.
 pub struct World {
-    /// A name, in lower case, and all of its addresses: some of either family.
+    /// A lower-case name and all its addresses, which include both IPv4 and IPv6.
     pub known: (String, BTreeSet<IpAddr>),
     /// A name that exists without an address.
     pub bare: String,
@@ -15,11 +15,11 @@ pub struct World {
     pub missing: String,
 }
 
-/// Runs every check. `silent` is a lookup whose resolvers do not answer.
+/// Runs all checks of the contract. `silent` is a lookup whose resolvers do not respond.
 pub async fn suite(lookup: &dyn HostLookup, silent: &dyn HostLookup, world: &World) {
     let (name, addresses) = &world.known;
     assert_eq!(lookup.addresses(name).await.as_ref(), Ok(addresses));
-    // Names have no case.
+    // Names are case-insensitive.
     let upper = name.to_ascii_uppercase();
     assert_eq!(lookup.addresses(&upper).await.as_ref(), Ok(addresses));
     for nothing in [&world.bare, &world.missing] {

@@ -1,4 +1,4 @@
-//! What every `Mesh`, `HostNetwork` and `Firewall` promises.
+//! The contracts of `Mesh`, `HostNetwork` and `Firewall`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,7 +14,7 @@ use crate::builders::{Cluster, deployment, service};
 
 /// The host's own mesh address in the suites.
 const OWN: Ipv4Addr = Ipv4Addr::new(10, 245, 0, 1);
-/// A replica elsewhere.
+/// The address of a replica on another node.
 const REPLICA: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 9);
 
 fn peer(number: u8, allowed: &[Ipv4Addr]) -> Peer {
@@ -25,7 +25,7 @@ fn peer(number: u8, allowed: &[Ipv4Addr]) -> Peer {
     }
 }
 
-/// Runs every check of a mesh that was not brought up yet; leaves it up, without peers.
+/// Checks a mesh that is not up yet, and leaves it up without peers.
 pub async fn mesh(mesh: &dyn Mesh) {
     assert!(mesh.set(&peer(2, &[])).await.is_err(), "it is not up");
     let end = mesh.ensure(OWN).await.expect("it comes up");
@@ -36,7 +36,7 @@ pub async fn mesh(mesh: &dyn Mesh) {
         mesh.set(peer).await.expect("a peer is set");
     }
     assert_eq!(peers(mesh).await, [second.clone(), third.clone()]);
-    // An address moves: it is taken from one before another has it.
+    // Move an address: remove it from one peer before adding it to another.
     let (second, third) = (peer(2, &[]), peer(3, &[REPLICA]));
     for peer in [&second, &third] {
         mesh.set(peer).await.expect("a peer is changed");
@@ -45,7 +45,7 @@ pub async fn mesh(mesh: &dyn Mesh) {
     for key in [second.key, third.key, third.key] {
         mesh.remove(key)
             .await
-            .expect("a peer is forgotten, twice too");
+            .expect("removing a peer is idempotent");
     }
     assert_eq!(peers(mesh).await, []);
 }
@@ -56,18 +56,18 @@ async fn peers(mesh: &dyn Mesh) -> Vec<Peer> {
     peers
 }
 
-/// Runs every check on a host whose mesh is up; `bridge` is one of its bridges.
+/// Checks a host whose mesh is up. `bridge` is one of its bridges.
 pub async fn host_network(host: &dyn HostNetwork, bridge: &str) {
     let routes = async || host.routes().await.expect("routes are listed");
     assert_eq!(routes().await, BTreeSet::new());
     for _ in 0..2 {
         let added = host.add_route(REPLICA, OWN).await;
-        added.expect("a route is added, twice too");
+        added.expect("adding a route is idempotent");
         assert_eq!(routes().await, BTreeSet::from([REPLICA]));
     }
     for _ in 0..2 {
         let removed = host.remove_route(REPLICA).await;
-        removed.expect("a route is removed, twice too");
+        removed.expect("removing a route is idempotent");
         assert_eq!(routes().await, BTreeSet::new());
     }
     let chain = EngineChain {
@@ -79,7 +79,7 @@ pub async fn host_network(host: &dyn HostNetwork, bridge: &str) {
         assert_eq!(made, Ok(was_missing));
     }
     let gone = host.remove_bridge("jaco-gone").await;
-    gone.expect("a bridge that is gone is no error");
+    gone.expect("removing a missing bridge succeeds");
     let pool = "10.244.0.0/16".to_owned();
     let open = EngineRule::Accept {
         from: "10.245.0.0/24".to_owned(),
@@ -97,11 +97,11 @@ pub async fn host_network(host: &dyn HostNetwork, bridge: &str) {
             .await
             .expect("a bridge is prepared");
         let let_through = host.ensure_engine_rules(&engine_rules).await;
-        let_through.expect("traffic is let through");
+        let_through.expect("the accept rules are installed");
     }
 }
 
-/// Runs every check on a packet filter without our table; leaves the table there.
+/// Checks a firewall that lacks JACO's table, and leaves the table in place.
 pub async fn firewall(firewall: &dyn Firewall) {
     let observe = async || firewall.observe().await.expect("the table is listed");
     assert_eq!(observe().await, Ruleset::default());

@@ -1,4 +1,4 @@
-//! What every `ContainerRuntime` promises of images, once it has pulled one.
+//! The image-related part of the `ContainerRuntime` contract.
 
 use jaco_core::images::{Digest, LocalImage};
 use jaco_core::manifest::spec::ContainerSpec;
@@ -6,18 +6,15 @@ use jaco_core::ports::{ContainerRuntime, RuntimeError};
 
 use super::container_world::{World, request};
 
-/// Runs every check. Leaves the pullable image away.
+/// Runs all checks after a pull, and removes the pulled image.
 pub(super) async fn suite(runtime: &dyn ContainerRuntime, world: &World) {
-    let fixed = a_registry_says_what_a_tag_stands_for(runtime, world).await;
+    let fixed = tag_resolves_to_a_digest(runtime, world).await;
     a_fixed_image_is_pulled_and_run(runtime, world, &fixed).await;
-    an_image_goes_with_its_names(runtime, world, &fixed).await;
+    image_is_removed_with_its_last_name(runtime, world, &fixed).await;
     the_disk_has_a_size(runtime).await;
 }
 
-async fn a_registry_says_what_a_tag_stands_for(
-    runtime: &dyn ContainerRuntime,
-    world: &World,
-) -> String {
+async fn tag_resolves_to_a_digest(runtime: &dyn ContainerRuntime, world: &World) -> String {
     let digest = runtime.registry_digest(&world.pullable, None).await;
     let digest = digest.expect("the registry has it");
     let hex = digest.strip_prefix("sha256:").expect("it is a digest");
@@ -25,7 +22,7 @@ async fn a_registry_says_what_a_tag_stands_for(
     let again = runtime.registry_digest(&world.pullable, None).await;
     assert_eq!(again.as_ref(), Ok(&digest));
     let missing = runtime.registry_digest(&world.missing, None).await;
-    missing.expect_err("nobody has it");
+    missing.expect_err("the image does not exist");
     Digest::Index(digest).reference(&world.pullable)
 }
 
@@ -48,7 +45,11 @@ async fn a_fixed_image_is_pulled_and_run(
     runtime.remove(&id).await.expect("it is removed");
 }
 
-async fn an_image_goes_with_its_names(runtime: &dyn ContainerRuntime, world: &World, fixed: &str) {
+async fn image_is_removed_with_its_last_name(
+    runtime: &dyn ContainerRuntime,
+    world: &World,
+    fixed: &str,
+) {
     let made = request(world, "contract-image", &world.running);
     let id = runtime.start(&made).await.expect("it starts");
     let used = called(runtime, &world.running.image).await;
@@ -73,7 +74,7 @@ async fn the_disk_has_a_size(runtime: &dyn ContainerRuntime) {
 
 async fn called(runtime: &dyn ContainerRuntime, name: &str) -> LocalImage {
     let images = runtime.images().await.expect("the engine answers");
-    let mut found = images.into_iter().filter(|image| image.is_called(name));
+    let mut found = images.into_iter().filter(|image| image.has_name(name));
     found
         .next()
         .unwrap_or_else(|| panic!("{name} is not listed"))

@@ -1,4 +1,4 @@
-//! What every `IngressProxy` promises.
+//! The contract of `IngressProxy`.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
@@ -10,25 +10,25 @@ use jaco_core::ports::IngressProxy;
 
 use super::wait::until;
 
-/// The world around one proxy, which has no table yet.
+/// The fixtures for a proxy that has no route table yet.
 pub struct World<'a> {
-    /// A port that nobody listens on.
+    /// A port that is not in use.
     pub free: u16,
-    /// A port that somebody else listens on for as long as the suite runs.
+    /// A port that another socket holds throughout the suite.
     pub taken: u16,
-    /// True when the proxy or somebody else listens on a port.
+    /// Returns true if anything listens on a port.
     pub listens: &'a (dyn Fn(u16) -> bool + Sync),
 }
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(proxy: &dyn IngressProxy, world: &World<'_>) {
     an_empty_table_opens_nothing(proxy, world);
     a_port_is_open_for_as_long_as_the_table_has_it(proxy, world).await;
     publishing_a_table_again_changes_nothing(proxy, world).await;
-    a_port_that_is_taken_is_reported_for_as_long_as_it_is_wanted(proxy, world);
+    port_in_use_is_reported(proxy, world);
 }
 
-/// A table that publishes these TCP ports.
+/// Builds a table that publishes these TCP ports.
 pub fn table(ports: &[u16]) -> Arc<RouteTable> {
     let upstream = Upstream {
         replica: ReplicaId::from("contract-store-0"),
@@ -73,7 +73,7 @@ async fn publishing_a_table_again_changes_nothing(proxy: &dyn IngressProxy, worl
     for _ in 0..3 {
         proxy.publish(table(&[world.free]));
     }
-    // The port may have been closing still at the first time.
+    // On the first attempt, the port can still be closing.
     until("the port is open", async || {
         assert_eq!(proxy.failed_listeners(), []);
         (world.listens)(world.free).then_some(())
@@ -81,10 +81,7 @@ async fn publishing_a_table_again_changes_nothing(proxy: &dyn IngressProxy, worl
     .await;
 }
 
-fn a_port_that_is_taken_is_reported_for_as_long_as_it_is_wanted(
-    proxy: &dyn IngressProxy,
-    world: &World<'_>,
-) {
+fn port_in_use_is_reported(proxy: &dyn IngressProxy, world: &World<'_>) {
     proxy.publish(table(&[world.free, world.taken]));
     let failed = proxy.failed_listeners();
     assert_eq!(failed.len(), 1, "{failed:?}");
@@ -93,7 +90,7 @@ fn a_port_that_is_taken_is_reported_for_as_long_as_it_is_wanted(
     assert!(!reason.is_empty());
     assert!(
         (world.listens)(world.free),
-        "the others are open all the same"
+        "the other ports are still open"
     );
     proxy.publish(table(&[world.free]));
     assert_eq!(proxy.failed_listeners(), []);

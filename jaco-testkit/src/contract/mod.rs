@@ -1,9 +1,8 @@
-//! One suite per port, which every implementation passes: the fake always, the real adapter
-//! where the machine has what it needs.
+//! Contract suites, one per port. The fake always runs its suite, and the real adapter runs it if
+//! the machine has what it needs.
 //!
-//! A suite is an `async fn` that takes the port and a description of the world around it, and
-//! panics at the first promise that is broken. It runs on any async runtime and leaves nothing
-//! behind that it can remove through the port.
+//! A suite is an `async fn` that takes the port and its fixtures, and panics at the first
+//! violation. It works on any async runtime and cleans up everything that the port can remove.
 
 pub mod bridge_networks;
 pub mod certificate_authority;

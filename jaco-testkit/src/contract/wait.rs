@@ -7,30 +7,30 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use std::pin::pin;
 
-/// Generous: a slow machine is no broken promise.
+/// Generous, so that a slow machine does not fail a contract.
 const DEADLINE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks again and again until there is an answer; panics when none comes.
+/// Polls until `probe` returns a value, and panics at the deadline.
 pub(super) async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(answer) = probe().await {
             return answer;
         }
-        assert!(start.elapsed() < DEADLINE, "waited in vain: {what}");
+        assert!(start.elapsed() < DEADLINE, "timed out waiting: {what}");
         pause(PAUSE).await;
     }
 }
 
-/// Waits for one event; panics when it does not come.
+/// Waits for an event, and panics at the deadline.
 pub(super) async fn soon<T>(what: &str, event: impl Future<Output = T>) -> T {
     within(DEADLINE, event)
         .await
-        .unwrap_or_else(|| panic!("waited in vain: {what}"))
+        .unwrap_or_else(|| panic!("timed out waiting: {what}"))
 }
 
-/// What an event gives, or nothing when it takes longer than this.
+/// Returns the result of an event, or `None` if it takes longer than `time`.
 pub(super) async fn within<T>(time: Duration, event: impl Future<Output = T>) -> Option<T> {
     match select(pin!(event), pin!(pause(time))).await {
         Either::Left((answer, _)) => Some(answer),
@@ -38,7 +38,7 @@ pub(super) async fn within<T>(time: Duration, event: impl Future<Output = T>) ->
     }
 }
 
-/// A thread keeps the time, since a suite knows no runtime's timer.
+/// Sleeps on a helper thread, because the suites cannot rely on a runtime's timer.
 async fn pause(time: Duration) {
     let (wake, woken) = oneshot::channel::<()>();
     thread::spawn(move || {

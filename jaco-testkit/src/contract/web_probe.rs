@@ -1,4 +1,4 @@
-//! What every `WebProbe` promises.
+//! The contract of `WebProbe`.
 
 use std::net::IpAddr;
 
@@ -6,20 +6,20 @@ use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
 use jaco_core::ports::WebProbe;
 
-/// A web that the probe can reach from this node.
+/// The servers that the probe can reach from this node.
 pub struct World {
-    /// Answers `/page` of [`World::host`] with 200 and the body `ours`, `/elsewhere` with a
-    /// redirect to it (status 302, no body), and every other host with 404 and no body.
+    /// A server that responds to `/page` of [`World::host`] with 200 and the body `ours`, to
+    /// `/elsewhere` with an empty 302 redirect to it, and to every other host with an empty 404.
     pub server: IpAddr,
     /// The only host of the server.
     pub host: Domain,
-    /// An address where nobody listens.
+    /// An address that refuses connections.
     pub nobody: IpAddr,
-    /// An address that accepts and never answers.
+    /// An address that accepts connections and never responds.
     pub mute: IpAddr,
 }
 
-/// Runs every check.
+/// Runs all checks of the contract.
 pub async fn suite(probe: &dyn WebProbe, world: &World) {
     let World { server, host, .. } = world;
     let answered = |status, body: &str| Probed::Answered {
@@ -32,10 +32,10 @@ pub async fn suite(probe: &dyn WebProbe, world: &World) {
     assert_eq!(elsewhere, answered(302, ""), "a redirect is not followed");
     let other = Domain::from("other.test");
     let other = probe.fetch(None, *server, &other, "/page").await;
-    assert_eq!(other, answered(404, ""), "the host is the one asked for");
+    assert_eq!(other, answered(404, ""), "the request has the given host");
     for silent in [world.nobody, world.mute] {
         let probed = probe.fetch(None, silent, host, "/page").await;
-        let told = matches!(&probed, Probed::Silent(why) if !why.is_empty());
-        assert!(told, "{silent}: {probed:?}");
+        let message = matches!(&probed, Probed::Silent(why) if !why.is_empty());
+        assert!(message, "{silent}: {probed:?}");
     }
 }

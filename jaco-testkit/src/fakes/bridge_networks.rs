@@ -1,4 +1,4 @@
-//! Engine networks in memory.
+//! An in-memory implementation of `BridgeNetworks`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use jaco_core::node::bridges::{Bridge, CLUSTER_LABEL, ObservedBridge};
 use jaco_core::ports::{BridgeNetworks, RuntimeError};
 use parking_lot::{Mutex, MutexGuard};
 
-/// The networks of one node. Subnets and interfaces may be taken once, as in a kernel.
+/// The networks of one node. As in a kernel, each subnet and interface can be used only once.
 #[derive(Debug, Default)]
 pub struct FakeBridges(Mutex<State>);
 
@@ -20,22 +20,22 @@ struct State {
 }
 
 impl FakeBridges {
-    /// Makes every call fail as without an engine, or ends that.
+    /// Simulates an engine outage, in which every call fails, or ends it.
     pub fn set_reachable(&self, reachable: bool) {
         self.0.lock().unreachable = !reachable;
     }
 
-    /// Says that the network has containers, so that it cannot be removed.
+    /// Marks a network as having containers, so that it cannot be removed.
     pub fn occupy(&self, engine_name: &str) {
         self.0.lock().occupied.insert(engine_name.to_owned());
     }
 
-    /// Says that the network has no container any more.
+    /// Marks a network as having no containers.
     pub fn vacate(&self, engine_name: &str) {
         self.0.lock().occupied.remove(engine_name);
     }
 
-    /// The networks as they were asked for.
+    /// Returns the networks as they were requested.
     pub fn bridges(&self) -> Vec<Bridge> {
         self.0.lock().bridges.values().cloned().collect()
     }

@@ -1,4 +1,4 @@
-//! A certificate authority that believes everybody.
+//! A certificate authority that accepts every challenge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use jaco_core::ports::certificate_authority::{PlacedOrder, Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, Clock};
 use parking_lot::{Mutex, MutexGuard};
 
-/// For how long its certificates are valid.
+/// The lifetime of its certificates.
 const LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
-/// One CA at one directory; everything else is nowhere.
+/// A CA at one directory URL. All other URLs are unreachable.
 pub struct FakeAuthority {
     directory: String,
     clock: Arc<dyn Clock>,
@@ -26,12 +26,12 @@ pub struct FakeAuthority {
 struct State {
     accounts: u64,
     keys: u64,
-    /// What was issued for each order, once it was.
+    /// The certificate of each order, once it is issued.
     orders: BTreeMap<String, Option<Leaf>>,
 }
 
 impl FakeAuthority {
-    /// A CA whose certificates begin when they are issued.
+    /// Creates a CA whose certificates are valid from the time of issue.
     pub fn new(directory: &str, clock: Arc<dyn Clock>) -> Self {
         Self {
             directory: directory.to_owned(),
@@ -69,7 +69,7 @@ fn refused(reason: &str) -> Refusal {
 impl CertificateAuthority for FakeAuthority {
     async fn register(&self, account: &AccountKey) -> Result<Vec<u8>, Refusal> {
         if account.directory != self.directory {
-            return Err(refused("nobody answers"));
+            return Err(refused("no response"));
         }
         let mut state = self.state.lock();
         state.accounts += 1;

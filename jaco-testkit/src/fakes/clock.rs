@@ -1,4 +1,4 @@
-//! A clock that moves when told.
+//! A clock that tests set manually.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,22 +6,22 @@ use std::time::Duration;
 use jaco_core::ports::Clock;
 use jaco_core::time::Timestamp;
 
-/// Shows one moment until a test sets another.
+/// A clock that stands still until a test changes it.
 #[derive(Debug, Default)]
 pub struct FakeClock(AtomicU64);
 
 impl FakeClock {
-    /// A clock that shows `now`.
+    /// Creates a clock that is set to `now`.
     pub fn at(now: Timestamp) -> Self {
         Self(AtomicU64::new(now.0))
     }
 
-    /// Sets the time, forth or back.
+    /// Sets the time, forwards or backwards.
     pub fn set(&self, now: Timestamp) {
         self.0.store(now.0, Ordering::SeqCst);
     }
 
-    /// Moves the time on.
+    /// Advances the time by a duration.
     pub fn advance(&self, by: Duration) {
         self.set(self.now() + by);
     }

@@ -1,4 +1,4 @@
-//! A group of one that commits at once.
+//! A single-member consensus group that commits immediately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::{Clock, Consensus, ConsensusError, MemberLog};
 use parking_lot::{Mutex, MutexGuard};
 
-/// The real state machine without a log; reads and writes fail when told.
+/// The real state machine without a log. Tests can make reads and writes fail.
 pub struct FakeConsensus {
     clock: Arc<dyn Clock>,
     shared: Mutex<Shared>,
@@ -26,7 +26,7 @@ struct Shared {
 }
 
 impl FakeConsensus {
-    /// Member 1, leading with this state.
+    /// Creates member 1 as the leader, with this state.
     pub fn leading(state: ClusterState, clock: Arc<dyn Clock>) -> Self {
         let status = ConsensusStatus {
             me: 1,
@@ -48,7 +48,7 @@ impl FakeConsensus {
         }
     }
 
-    /// Makes writes and consistent reads fail, or ends that.
+    /// Sets or clears the error that writes and consistent reads return.
     pub fn set_failure(&self, failure: Option<ConsensusError>) {
         self.shared.lock().failure = failure;
     }

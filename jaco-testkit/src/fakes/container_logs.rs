@@ -1,4 +1,4 @@
-//! Container logs in memory.
+//! An in-memory implementation of `ContainerLogs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::{Clock, ContainerLogs, RuntimeError};
 use parking_lot::Mutex;
 
-/// The logs of one node; lines carry the given clock's time.
+/// The logs of one node, with timestamps from the supplied clock.
 pub struct FakeLogs {
     clock: Arc<dyn Clock>,
     logs: Mutex<BTreeMap<ReplicaId, Log>>,
@@ -25,7 +25,7 @@ struct Log {
 }
 
 impl FakeLogs {
-    /// No container has written anything yet.
+    /// Creates an instance without any logs.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
             clock,
@@ -33,12 +33,12 @@ impl FakeLogs {
         }
     }
 
-    /// Gives a replica a container with an empty log.
+    /// Creates an empty log for a replica.
     pub fn open_log(&self, replica: &ReplicaId) {
         self.logs.lock().entry(replica.clone()).or_default();
     }
 
-    /// Writes a line as the replica's container.
+    /// Appends a line to a replica's log.
     pub fn write(&self, replica: &ReplicaId, stderr: bool, text: &str) {
         let line = LogLine {
             at: Some(self.clock.now()),
@@ -52,7 +52,7 @@ impl FakeLogs {
             .retain(|follower| follower.unbounded_send(line.clone()).is_ok());
     }
 
-    /// Ends the container, and with it the logs of those who follow.
+    /// Marks the container as exited, which ends the streams that follow its log.
     pub fn end(&self, replica: &ReplicaId) {
         if let Some(log) = self.logs.lock().get_mut(replica) {
             log.ended = true;

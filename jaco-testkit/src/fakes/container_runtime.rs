@@ -24,14 +24,13 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::images::{Behaviour, Images};
 
-/// What every container has used: little.
+/// The small, constant usage that every container reports.
 const IDLE: Counters = Counters {
     cpu_micros: 1_000,
     memory_bytes: 1 << 20,
 };
 
-/// One node's engine. All that happens to its containers is done by the test; time is the
-/// given clock's.
+/// The engine of one node. The test triggers all container events and supplies the clock.
 pub struct FakeRuntime {
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
@@ -43,7 +42,7 @@ struct State {
     capacity: Resources,
     images: Images,
     containers: BTreeMap<String, Container>,
-    /// Owner labels by engine name.
+    /// The owner labels of each volume, by engine name.
     volumes: BTreeMap<String, BTreeMap<String, String>>,
     watchers: Vec<(ClusterId, UnboundedSender<()>)>,
     made: u64,
@@ -61,7 +60,7 @@ struct Container {
 }
 
 impl FakeRuntime {
-    /// An empty engine on a host with 4 cores and 8 GiB.
+    /// Creates an empty engine on a host with 4 cores and 8 GiB.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let state = State {
             capacity: Resources {
@@ -86,12 +85,13 @@ impl FakeRuntime {
         self.state.lock().images.load(image, behaviour);
     }
 
-    /// Makes pulls of an image fail with this reason, until it is published again.
+    /// Fails pulls of an image with `reason` until it is published again.
     pub fn fail_pulls(&self, image: &str, reason: &str) {
         self.state.lock().images.fail_pulls(image, reason);
     }
 
-    /// Takes the engine away, or brings it back with all its containers. Subscriptions break.
+    /// Simulates an engine outage, which breaks subscriptions, or ends it with all containers
+    /// intact.
     pub fn set_reachable(&self, reachable: bool) {
         let mut state = self.state.lock();
         state.unreachable = !reachable;
@@ -100,13 +100,13 @@ impl FakeRuntime {
         }
     }
 
-    /// Ends the replica's running container.
+    /// Exits the replica's running container with a status.
     pub fn exit(&self, replica: &str, status: i64) {
         let now = self.clock.now();
         self.change(replica, |container| container.end(status, now));
     }
 
-    /// Ends it as the kernel does when memory is short.
+    /// Kills the replica's container as the kernel's OOM killer would.
     pub fn run_out_of_memory(&self, replica: &str) {
         let now = self.clock.now();
         self.change(replica, |container| {
@@ -115,12 +115,12 @@ impl FakeRuntime {
         });
     }
 
-    /// Sets what its health check says.
+    /// Sets the result of the container's health check.
     pub fn set_health(&self, replica: &str, health: HealthStatus) {
         self.change(replica, |container| container.health = Some(health));
     }
 
-    /// Removes it behind JACO's back.
+    /// Removes the container without going through JACO.
     pub fn vanish(&self, replica: &str) {
         let mut state = self.state.lock();
         if let Some(id) = state.id_of(replica) {
@@ -128,7 +128,7 @@ impl FakeRuntime {
         }
     }
 
-    /// The images that were pulled, failed attempts included, in order.
+    /// Returns all pull attempts in order, including failed ones.
     pub fn pulls(&self) -> Vec<String> {
         self.state.lock().images.pulls.clone()
     }
@@ -238,7 +238,7 @@ impl ContainerRuntime for FakeRuntime {
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
         let now = self.clock.now();
         let mut state = self.engine()?;
-        if let Some(running) = state.clear_the_way(request)? {
+        if let Some(running) = state.remove_stale_container(request)? {
             return Ok(running);
         }
         for volume in request.volumes.values() {
@@ -258,7 +258,7 @@ impl ContainerRuntime for FakeRuntime {
         let state = self.engine()?;
         let running = |one: &&Container| one.status == ContainerStatus::Running;
         let container = state.containers.get(container_id).filter(running);
-        let gone = || RuntimeError::Refused(format!("no container {container_id} runs"));
+        let gone = || RuntimeError::Refused(format!("container {container_id} is not running"));
         container.map(|_| IDLE).ok_or_else(gone)
     }
 
@@ -292,7 +292,7 @@ impl State {
             .map(|(id, _)| id.clone())
     }
 
-    fn clear_the_way(
+    fn remove_stale_container(
         &mut self,
         request: &ContainerRequest,
     ) -> Result<Option<String>, RuntimeError> {
@@ -319,7 +319,7 @@ impl State {
         }
     }
 
-    /// The names of images with those of the containers that use them.
+    /// Returns pairs of an image name and the name of a container that uses it.
     fn users(&self) -> Vec<(String, String)> {
         let containers = self.containers.values();
         let requests = containers.map(|container| &container.request);

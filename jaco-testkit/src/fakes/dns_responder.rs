@@ -1,4 +1,4 @@
-//! A responder that answers nobody and remembers what it was told.
+//! A DNS responder that only records its zones.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -8,7 +8,7 @@ use jaco_core::node::dns::Zones;
 use jaco_core::ports::DnsResponder;
 use parking_lot::Mutex;
 
-/// Records the zones; addresses can be taken by somebody else.
+/// Records the published zones. Tests can mark addresses as in use.
 #[derive(Debug, Default)]
 pub struct FakeDns(Mutex<State>);
 
@@ -19,17 +19,17 @@ struct State {
 }
 
 impl FakeDns {
-    /// Lets somebody else listen on an address.
+    /// Marks an address as in use by another process.
     pub fn take(&self, gateway: Ipv4Addr) {
         self.0.lock().taken.insert(gateway);
     }
 
-    /// The zones that are served now.
+    /// Returns the current zones.
     pub fn zones(&self) -> Option<Arc<Zones>> {
         self.0.lock().published.last().cloned()
     }
 
-    /// The addresses that are listened on.
+    /// Returns the addresses that the responder listens on.
     pub fn listening(&self) -> BTreeSet<Ipv4Addr> {
         let state = self.0.lock();
         state.wanted().difference(&state.taken).copied().collect()

@@ -1,4 +1,4 @@
-//! A host's mesh, routes and packet filter in memory.
+//! The mesh, routes and firewall of a host, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -13,7 +13,7 @@ use jaco_core::node::mesh::{EngineRule, Peer};
 use jaco_core::ports::{Firewall, HostError, HostNetwork, Mesh};
 use parking_lot::Mutex;
 
-/// One host; implements the three ports of its kernel.
+/// A host that implements `Mesh`, `HostNetwork` and `Firewall`.
 #[derive(Debug, Default)]
 pub struct FakeHost(Mutex<State>);
 

@@ -3,12 +3,12 @@
 use jaco_core::ports::Ids;
 use parking_lot::Mutex;
 
-/// A sequence (SplitMix64) that follows from its seed. For tests only: it keeps no secret.
+/// A seeded SplitMix64 sequence. It is predictable, so use it only in tests.
 #[derive(Debug)]
 pub struct FakeIds(Mutex<u64>);
 
 impl FakeIds {
-    /// The sequence of this seed.
+    /// Creates the sequence for a seed.
     pub fn seeded(seed: u64) -> Self {
         Self(Mutex::new(seed))
     }

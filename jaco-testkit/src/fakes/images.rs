@@ -6,25 +6,26 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::images::{LocalImage, Reference};
 use jaco_core::ports::RuntimeError;
 
-/// What the containers of an image do once started.
+/// The behaviour of an image's containers after they start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Behaviour {
-    /// Run until they are stopped.
+    /// The container runs until it is stopped.
     Runs,
-    /// End at once, with this status.
+    /// The container exits immediately with this status.
     Ends(i64),
-    /// Are refused at their start, in these words.
+    /// The start fails with this message.
     CannotStart(String),
 }
 
-/// Every image is of one kind: its digest and its id follow from how often it was published.
+/// The images of the fake. An image's digest and ID derive from the number of times that it was
+/// published.
 #[derive(Default)]
 pub(super) struct Images {
-    /// What images do, wherever they are.
+    /// The behaviour of each image, in the registry or in the engine.
     behaviours: BTreeMap<String, Behaviour>,
-    /// What can be pulled, and how that fails.
+    /// The result of pulling each image: its digest or an error.
     registry: BTreeMap<String, Result<String, String>>,
-    /// By the names that they were fetched or loaded as.
+    /// The names under which images were pulled or loaded.
     local: BTreeSet<String>,
     pub(super) pulls: Vec<String>,
 }
@@ -77,7 +78,7 @@ impl Images {
             .ok_or_else(|| RuntimeError::Refused(format!("No such image: {image}")))
     }
 
-    /// Each name is an image of its own; `users` are names of images with those of containers.
+    /// Lists the images, one per name. `users` pairs image names with container names.
     pub(super) fn list(&self, users: &[(String, String)]) -> Vec<LocalImage> {
         let image = |name: &String| {
             let read = Reference::parse(name);
@@ -104,7 +105,7 @@ impl Images {
         let listed = self.list(users);
         let local: Vec<String> = self.local.iter().cloned().collect();
         for (own, image) in local.iter().zip(listed) {
-            if !image.is_called(name) {
+            if !image.has_name(name) {
                 continue;
             }
             if let Some(container) = image.used_by.first() {
@@ -117,7 +118,7 @@ impl Images {
     }
 }
 
-/// The name that it was published under, and the digest that is asked for.
+/// Splits a reference into the published name and the requested digest.
 fn parts(image: &str) -> (&str, Option<&str>) {
     match image.split_once('@') {
         Some((name, digest)) => (name, Some(digest)),

@@ -1,4 +1,4 @@
-//! An ingress that serves nobody and remembers what it was told.
+//! An ingress that only records its route tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::ports::IngressProxy;
 use parking_lot::Mutex;
 
-/// Where the fake would serve HTTP.
+/// The port on which the fake pretends to serve HTTP.
 const HTTP: u16 = 80;
 
-/// Records the tables; ports can be taken by somebody else.
+/// Records the published tables. Tests can mark ports as in use.
 #[derive(Debug, Default)]
 pub struct FakeIngress(Mutex<State>);
 
@@ -26,27 +26,27 @@ struct State {
 }
 
 impl FakeIngress {
-    /// Lets somebody else listen on a port.
+    /// Marks a port as in use by another process.
     pub fn take(&self, port: u16) {
         self.0.lock().taken.insert(port);
     }
 
-    /// Frees a port that somebody else had.
+    /// Marks a port as free again.
     pub fn release(&self, port: u16) {
         self.0.lock().taken.remove(&port);
     }
 
-    /// Every table in the order of publishing.
+    /// Returns all published tables, oldest first.
     pub fn tables(&self) -> Vec<Arc<RouteTable>> {
         self.0.lock().tables.clone()
     }
 
-    /// The table that is served now.
+    /// Returns the current table.
     pub fn table(&self) -> Option<Arc<RouteTable>> {
         self.0.lock().tables.last().cloned()
     }
 
-    /// The TCP ports that are listened on, HTTP's among them.
+    /// Returns the open TCP ports, including the HTTP port.
     pub fn listening(&self) -> BTreeSet<u16> {
         let state = self.0.lock();
         state.wanted().difference(&state.taken).copied().collect()

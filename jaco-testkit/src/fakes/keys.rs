@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 pub struct FakeKeyring(Mutex<Vec<[u8; 32]>>);
 
 impl FakeKeyring {
-    /// Starts with one key.
+    /// Creates a keyring with one key.
     pub fn new(key: [u8; 32]) -> Self {
         Self(Mutex::new(vec![key]))
     }

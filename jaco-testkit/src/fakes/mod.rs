@@ -1,4 +1,4 @@
-//! Ports in memory: deterministic, under a test's control, held to the same contracts as the
+//! Deterministic in-memory implementations of the ports. They pass the same contract suites as the
 //! real adapters.
 
 pub mod bridge_networks;

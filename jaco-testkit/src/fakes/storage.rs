@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 /// Blobs that were all received at time zero.
 #[derive(Default)]
 pub struct FakeBlobStore {
-    /// The bytes by hash. Tests may damage them.
+    /// The bytes by hash. Tests can corrupt them.
     pub blobs: Mutex<BTreeMap<String, Vec<u8>>>,
     /// The number of calls of [`BlobStore::reseal`].
     pub reseals: AtomicUsize,
@@ -69,7 +69,7 @@ impl BlobStore for FakeBlobStore {
 pub struct FakeDisk(AtomicBool);
 
 impl FakeDisk {
-    /// Leaves no free space.
+    /// Marks the disk as full.
     pub fn fill(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -96,7 +96,7 @@ impl DataDisk for FakeDisk {
     }
 }
 
-/// A bucket. Clones share its files.
+/// An in-memory bucket. Clones share its files.
 #[derive(Clone, Default)]
 pub struct FakeBackupStore {
     files: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,

@@ -1,4 +1,4 @@
-//! A world of names and pages in memory.
+//! In-memory name resolution and web servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
 use jaco_core::ports::{HostError, HostLookup, WebProbe};
 
-/// Addresses by name; a world without any has no resolver that answers.
+/// Addresses by name. An empty map simulates resolvers that do not respond.
 #[derive(Debug, Default)]
 pub struct FakeLookup(pub BTreeMap<String, BTreeSet<IpAddr>>);
 
@@ -26,12 +26,11 @@ impl HostLookup for FakeLookup {
     }
 }
 
-/// Servers by address: their pages by host and path, as status and body. What they do not have
-/// they answer with 404.
+/// Web servers by address. Each responds with 404 to pages that it does not have.
 #[derive(Debug, Default)]
 pub struct FakeWeb(pub BTreeMap<IpAddr, Pages>);
 
-/// The pages of one server.
+/// The status and body of each page of a server, by host and path.
 pub type Pages = BTreeMap<(Domain, String), (u16, String)>;
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! Mutations of the corpus through each parser of manifests (`make fuzz`).
+//! Fuzzes each manifest parser with mutations of the corpus (`make fuzz`).
 
 use jaco_core::manifest::{Bundle, decode_text, dotenv, interpolate, parse, settings, starter};
 
@@ -74,7 +74,7 @@ fn check_bundle(jaco: &str, compose: String) {
     );
 }
 
-/// No label can break, or add keys to, the file that `init` writes.
+/// Checks that no label can corrupt, or add keys to, the file that `init` writes.
 fn labels() {
     let seeds = [
         "Host(`a.test`) && (PathPrefix(`/a`) || !Path(`/b`))\nlogin@file",
@@ -104,7 +104,7 @@ fn labels() {
     });
 }
 
-/// A daemon derives the same spec as the client from every project that the client accepts.
+/// Checks that the daemon derives the same spec as the client from every accepted project.
 fn projects() {
     each_text(
         include_str!("projects.txt").split("\n=== ").skip(2),

@@ -19,7 +19,7 @@ const JACO: &str = "jaco.yaml";
 /// A project whose deployment is `shop`.
 #[derive(Clone, Debug)]
 pub struct Sample {
-    /// Its name in reports.
+    /// The name shown in reports.
     pub name: String,
     files: BTreeMap<String, String>,
 }
@@ -78,7 +78,7 @@ impl Sample {
         self.files.get(path).map_or("", String::as_str)
     }
 
-    /// Returns the bytes of all files together.
+    /// Returns the total size of all files.
     pub fn bytes(&self) -> usize {
         self.files.values().map(String::len).sum()
     }
@@ -97,7 +97,7 @@ impl Sample {
         self.with_request(|request| resolve(request, self))
     }
 
-    /// Returns both manifests as a client would send them that checks nothing.
+    /// Returns both manifests as a client without validation would send them.
     pub fn unchecked_bundle(&self) -> Bundle {
         Bundle {
             jaco: self.text(JACO).to_owned(),
@@ -133,7 +133,7 @@ impl ProjectFiles for Sample {
         Ok(text.clone().into_bytes())
     }
 
-    /// Lists single files only.
+    /// Lists single files; directories are not supported.
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
         Ok(vec![ListedFile {
             path: String::new(),

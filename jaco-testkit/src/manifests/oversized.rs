@@ -6,18 +6,18 @@ const ITEMS: &str = "more than 500000 keys and values";
 const BYTES: &str = "more than 16777216 bytes";
 const FILE_SIZE: &str = "1048576";
 
-/// A project, and a part of the message that refuses it.
+/// A project, and part of the error message that rejects it.
 #[derive(Debug)]
 pub struct Oversized {
     /// The files of the project.
     pub sample: Sample,
-    /// From the command line.
+    /// The expected error from the command line.
     pub by_client: &'static str,
-    /// From a daemon; absent for a feature that only the client resolves.
+    /// The expected error from a daemon, or `None` for a feature that only the client resolves.
     pub by_daemon: Option<&'static str>,
 }
 
-/// Returns all of them.
+/// Returns all oversized projects.
 pub fn all() -> Vec<Oversized> {
     let case = |sample, by_client, by_daemon| Oversized {
         sample,
@@ -76,7 +76,7 @@ fn nested_anchors(items: usize) -> String {
     )
 }
 
-/// Limits that the client and the daemon check with the same code.
+/// Returns inputs for the limits that the client and the daemon check with the same code.
 fn decoded() -> Vec<(Sample, &'static str)> {
     let long = "a".repeat(500_000);
     let pairs = numbered("k#: a,", 50_000);
@@ -163,7 +163,7 @@ fn decoded() -> Vec<(Sample, &'static str)> {
     ]
 }
 
-/// Limits on what the client makes of other files.
+/// Returns inputs for the limits on files that only the client resolves.
 fn resolved() -> Vec<(Sample, &'static str)> {
     let long = format!("A={}\n", "a".repeat(500_000));
     let names = numbered("A#=1\n", 20_000);
@@ -207,7 +207,7 @@ fn resolved() -> Vec<(Sample, &'static str)> {
     ]
 }
 
-/// Documents that the client refuses by their size alone.
+/// Returns documents that the client rejects by size alone.
 fn large() -> Vec<(Sample, &'static str)> {
     let lists = numbered(&format!("x-#: [{}]\n", "a,".repeat(95_000)), 20);
     let text = |bytes| format!("user: {}", "a".repeat(bytes));

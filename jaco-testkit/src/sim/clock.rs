@@ -1,37 +1,37 @@
-//! The clock of a host, which may be wrong, and the time that its daemon makes of it.
+//! The possibly wrong clock of a simulated host, and the time that its daemon derives from it.
 
 use std::time::Duration;
 
 use jaco_core::time::{SteadyTime, Timestamp};
 
-/// Milliseconds a step.
+/// The duration of a step in milliseconds.
 pub(super) const STEP_MILLIS: u64 = 200;
 
-/// How far clocks may be ahead of the slowest, in milliseconds.
+/// The possible clock offsets from the slowest host, in milliseconds.
 pub(super) const SKEWS: [usize; 4] = [1, 1_000, 10_000, 90_000];
 
-/// How far a clock leaps, and for how many steps.
+/// The size of a clock jump, and its duration in steps.
 const LEAP: Duration = Duration::from_secs(3_600);
 const LEAP_STEPS: u64 = 100;
 
-/// The right time.
+/// Returns the true time at a step.
 pub fn truth(step: u64) -> Timestamp {
     Timestamp(2_000_000 + step * STEP_MILLIS)
 }
 
-/// A host's clock.
+/// The clock of one host.
 #[derive(Clone, Debug, Default)]
 pub struct HostClock {
-    /// How far it is ahead for good.
+    /// The permanent offset from the true time.
     pub ahead: Duration,
     leaps_until: u64,
-    /// When the daemon started.
+    /// The step at which the daemon started.
     started: u64,
     time: SteadyTime,
 }
 
 impl HostClock {
-    /// The daemon's time.
+    /// Returns the time that the daemon uses.
     pub fn now(&mut self, step: u64) -> Timestamp {
         let leap = if step < self.leaps_until {
             LEAP
@@ -42,15 +42,14 @@ impl HostClock {
         self.time.read(truth(step) + self.ahead + leap, running)
     }
 
-    /// Shows an hour more, and comes back after 20 s. One that does so all the time would be
-    /// believed in the end.
+    /// Jumps an hour ahead for 20 s. A clock that kept doing this would eventually be trusted.
     pub fn leap(&mut self, step: u64) {
         if step >= self.leaps_until + LEAP_STEPS {
             self.leaps_until = step + LEAP_STEPS;
         }
     }
 
-    /// A new daemon knows of no earlier time. No clock leaps while it starts.
+    /// Resets the daemon's memory of earlier times. A clock never jumps during a start.
     pub fn restart(&mut self, step: u64) {
         *self = Self {
             ahead: self.ahead,

@@ -14,7 +14,8 @@ use jaco_core::ports::container_runtime::ContainerStatus;
 use super::node::SimNode;
 use super::rule::{Broken, hold};
 
-/// The services with data. Each has one replica; the first two are one service under two names.
+/// The stateful services, with one replica each. The first two are the same service before and
+/// after a rename.
 const SERVICES: [(&str, &str); 3] = [("data", "store"), ("data", "base"), ("ledger", "book")];
 
 /// Deployments whose replicas stop before their replacements start.
@@ -23,7 +24,7 @@ const STOP_FIRST: [&str; 3] = ["data", "ledger", "agent"];
 /// The scheduler waits this long for a node to report on its images.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Where the data of a deployment is, and in which volumes.
+/// The node and the volumes that hold a deployment's data.
 #[derive(Debug, PartialEq, Eq)]
 struct Home {
     node: NodeName,
@@ -34,13 +35,13 @@ struct Home {
 #[derive(Debug, Default)]
 pub(super) struct Data {
     homes: BTreeMap<&'static str, Home>,
-    /// Up to which number the replicas with data are given up that a host had when it was removed
-    /// by force: it may go on with them until it hears of that.
+    /// The last stateful replica that each forcibly removed host abandoned. The host can keep
+    /// running it until it learns of its removal.
     given_up: BTreeMap<(NodeName, usize), u64>,
 }
 
 impl Data {
-    /// What a removed host has of the data is given up with it.
+    /// Records that the data on a removed host is abandoned.
     pub(super) fn note_removals(&mut self, before: &ClusterState, state: &ClusterState) {
         for node in before.nodes.values() {
             let now = state.nodes.get(&node.name).map(|node| node.member);
@@ -57,8 +58,8 @@ impl Data {
         }
     }
 
-    /// A service with one replica has one place, and each of its containers the same volumes. No
-    /// two containers write to one volume.
+    /// Checks that a single-replica service stays on one node with the same volumes, and that no
+    /// volume has two writers.
     pub(super) fn check_homes(&mut self, nodes: &[SimNode]) -> Result<(), Broken> {
         for node in nodes {
             let mut writers: BTreeMap<&String, &ReplicaId> = BTreeMap::new();
@@ -95,7 +96,7 @@ impl Data {
                 match self.homes.get(deployment) {
                     Some(home) => hold!(
                         *home == here,
-                        "the data of {deployment} was in {home:?} and now is in {here:?}"
+                        "the data of {deployment} moved from {home:?} to {here:?}"
                     ),
                     None => drop(self.homes.insert(deployment, here)),
                 }
@@ -105,8 +106,8 @@ impl Data {
     }
 }
 
-/// A serving replica stops for its replacement only when that can start: its node has the image,
-/// and the jobs are done that it waits for. A job that runs is not stopped by a rollback.
+/// Checks that a serving replica stops only when its replacement can start: its node has the image,
+/// and its jobs are complete. Also checks that a rollback does not stop a running job.
 pub(super) fn check_stops(
     before: &ClusterState,
     state: &ClusterState,
@@ -134,7 +135,7 @@ pub(super) fn check_stops(
         for (name, rollout) in &deployment.rollouts {
             let cause = rollout.cause.as_ref().map_or("", |cause| &cause.message);
             let is_late = cause.contains("did not start in time: waits for");
-            // A node that is cut off may not have heard that the jobs are done.
+            // A partitioned node might not know yet that the jobs are complete.
             let waited = was.spec().services.get(name);
             let is_open = waited.is_some_and(|service| !are_jobs_done(was, service));
             hold!(!is_late || !is_open, "waiting counts as a failure: {cause}");
@@ -199,7 +200,7 @@ fn check_replaceable(
     Ok(())
 }
 
-/// True if the jobs that a service waits for are done in the current revision.
+/// Returns true if the jobs that a service depends on are complete in the current revision.
 fn are_jobs_done(deployment: &Deployment, service: &ServiceSpec) -> bool {
     let awaited = service
         .depends_on

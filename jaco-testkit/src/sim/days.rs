@@ -1,5 +1,5 @@
-//! One cluster for days: in each hour faults for ten minutes, then nothing but time, in which
-//! everything must converge and come to rest. The invariants are checked all along.
+//! Simulates one cluster for days. Each hour has ten minutes of faults, after which the cluster
+//! must converge and become idle. The invariants are checked throughout.
 
 use jaco_core::cluster::Command;
 
@@ -8,30 +8,30 @@ use super::rule::{Broken, hold};
 use super::simulation::Simulation;
 
 const STEPS_PER_HOUR: u64 = 3_600_000 / STEP_MILLIS;
-/// Steps with faults at the beginning of each hour, and without any entry at its end.
+/// The number of steps with faults at the start of each hour, and without log entries at its end.
 const TEN_MINUTES: u64 = STEPS_PER_HOUR / 6;
-/// How much larger than after the first hours a state may become: what clients ask for stays the
-/// same.
+/// The maximum growth factor of the state after the first hours. The workload stays constant.
 const GROWTH: usize = 2;
 const FIRST_HOURS: usize = 3;
 
-/// What one cluster went through.
+/// The statistics of one long run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Days {
-    /// Committed entries.
+    /// The number of committed entries.
     pub entries: usize,
-    /// Terms with a leader.
+    /// The number of terms with a leader.
     pub terms: usize,
-    /// Of the state after each hour, in bytes of JSON.
+    /// The size of the state after each hour, in bytes of JSON.
     pub sizes: Vec<usize>,
-    /// The beginning of the SHA-256 of the last state.
+    /// A prefix of the SHA-256 of the final state.
     pub state: u64,
 }
 
-/// Runs the cluster of a seed for so many simulated hours.
+/// Runs the cluster of a seed for `hours` simulated hours.
 ///
 /// # Errors
-/// With the rule that broke and the step at which it did.
+///
+/// Returns the violated invariant and its step.
 pub fn days(seed: u64, hours: u64) -> Result<Days, Broken> {
     let mut simulation = Simulation::new(seed);
     let mut sizes = Vec::new();
@@ -51,23 +51,23 @@ pub fn days(seed: u64, hours: u64) -> Result<Days, Broken> {
 }
 
 impl Simulation {
-    /// One hour. Gives the size of the state at its end.
+    /// Simulates one hour and returns the final size of the state.
     fn live_until(&mut self, end: u64) -> Result<usize, Broken> {
         self.calm = false;
         self.disturb_until(self.step + TEN_MINUTES)?;
         self.calm()?;
         self.converge()?;
-        // Replicas return to their share one at a time.
+        // Rebalancing moves one replica at a time.
         self.pass_until(end - TEN_MINUTES)?;
         let before = self.witness.committed();
         self.pass_until(end)?;
         self.converge()?;
         let commands = self.nodes[0].raft.log[before..].iter();
         let mut commands = commands.map(|entry| &entry.proposal.command);
-        // The CA goes on refusing, and is asked again when its time has come.
+        // The CA keeps rejecting orders, so certificate retries continue.
         let odd = commands.find(|command| !matches!(command, Command::Certificate { .. }));
-        hold!(odd.is_none(), "it does not come to rest: {odd:?}");
-        // What led to it is forgotten, as by a snapshot.
+        hold!(odd.is_none(), "the cluster does not become idle: {odd:?}");
+        // Discard the history, as a snapshot would.
         let state = self.nodes[0].state.clone();
         let size = serde_json::to_vec(&state)
             .expect("a state is plain data")

@@ -1,4 +1,4 @@
-//! A container engine that takes its time and sometimes fails. It outlives the daemon.
+//! A simulated container engine that is slow and sometimes fails. It outlives the daemon.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use jaco_core::cluster::deployment::Phase;
 use jaco_core::cluster::{ClusterState, volumes};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::ServiceKind;
-use jaco_core::node::containers::{ContainerAction, Desired};
-use jaco_core::node::report::{self, LocalReportInputs, Work};
+use jaco_core::node::containers::{ContainerAction, DesiredReplica};
+use jaco_core::node::report::{self, LocalReportInputs, ReplicaActivity};
 use jaco_core::node::unnamed_volumes::{self, UnnamedVolumes};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer, PullProgress};
@@ -15,28 +15,28 @@ use jaco_core::time::Timestamp;
 
 use crate::soak::Random;
 
-/// In the name of an image that no registry has.
+/// Marks the name of an image that no registry has.
 pub const BROKEN: &str = "broken";
-/// In the name of an image that declares a volume.
+/// Marks the name of an image that declares a volume.
 pub const WITH_VOLUME: &str = "ledger";
 
-/// Containers, images, and what is under way.
+/// The containers, images and pending operations of one engine.
 #[derive(Clone, Debug)]
 pub struct Engine {
-    /// By the engine's id.
+    /// The containers by engine ID.
     pub containers: BTreeMap<String, ObservedContainer>,
-    /// How many times longer everything takes here.
+    /// The factor by which this engine is slower than others.
     pub slowness: u64,
     images: BTreeSet<String>,
     /// The volumes of each container, by the engine's id.
     mounted: BTreeMap<String, BTreeSet<String>>,
     tasks: BTreeMap<ReplicaId, Task>,
-    /// When the containers that do not run for ever end.
+    /// The step at which each job container exits.
     ends: BTreeMap<String, u64>,
     made: u64,
 }
 
-/// One thing that takes until a step.
+/// An operation that completes at a later step.
 #[derive(Clone, Debug)]
 struct Task {
     until: u64,
@@ -45,56 +45,57 @@ struct Task {
 
 #[derive(Clone, Debug)]
 enum Job {
-    Pull(Box<Desired>),
-    Start(Box<Desired>, BTreeSet<String>),
+    Pull(Box<DesiredReplica>),
+    Start(Box<DesiredReplica>, BTreeSet<String>),
     Remove(String),
 }
 
-/// How often things go wrong, in thousandths.
+/// Failure rates, in thousandths.
 #[derive(Clone, Copy, Debug)]
-pub struct Troubles {
+pub struct FailureRates {
     pub pull: usize,
     pub start: usize,
     pub exit: usize,
-    /// A job ends with a failure.
+    /// The rate at which jobs fail.
     pub job: usize,
 }
 
-/// Nothing goes wrong.
-pub const CALM_ENGINE: Troubles = Troubles {
+/// Failure rates of an engine that never fails.
+pub const CALM_ENGINE: FailureRates = FailureRates {
     pull: 0,
     start: 0,
     exit: 0,
     job: 0,
 };
 
-/// Now and then something does.
-pub const ROUGH_ENGINE: Troubles = Troubles {
+/// Failure rates of an engine that fails occasionally.
+pub const ROUGH_ENGINE: FailureRates = FailureRates {
     pull: 200,
     start: 60,
     exit: 2,
     job: 300,
 };
 
-/// Most jobs take less than this many steps, which is longer than what forgives failures.
+/// An upper bound on the steps of most jobs. It exceeds the time after which a failure count
+/// resets.
 const LONG_JOB: usize = 80;
 
-/// What the daemon of a node knows and keeps when its engine works for it.
+/// The daemon's state that engine operations read and update.
 pub struct Host<'a> {
     pub state: &'a ClusterState,
     pub local: &'a mut LocalReportInputs,
     pub unnamed: &'a mut UnnamedVolumes,
 }
 
-/// The moment, and luck.
-pub struct Moment<'a> {
+/// The current step and the random generator.
+pub struct StepContext<'a> {
     pub step: u64,
     pub now: Timestamp,
-    pub troubles: Troubles,
+    pub troubles: FailureRates,
     pub random: &'a mut Random,
 }
 
-impl Moment<'_> {
+impl StepContext<'_> {
     fn strikes(&mut self, thousandths: usize) -> bool {
         self.random.below(1_000) < thousandths
     }
@@ -119,23 +120,23 @@ impl Default for Engine {
 }
 
 impl Engine {
-    /// How many containers it has made.
+    /// Returns the number of containers created so far.
     pub fn made(&self) -> u64 {
         self.made
     }
 
-    /// The id of the container that was made so many-th.
+    /// Returns the ID of the container with this serial number.
     pub fn id(number: u64) -> String {
         format!("c{number}")
     }
 
-    /// Begins an action unless its replica has work already, as the daemon's driver does.
+    /// Starts an action unless its replica is already busy, as the daemon's driver does.
     pub fn begin(
         &mut self,
         action: ContainerAction,
-        desired: &BTreeMap<ReplicaId, Desired>,
+        desired: &BTreeMap<ReplicaId, DesiredReplica>,
         local: &mut LocalReportInputs,
-        moment: &mut Moment<'_>,
+        context: &mut StepContext<'_>,
     ) {
         if local.work.contains_key(action.replica()) || self.tasks.contains_key(action.replica()) {
             return;
@@ -145,19 +146,21 @@ impl Engine {
                 replica,
                 container_id,
             } => {
-                let until = moment.later(6, self.slowness);
+                let until = context.later(6, self.slowness);
                 let job = Job::Remove(container_id);
-                local.work.insert(replica.clone(), Work::Removing);
+                local
+                    .work
+                    .insert(replica.clone(), ReplicaActivity::Removing);
                 self.tasks.insert(replica, Task { until, job });
             }
             ContainerAction::Start { replica } => {
                 let wanted = &desired[&replica];
-                if report::may_start(wanted, local, moment.now) {
+                if report::may_start(wanted, local, context.now) {
                     let (until, job) = (
-                        moment.later(10, self.slowness),
+                        context.later(10, self.slowness),
                         Job::Pull(Box::new(wanted.clone())),
                     );
-                    let pulling = Work::Pulling(PullProgress::default());
+                    let pulling = ReplicaActivity::Pulling(PullProgress::default());
                     local.work.insert(replica.clone(), pulling);
                     self.tasks.insert(replica, Task { until, job });
                 }
@@ -165,50 +168,50 @@ impl Engine {
         }
     }
 
-    /// Whether it has the image.
+    /// Returns true if the engine has the image.
     pub fn has_image(&self, image: &str) -> bool {
         self.images.contains(image)
     }
 
-    /// The volumes of a container.
+    /// Returns the volumes of a container.
     pub fn volumes_of(&self, container: &str) -> &BTreeSet<String> {
         static NONE: BTreeSet<String> = BTreeSet::new();
         self.mounted.get(container).unwrap_or(&NONE)
     }
 
-    /// Fetches images for replicas to come, sooner or later.
+    /// Pulls images for upcoming replicas, after a random delay.
     pub fn fetch_ahead(
         &mut self,
-        desired: &BTreeMap<ReplicaId, Desired>,
+        desired: &BTreeMap<ReplicaId, DesiredReplica>,
         local: &mut LocalReportInputs,
-        moment: &mut Moment<'_>,
+        context: &mut StepContext<'_>,
     ) {
-        for (image, (service, revision)) in report::to_fetch(desired, local, moment.now) {
+        for (image, (service, revision)) in report::to_fetch(desired, local, context.now) {
             let name = service.container.image.clone();
-            if moment.later(3, self.slowness) > moment.step + 1 {
+            if context.later(3, self.slowness) > context.step + 1 {
                 continue;
             }
-            match self.pull(&name, moment) {
+            match self.pull(&name, context) {
                 Ok(()) => drop(local.fetched.insert(image, revision)),
-                Err(reason) => local.pulls.failed(&image, revision, reason, moment.now),
+                Err(reason) => local.pulls.failed(&image, revision, reason, context.now),
             }
         }
     }
 
-    fn pull(&mut self, image: &str, moment: &mut Moment<'_>) -> Result<(), &'static str> {
+    fn pull(&mut self, image: &str, context: &mut StepContext<'_>) -> Result<(), &'static str> {
         if image.contains(BROKEN) {
             return Err("no such image");
         }
-        if !self.images.contains(image) && moment.strikes(moment.troubles.pull) {
+        if !self.images.contains(image) && context.strikes(context.troubles.pull) {
             return Err("no route");
         }
         self.images.insert(image.to_owned());
         Ok(())
     }
 
-    /// Ends what is due.
-    pub fn advance(&mut self, host: &mut Host<'_>, moment: &mut Moment<'_>) {
-        let due = |task: &Task| task.until <= moment.step;
+    /// Completes the operations that are due.
+    pub fn advance(&mut self, host: &mut Host<'_>, context: &mut StepContext<'_>) {
+        let due = |task: &Task| task.until <= context.step;
         let (done, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut self.tasks)
             .into_iter()
             .partition(|(_, task)| due(task));
@@ -216,28 +219,28 @@ impl Engine {
         for (replica, task) in done {
             host.local.work.remove(&replica);
             match task.job {
-                Job::Pull(wanted) => self.pulled(replica, wanted, host, moment),
+                Job::Pull(wanted) => self.pulled(replica, wanted, host, context),
                 Job::Start(wanted, volumes) => {
-                    self.started(replica, wanted, volumes, host, moment);
+                    self.started(replica, wanted, volumes, host, context);
                 }
                 Job::Remove(id) => drop(self.containers.remove(&id)),
             }
         }
-        self.end_some(moment);
+        self.end_some(context);
     }
 
-    /// Jobs end when they are done, others when they are out of luck.
-    fn end_some(&mut self, moment: &mut Moment<'_>) {
+    /// Exits finished jobs, and crashes other containers at random.
+    fn end_some(&mut self, context: &mut StepContext<'_>) {
         let running = |c: &&mut ObservedContainer| c.status == ContainerStatus::Running;
         for container in self.containers.values_mut().filter(running) {
             let failed = match self.ends.get(&container.id) {
-                Some(end) if *end > moment.step => continue,
-                Some(_) => moment.strikes(moment.troubles.job),
-                None if moment.strikes(moment.troubles.exit) => true,
+                Some(end) if *end > context.step => continue,
+                Some(_) => context.strikes(context.troubles.job),
+                None if context.strikes(context.troubles.exit) => true,
                 None => continue,
             };
             container.status = ContainerStatus::Exited;
-            container.finished_at = Some(moment.now);
+            container.finished_at = Some(context.now);
             container.exit_code = i64::from(failed);
         }
     }
@@ -245,9 +248,9 @@ impl Engine {
     fn pulled(
         &mut self,
         replica: ReplicaId,
-        wanted: Box<Desired>,
+        wanted: Box<DesiredReplica>,
         host: &mut Host<'_>,
-        moment: &mut Moment<'_>,
+        context: &mut StepContext<'_>,
     ) {
         let revision = wanted.replica.revision;
         let spec = wanted.deployment.revisions.get(&revision);
@@ -256,8 +259,8 @@ impl Engine {
         };
         let image = service.container.image.clone();
         let pulls = &mut host.local.pulls;
-        if let Err(reason) = self.pull(&image, moment) {
-            pulls.failed(&image, revision, reason, moment.now);
+        if let Err(reason) = self.pull(&image, context) {
+            pulls.failed(&image, revision, reason, context.now);
             return;
         }
         pulls.succeeded(&image);
@@ -273,18 +276,20 @@ impl Engine {
         let unnamed = unnamed.map(|it| it.engine_name.clone());
         let named = volumes::of_service(&spec.spec, service).map(str::to_owned);
         let mounted = named.chain(unnamed).collect();
-        let (until, job) = (moment.later(4, self.slowness), Job::Start(wanted, mounted));
-        host.local.work.insert(replica.clone(), Work::Starting);
+        let (until, job) = (context.later(4, self.slowness), Job::Start(wanted, mounted));
+        host.local
+            .work
+            .insert(replica.clone(), ReplicaActivity::Starting);
         self.tasks.insert(replica, Task { until, job });
     }
 
     fn started(
         &mut self,
         replica: ReplicaId,
-        wanted: Box<Desired>,
+        wanted: Box<DesiredReplica>,
         volumes: BTreeSet<String>,
         host: &mut Host<'_>,
-        moment: &mut Moment<'_>,
+        context: &mut StepContext<'_>,
     ) {
         let paths = host.unnamed.paths_of(&replica);
         let here = host.state.replica(&replica);
@@ -292,16 +297,18 @@ impl Engine {
             return;
         };
         if !here.observed.volumes.is_superset(&paths) {
-            // The cluster has to know first that this node has data of the service.
-            host.local.work.insert(replica.clone(), Work::Starting);
-            let (until, job) = (moment.step + 1, Job::Start(wanted, volumes));
+            // The cluster must first record that this node has data of the service.
+            host.local
+                .work
+                .insert(replica.clone(), ReplicaActivity::Starting);
+            let (until, job) = (context.step + 1, Job::Start(wanted, volumes));
             self.tasks.insert(replica, Task { until, job });
             return;
         }
         let local = &mut *host.local;
         let generation = wanted.replica.generation;
-        if moment.strikes(moment.troubles.start) {
-            let error = RuntimeError::Refused("out of luck".to_owned());
+        if context.strikes(context.troubles.start) {
+            let error = RuntimeError::Refused("injected failure".to_owned());
             local.note_refusal(&wanted.replica, error);
             return;
         }
@@ -309,9 +316,9 @@ impl Engine {
         self.made += 1;
         let id = Self::id(self.made);
         if wanted.service().map(|service| service.kind) == Some(ServiceKind::Job) {
-            // Some take longer than a step of a rollout may.
-            let factor = if moment.random.below(8) == 0 { 10 } else { 1 };
-            let end = moment.later(LONG_JOB, factor);
+            // Some jobs exceed the timeout of a rollout step.
+            let factor = if context.random.below(8) == 0 { 10 } else { 1 };
+            let end = context.later(LONG_JOB, factor);
             self.ends.insert(id.clone(), end);
         }
         let container = ObservedContainer {
@@ -321,7 +328,7 @@ impl Engine {
             generation,
             status: ContainerStatus::Running,
             health: None,
-            started_at: Some(moment.now),
+            started_at: Some(context.now),
             finished_at: None,
             exit_code: 0,
             oom_killed: false,
@@ -331,7 +338,7 @@ impl Engine {
         self.containers.insert(id, container);
     }
 
-    /// The engine dies, and its containers with it unless it leaves them running.
+    /// Crashes the engine, and its containers unless live restore keeps them running.
     pub fn stop(&mut self, now: Timestamp, random: &mut Random) {
         self.tasks.clear();
         if random.below(2) == 0 {
@@ -345,7 +352,7 @@ impl Engine {
         }
     }
 
-    /// The daemon died: the engine ends some of what it was told, and forgets the rest.
+    /// Handles a daemon crash: some pending operations complete, and the rest are dropped.
     pub fn abandoned(&mut self, random: &mut Random) {
         self.tasks.retain(|_, task| match task.job {
             Job::Pull(_) => false,

@@ -1,4 +1,4 @@
-//! What goes wrong, what clients want meanwhile, and the end of it.
+//! Injects faults and client requests into the simulation, and heals the faults at the end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use super::simulation::Simulation;
 use super::workload::Workload;
 use crate::builders::new_node;
 
-/// Steps after which a whole cluster has a leader that everyone follows.
+/// The number of steps within which a healthy cluster agrees on a leader.
 const ELECTED_WITHIN: u64 = 50;
 
 impl Simulation {
-    /// One more fault or request, now and then.
+    /// Injects a fault or a request with some probability.
     pub(super) fn disturb(&mut self) {
         let id = self.random.below(self.nodes.len());
         match self.random.below(160) {
@@ -50,7 +50,7 @@ impl Simulation {
         }
     }
 
-    /// The clock of a leader shows an hour more for a while.
+    /// Temporarily sets a leader's clock an hour ahead.
     fn leap(&mut self) {
         if let Some(leader) = self.some_leader() {
             self.nodes[leader].clock.leap(self.step);
@@ -79,7 +79,7 @@ impl Simulation {
         self.propose(Command::NodeDrain { node, drain });
     }
 
-    /// A host that is no member becomes one, and the other way round: with its data, if it must.
+    /// Joins a host that is not a member, or removes a member, by force if it has data.
     fn join_or_leave(&mut self, id: Id) {
         let name = self.nodes[id].name.clone();
         let newest = self.nodes.iter().max_by_key(|node| node.state.index);
@@ -108,14 +108,14 @@ impl Simulation {
         });
     }
 
-    /// A client hands a command to some leader, which may be a former one.
+    /// Sends a client's command to a leader, which can be a stale one.
     fn propose(&mut self, command: Command) {
         if let Some(leader) = self.some_leader() {
             self.append(leader, command);
         }
     }
 
-    /// Applies once more what waits for that, because no revision before it ran whole.
+    /// Reapplies deployments that are paused because they have no healthy revision to return to.
     pub(super) fn try_again(&mut self) {
         let states = self.nodes.iter().map(|node| &node.state);
         let newest = states.max_by_key(|state| state.index);
@@ -135,14 +135,13 @@ impl Simulation {
         }
     }
 
-    /// The end of the faults. What was declared is declared once more, anew, so that nothing
-    /// stays given up.
+    /// Heals all faults and reapplies every deployment, so that no replica stays failed.
     pub(super) fn calm(&mut self) -> Result<(), Broken> {
         self.calm = true;
         self.network.apart.clear();
         for id in 0..self.nodes.len() {
             self.nodes[id].is_disk_full = false;
-            // One that was set for good is believed now, not in the middle of a rollout to come.
+            // Accept a permanent clock change now rather than in the middle of a later rollout.
             self.nodes[id].clock.restart(self.step);
             if !self.nodes[id].up {
                 self.restart(id);
@@ -156,14 +155,14 @@ impl Simulation {
         for id in 0..self.nodes.len() {
             self.drain(id, false);
         }
-        // Twice, since a port that is taken by another refuses one of the two.
+        // Apply twice, because a port conflict can reject one deployment the first time.
         for _ in 0..2 {
             for command in self.workload.repeat() {
                 self.propose(command);
             }
         }
-        self.propose(Workload::anew());
-        // All that is to be done now waits for no clock.
+        self.propose(Workload::restart_pinned());
+        // None of the remaining work depends on the clock.
         self.leap();
         Ok(())
     }

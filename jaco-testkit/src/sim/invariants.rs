@@ -1,4 +1,4 @@
-//! What must always hold, checked by code that shares nothing with the planner.
+//! The invariants of the simulation, checked by code that is independent of the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,25 +22,26 @@ use super::rule::{Broken, hold};
 use super::rules::{self, Jobs};
 use super::workload::LARGE;
 
-/// What the checks remember of the run so far.
+/// The history that the checks keep.
 #[derive(Debug, Default)]
 pub struct Witness {
     leaders: BTreeMap<u64, NodeName>,
     committed: Vec<Logged>,
-    /// How many states have been looked at.
+    /// The number of states checked so far.
     states: usize,
     newest: ClusterState,
     data: Data,
     jobs: Jobs,
-    /// Which revision each write of the client made.
+    /// The revision that each client write created.
     written: BTreeMap<String, u64>,
 }
 
 impl Witness {
-    /// Looks at every node after a step, and at every state that is new.
+    /// Checks every node and every new state after a step.
     ///
     /// # Errors
-    /// With the first broken rule.
+    ///
+    /// Returns the first violated invariant.
     pub fn check(
         &mut self,
         nodes: &[SimNode],
@@ -79,13 +80,13 @@ impl Witness {
         let held = node.raft.log.get(..self.committed.len());
         hold!(
             held == Some(&self.committed),
-            "{} leads term {term} without what was committed",
+            "{} leads term {term} without all committed entries",
             node.name
         );
         Ok(())
     }
 
-    /// A committed entry is the same for everyone, for ever.
+    /// Checks that a committed entry is the same on all nodes and never changes.
     fn check_log(&mut self, node: &SimNode) -> Result<(), Broken> {
         let from = node.checked.min(self.committed.len());
         for (i, entry) in node.raft.log[..node.raft.commit]
@@ -101,7 +102,7 @@ impl Witness {
         Ok(())
     }
 
-    /// What one state is enough to check.
+    /// Checks the invariants that need only one state.
     fn check_state(&mut self, state: &ClusterState) -> Result<(), Broken> {
         let mut holders = BTreeMap::new();
         for replica in state.replicas() {
@@ -123,7 +124,7 @@ impl Witness {
         Ok(())
     }
 
-    /// Each write happens once, when a majority has what it names.
+    /// Checks that each write is applied once, and only after a majority has its blob.
     fn check_writes(&mut self, state: &ClusterState, nodes: &[SimNode]) -> Result<(), Broken> {
         let Some(notes) = state.deployments.get(NOTES) else {
             return Ok(());
@@ -134,41 +135,42 @@ impl Witness {
             let first = *self.written.entry(hash.clone()).or_insert(number);
             hold!(
                 first == number,
-                "{hash} made the revisions {first} and {number}"
+                "{hash} created revisions {first} and {number}"
             );
             let having = nodes.iter().filter(|node| node.contents.contains_key(hash));
             let having = having.count();
             hold!(
                 !is_new || having > nodes.len() / 2,
-                "{hash} is named and on {having} disks"
+                "{hash} is referenced but on only {having} disks"
             );
         }
         Ok(())
     }
 
-    /// What a client was told of has happened.
+    /// Checks that an acknowledged write was applied.
     ///
     /// # Errors
-    /// When it has not.
+    ///
+    /// Fails if the write is missing.
     pub fn check_written(&self, hash: &str) -> Result<(), Broken> {
         let happened = self.written.contains_key(hash);
-        hold!(happened, "{hash} was acknowledged and did not happen");
+        hold!(happened, "{hash} was acknowledged but not applied");
         Ok(())
     }
 
-    /// How many terms had a leader.
+    /// Returns the number of terms that had a leader.
     pub fn terms(&self) -> usize {
         self.leaders.len()
     }
 
-    /// How many entries were committed.
+    /// Returns the number of committed entries.
     pub fn committed(&self) -> usize {
         self.committed.len()
     }
 }
 
-/// The time of the log is that of some host that is not far off, and a domain that a CA refused is
-/// not asked for before its time.
+/// Checks that the log's time is close to the true time, and that rejected domains honour their
+/// back-off.
 fn check_time(before: &ClusterState, state: &ClusterState, truth: Timestamp) -> Result<(), Broken> {
     let most = SKEWS.into_iter().max().unwrap_or_default() as u64;
     let ahead = state.clock.since(truth);
@@ -184,13 +186,13 @@ fn check_time(before: &ClusterState, state: &ClusterState, truth: Timestamp) -> 
         };
         hold!(
             is.attempts == was.attempts || is.at >= was.next_attempt_at,
-            "the CA was asked again too early"
+            "the order was retried too early"
         );
     }
     Ok(())
 }
 
-/// What is still missing from what was declared; empty when the cluster has converged.
+/// Lists the differences from the declared state. The list is empty once the cluster has converged.
 pub fn shortcomings(nodes: &[SimNode]) -> Vec<String> {
     let Some(newest) = nodes
         .iter()
@@ -222,7 +224,7 @@ pub fn shortcomings(nodes: &[SimNode]) -> Vec<String> {
     for node in nodes {
         let plan = contents::plan(newest, &node.contents, newest.clock);
         if plan != contents::Plan::default() {
-            missing.push(format!("{} has other contents: {plan:?}", node.name));
+            missing.push(format!("{} has the wrong blobs: {plan:?}", node.name));
         }
     }
     missing
@@ -257,11 +259,17 @@ fn service_shortcoming(
             }
     });
     if service.reservations.cpu_millis > 0 && wanted > room(state) {
-        // The rest stays as it is, old or new, and the reason is told.
-        let told = explain::pending(state, deployment, name, service);
-        let told = told.and_then(|cause| cause.code) == Some(ErrorCode::InsufficientCapacity);
+        // The remaining replicas stay on their revision, and the status explains why.
+        let is_reported = explain::pending(state, deployment, name, service);
+        let is_reported =
+            is_reported.and_then(|cause| cause.code) == Some(ErrorCode::InsufficientCapacity);
         let full = replicas.len() == room(state);
-        return (!told || !full).then(|| format!("{name} has {} and tells {told}", replicas.len()));
+        return (!is_reported || !full).then(|| {
+            format!(
+                "{name} has {} replicas, reason reported: {is_reported}",
+                replicas.len()
+            )
+        });
     }
     let states: Vec<_> = replicas
         .iter()
@@ -281,14 +289,14 @@ fn service_shortcoming(
     })
 }
 
-/// How many replicas that reserve [`LARGE`] the cluster holds.
+/// Returns the number of replicas reserving [`LARGE`] that fit in the cluster.
 fn room(state: &ClusterState) -> usize {
     let engines = state.nodes.values().filter_map(|node| node.engine());
     let fitting = engines.map(|engine| (engine.capacity.cpu_millis / LARGE) as usize);
     fitting.sum()
 }
 
-/// With a host missing there is no replica more than there are hosts, and the reason is told.
+/// Checks that a pinned service with a missing host has no surplus replicas and reports the reason.
 fn pinned_shortcoming(
     state: &ClusterState,
     deployment: &Deployment,
@@ -307,11 +315,12 @@ fn pinned_shortcoming(
         return (running != wanted || all != wanted)
             .then(|| format!("{name} wants {wanted}, has {all} and {running} run"));
     }
-    let told = explain::pending(state, deployment, name, service).is_some();
-    (all > there || !told).then(|| format!("{name} has {all} on {there} hosts, told: {told}"))
+    let is_reported = explain::pending(state, deployment, name, service).is_some();
+    (all > there || !is_reported)
+        .then(|| format!("{name} has {all} on {there} hosts, reason reported: {is_reported}"))
 }
 
-/// Every running container is one that the state wants there, and each has one.
+/// Lists the mismatches between the running containers and the replicas in the state.
 fn stray_containers(state: &ClusterState, nodes: &[SimNode]) -> Vec<String> {
     let wanted: BTreeSet<_> = state
         .replicas()
@@ -323,7 +332,7 @@ fn stray_containers(state: &ClusterState, nodes: &[SimNode]) -> Vec<String> {
     });
     let running: Vec<_> = containers.collect();
     let set: BTreeSet<_> = running.iter().copied().collect();
-    // What a job did under another revision counts after a rollback, without its container.
+    // After a rollback, a job that completed under another revision counts without its container.
     let is_done = |id: &ReplicaId| state.replica(id).is_ok_and(|it| it.has_completed());
     let mut stray: Vec<String> = set
         .symmetric_difference(&wanted)

@@ -1,9 +1,9 @@
-//! The simulation: many nodes in one thread under a seed, with faults.
+//! A deterministic, single-threaded simulation of a cluster with faults.
 //!
-//! Each node runs the real `apply` and the real node derivations, the leader the real `plan`;
-//! log, network and engines are models. Hosts join and leave the cluster; the log goes to all of
-//! them all the time, and any of them may lead. A step is 200 ms. After every step the invariants
-//! are checked; when the faults are over, everything must come to what was declared.
+//! Each node runs the real `apply` and the real node derivations, and the leader runs the real
+//! `plan`. The log, the network and the engines are models. Hosts join and leave the cluster, but
+//! all of them always replicate the log and can lead. A step is 200 ms. The invariants are checked
+//! after every step, and once the faults end, the cluster must converge to the declared state.
 
 pub mod clock;
 mod data;
@@ -29,7 +29,7 @@ use jaco_core::id::MemberId;
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 
 use self::clock::STEP_MILLIS;
-use self::engine::{CALM_ENGINE, Moment, ROUGH_ENGINE};
+use self::engine::{CALM_ENGINE, ROUGH_ENGINE, StepContext};
 use self::invariants::shortcomings;
 use self::node::system;
 use self::raft::{Id, Message};
@@ -39,27 +39,28 @@ use self::writer::ask_ca;
 
 pub use self::days::{Days, days};
 
-/// Steps with faults.
+/// The number of steps with faults.
 const CHAOS: u64 = 300;
-/// Steps to converge in after the last fault: ten minutes, an address rests for one.
+/// The number of steps allowed for convergence: ten minutes, because an address cools down for one.
 const CALM: u64 = 3_000;
-/// Steps after which an operator looks for what waits for another apply: a minute.
+/// The interval at which an operator reapplies paused deployments: one minute, in steps.
 const RETRY_INTERVAL: u64 = 300;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// What one seed did.
+/// The statistics of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     pub entries: usize,
     pub steps: u64,
-    /// The beginning of the SHA-256 of the state that all nodes came to.
+    /// A prefix of the SHA-256 of the final state, which all nodes share.
     pub state: u64,
 }
 
-/// Runs one seed to its end.
+/// Runs the simulation for one seed.
 ///
 /// # Errors
-/// With the rule that broke and the step at which it did.
+///
+/// Returns the violated invariant and its step.
 pub fn run(seed: u64) -> Result<Run, Broken> {
     let mut simulation = Simulation::new(seed);
     simulation.disturb_until(CHAOS)?;
@@ -73,7 +74,7 @@ pub fn run(seed: u64) -> Result<Run, Broken> {
 }
 
 impl Simulation {
-    /// Faults, up to a step.
+    /// Runs with faults until step `end`.
     fn disturb_until(&mut self, end: u64) -> Result<(), Broken> {
         while self.step < end {
             self.disturb();
@@ -82,7 +83,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Goes on without faults until everything is as it was declared.
+    /// Runs without faults until the cluster has converged.
     fn converge(&mut self) -> Result<(), Broken> {
         let end = self.step + CALM;
         while self.step < end {
@@ -99,16 +100,16 @@ impl Simulation {
         Err(format!("does not converge in {CALM} steps: {missing}"))
     }
 
-    /// One step of everybody, then the checks.
+    /// Advances every node by one step, then checks the invariants.
     pub(super) fn tick(&mut self) -> Result<(), Broken> {
         self.step += 1;
         self.write()?;
         self.deliver();
         self.elect();
         for id in 0..self.nodes.len() {
-            let news = self.nodes[id].apply_committed(&mut self.ledger)?;
-            // Drivers wake on news, else now and then.
-            let wakes = news || self.step % 3 == id as u64 % 3;
+            let has_changed = self.nodes[id].apply_committed(&mut self.ledger)?;
+            // Drivers wake on a state change, and periodically.
+            let wakes = has_changed || self.step % 3 == id as u64 % 3;
             if wakes {
                 self.look(id);
             }
@@ -134,7 +135,7 @@ impl Simulation {
                 continue;
             }
             if self.nodes[to].is_disk_full && message.has_entries() {
-                // It does not say that it holds them.
+                // The node crashes before it acknowledges the entries.
                 self.nodes[to].crash(&mut self.random);
                 continue;
             }
@@ -156,8 +157,8 @@ impl Simulation {
         }
     }
 
-    /// When no majority hears a leader, some member of a majority with the newest log among its
-    /// voters begins a term.
+    /// Starts a new term if no majority has a leader. The winner has the newest log of some
+    /// majority.
     fn elect(&mut self) {
         let candidate = self.random.below(self.nodes.len());
         let node = &self.nodes[candidate];
@@ -210,32 +211,32 @@ impl Simulation {
         })
     }
 
-    /// The runtime driver of a node.
+    /// Runs one pass of a node's runtime driver.
     fn look(&mut self, id: Id) {
         let troubles = if self.calm { CALM_ENGINE } else { ROUGH_ENGINE };
         let now = self.now(id);
-        let mut moment = Moment {
+        let mut context = StepContext {
             step: self.step,
             now,
             troubles,
             random: &mut self.random,
         };
-        let seen = self.nodes[id].look(&mut moment);
+        let seen = self.nodes[id].look(&mut context);
         let node = &mut self.nodes[id];
-        let said = [
+        let printed = [
             seen,
             node.heartbeat(self.step),
             node.publish(),
             node.sweep(),
         ];
-        for command in said.into_iter().flatten() {
+        for command in printed.into_iter().flatten() {
             if let Some(leader) = self.nodes[id].raft.leader {
                 self.send(id, leader, Message::Propose(Box::new(command)));
             }
         }
     }
 
-    /// A leader replicates, watches the others and plans.
+    /// Runs one step of a leader: replication, failure detection and planning.
     fn lead(&mut self, id: Id, plans: bool) {
         if !self.nodes[id].up || !self.nodes[id].raft.leads(id) {
             return;
@@ -245,7 +246,7 @@ impl Simulation {
             self.send(id, other, message);
         }
         let node = &self.nodes[id];
-        // Its driver waits for its own entry, unless it gave that up for lost.
+        // The scheduler waits for its previous entry, unless that wait timed out.
         let waits = node.raft.commit < node.raft.log.len() && self.random.below(4) > 0;
         if !plans || waits || node.state.led_term != node.raft.term {
             return;
@@ -272,7 +273,7 @@ impl Simulation {
         if !steps.is_empty() {
             let after = self.nodes[id].state.index;
             let plan = Command::Schedule { after, steps };
-            // A plan may come twice, and late, to whoever leads then.
+            // A plan can arrive twice, or late at the next leader.
             if self.random.below(4) == 0 {
                 let other = self.random.below(self.nodes.len());
                 self.send(id, other, Message::Propose(Box::new(plan.clone())));

@@ -1,4 +1,4 @@
-//! One simulated node: a log, a state, a daemon that is up or not, and an engine.
+//! A simulated node: its log, state, daemon and engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,39 +14,39 @@ use jaco_core::scheduler::{Planner, barrier, decide};
 use jaco_core::time::Timestamp;
 
 use super::clock::HostClock;
-use super::engine::{Engine, Host, Moment};
+use super::engine::{Engine, Host, StepContext};
 use super::raft::Raft;
 use super::rule::{Broken, check_floor, hold};
 use crate::builders::{capacity, node_report};
 
-/// Reports wait this long for their effect before they are made again.
+/// The number of steps after which a report without effect is sent again.
 const REPORT_INTERVAL: u64 = 6;
 
-/// One entry in so many is applied by a node itself although another one has.
+/// Each node reapplies one in this many entries itself, to check determinism.
 const COMPARED: usize = 8;
 
-/// The state after each committed entry, by the first node that applied it.
+/// The state after each committed entry, as computed by the first node that applied it.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// What the entries that are forgotten came to: where a daemon starts.
+    /// The state after the compacted entries, from which a daemon starts.
     start: ClusterState,
     after: Vec<(Arc<Proposal>, ClusterState)>,
 }
 
 impl Ledger {
-    /// The states after the first `seen` ones, in order.
+    /// Returns the states after the first `seen` ones, in order.
     pub fn states_after(&self, seen: usize) -> impl Iterator<Item = &ClusterState> {
         let known = self.after.iter().skip(seen - self.forgotten());
         known.map(|(_, state)| state)
     }
 
-    /// Forgets what led to a state that every node has.
+    /// Compacts the history up to a state that every node has.
     pub fn start_from(&mut self, state: ClusterState) {
         self.start = state;
         self.after.clear();
     }
 
-    /// How many entries are forgotten.
+    /// Returns the number of compacted entries.
     pub fn forgotten(&self) -> usize {
         usize::try_from(self.start.index).unwrap_or(usize::MAX)
     }
@@ -56,25 +56,25 @@ impl Ledger {
     }
 }
 
-/// A node.
+/// One node of the simulation.
 #[derive(Clone, Debug)]
 pub struct SimNode {
     pub name: NodeName,
     pub up: bool,
     pub raft: Raft,
-    /// What its log has made of the state.
+    /// The state after the entries that this node has applied.
     pub state: ClusterState,
     pub engine: Engine,
-    /// False while no engine answers.
+    /// False while the engine is down.
     pub engine_up: bool,
     pub clock: HostClock,
-    /// What is to be written ends the daemon, which stays down until there is room.
+    /// If true, the next write stops the daemon, which stays down until there is space.
     pub is_disk_full: bool,
-    /// On disk: contents of deployments, by hash.
+    /// The blobs on disk, by hash.
     pub contents: BTreeMap<String, StoredContent>,
-    /// On disk: its unnamed volumes.
+    /// The unnamed volumes on disk.
     pub unnamed: UnnamedVolumes,
-    /// How much of its log the invariants have seen.
+    /// The number of log entries that the invariants have checked.
     pub checked: usize,
     number: usize,
     planner: Planner,
@@ -84,7 +84,7 @@ pub struct SimNode {
 }
 
 impl SimNode {
-    /// Node `n<number>`, with a log that everyone has.
+    /// Creates node `n<number>` with the cluster's initial log.
     pub fn new(number: usize, raft: Raft) -> Self {
         Self {
             name: NodeName::new(format!("n{number}")),
@@ -106,18 +106,19 @@ impl SimNode {
         }
     }
 
-    /// Applies what is committed. True when there was anything.
+    /// Applies the committed entries, and returns true if there were any.
     ///
     /// # Errors
-    /// With the floor that a step of the scheduler went below, or the index at which this node
-    /// comes to another state than the first that applied it.
+    ///
+    /// Fails if a scheduler step goes below the minimum of running replicas, or if this node
+    /// computes a different state than the first one.
     pub fn apply_committed(&mut self, ledger: &mut Ledger) -> Result<bool, Broken> {
         let applied = usize::try_from(self.state.index).unwrap_or(usize::MAX);
         for i in applied..self.raft.commit {
             let entry = &self.raft.log[i].proposal;
             let known = ledger.get(i);
-            // All have the same entries, or the check of the log tells. Each node applies some of
-            // them itself, to compare; the rest it takes from the first that did.
+            // The log check ensures that all nodes have the same entries. Each node applies some of
+            // them itself for comparison, and copies the other states.
             let own = (i + self.number).is_multiple_of(COMPARED);
             match known.filter(|(known, _)| !own && Arc::ptr_eq(known, entry)) {
                 Some((_, state)) => self.state = state.clone(),
@@ -127,7 +128,7 @@ impl SimNode {
                 Some((known, state)) if own && Arc::ptr_eq(known, &self.raft.log[i].proposal) => {
                     let (name, index) = (&self.name, state.index);
                     let alike = *state == self.state;
-                    hold!(alike, "{name} has another state at index {index}");
+                    hold!(alike, "{name} has a different state at index {index}");
                 }
                 Some(_) => {}
                 None => {
@@ -144,7 +145,7 @@ impl SimNode {
         let index = i as u64 + 1;
         let before =
             matches!(proposal.command, Command::Schedule { .. }).then(|| self.state.clone());
-        // A refusal is an answer to the client; the state is what counts here.
+        // Rejections go to the client; only the state matters here.
         let _ = apply(&mut self.state, &Entry { index, proposal });
         match before {
             Some(before) => check_floor(&before, &self.state),
@@ -152,13 +153,13 @@ impl SimNode {
         }
     }
 
-    /// What a leader plans next.
+    /// Returns the leader's next steps.
     pub fn plan(&mut self, now: Timestamp) -> Vec<Step> {
         decide(&mut self.planner, &self.state, now)
     }
 
-    /// One look of the runtime driver: start, remove, report.
-    pub fn look(&mut self, moment: &mut Moment<'_>) -> Option<Command> {
+    /// Runs one pass of the runtime driver, which starts and removes containers and reports them.
+    pub fn look(&mut self, context: &mut StepContext<'_>) -> Option<Command> {
         if !self.engine_up {
             return None;
         }
@@ -167,16 +168,17 @@ impl SimNode {
             local: &mut self.local,
             unnamed: &mut self.unnamed,
         };
-        self.engine.advance(&mut host, moment);
+        self.engine.advance(&mut host, context);
         if !self.up || self.state.cluster.is_none() {
             return None;
         }
         let desired = containers::desired(&self.state, &self.name);
         let observed: Vec<_> = self.engine.containers.values().cloned().collect();
         for action in containers::diff(&desired, &observed) {
-            self.engine.begin(action, &desired, &mut self.local, moment);
+            self.engine
+                .begin(action, &desired, &mut self.local, context);
         }
-        self.engine.fetch_ahead(&desired, &mut self.local, moment);
+        self.engine.fetch_ahead(&desired, &mut self.local, context);
         for volume in self.unnamed.obsolete(&self.state, &self.name) {
             self.unnamed.forget(&volume.engine_name);
         }
@@ -185,16 +187,16 @@ impl SimNode {
         self.local.containers = by_replica.collect();
         let refused = &mut self.local.refused;
         refused.retain(|replica, _| desired.contains_key(replica));
-        let observations = report::changes(&desired, &self.local, moment.now);
-        if observations.is_empty() || moment.step < self.reported_at + REPORT_INTERVAL {
+        let observations = report::changes(&desired, &self.local, context.now);
+        if observations.is_empty() || context.step < self.reported_at + REPORT_INTERVAL {
             return None;
         }
-        self.reported_at = moment.step;
+        self.reported_at = context.step;
         let node = self.name.clone();
         Some(Command::Observe { node, observations })
     }
 
-    /// What a member has to say of itself that the others do not know.
+    /// Returns a report if the state lacks current facts about this node.
     pub fn heartbeat(&mut self, step: u64) -> Option<Command> {
         let known = self.state.nodes.get(&self.name).filter(|_| self.up)?;
         let mut report = node_report(self.name.as_str(), capacity());
@@ -207,7 +209,7 @@ impl SimNode {
         Some(Command::NodeReport { node, report })
     }
 
-    /// What the node has to say of the routes that it serves, which are those of its state.
+    /// Returns the confirmation that this node serves the routes of its state, if one is due.
     pub fn publish(&self) -> Option<Command> {
         let index = barrier::awaited_index(&self.state, &self.name).filter(|_| self.up)?;
         let node = self.name.clone();
@@ -218,19 +220,19 @@ impl SimNode {
         })
     }
 
-    /// What a node that came back has to say once nothing old is left on it.
+    /// Returns the report of a returning node once it has removed its stale containers.
     pub fn sweep(&self) -> Option<Command> {
         if !self.up || !self.engine_up {
             return None;
         }
         let desired = containers::desired(&self.state, &self.name);
         let observed: Vec<_> = self.engine.containers.values().cloned().collect();
-        let index = containers::swept(&self.state, &self.name, &desired, &observed)?;
+        let index = containers::cleanup_report_index(&self.state, &self.name, &desired, &observed)?;
         let node = self.name.clone();
         Some(Command::Swept { node, index })
     }
 
-    /// Takes in a content, if it can.
+    /// Stores a blob if the node is able to.
     pub fn keep(&mut self, hash: &str, now: Timestamp) {
         if self.up && !self.is_disk_full {
             let held = StoredContent {
@@ -241,19 +243,19 @@ impl SimNode {
         }
     }
 
-    /// The engine dies.
+    /// Simulates an engine crash.
     pub fn stop_engine(&mut self, now: Timestamp, random: &mut crate::soak::Random) {
         self.engine_up = false;
         self.local.work.clear();
         self.engine.stop(now, random);
     }
 
-    /// The engine is there again.
+    /// Restarts the engine after a crash.
     pub fn start_engine(&mut self) {
         self.engine_up = true;
     }
 
-    /// The daemon dies; disk and containers stay.
+    /// Crashes the daemon. Its disk and containers are unaffected.
     pub fn crash(&mut self, random: &mut crate::soak::Random) {
         self.up = false;
         self.raft = std::mem::take(&mut self.raft).restarted(self.number - 1);
@@ -262,7 +264,7 @@ impl SimNode {
         self.engine.abandoned(random);
     }
 
-    /// The daemon comes back and applies its log anew, as far as it knew that it is committed.
+    /// Restarts the daemon, which replays its log up to the last known commit index.
     pub fn restart(&mut self, step: u64, members: usize, ledger: &Ledger) {
         self.up = true;
         self.clock.restart(step);
@@ -273,7 +275,7 @@ impl SimNode {
     }
 }
 
-/// A proposal of the system itself.
+/// Builds a proposal whose author is the system.
 pub fn system(at: jaco_core::time::Timestamp, command: Command) -> Proposal {
     let identity = Identity::new("system");
     Proposal {

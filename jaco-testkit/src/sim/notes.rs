@@ -1,21 +1,20 @@
-//! What the client of a simulated cluster writes: one revision after the other, each known by a
-//! content of its own.
+//! The writes of the simulated client: a series of revisions, each identified by a unique blob.
 
 use jaco_core::manifest::spec::{Content, DeploymentSpec, RouteSpec};
 
 use super::raft::Id;
 use crate::builders::{deployment, service};
 
-/// What the client writes to.
+/// The deployment that the client writes to.
 pub(super) const NOTES: &str = "notes";
 
-/// How far the client is.
+/// The progress of the client.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
-    /// Of the write under way, or of the last one.
+    /// The number of the current or last write.
     pub(super) number: u32,
     pub(super) is_waiting: bool,
-    /// Which leader took the write last, in which term, and how long its log was then.
+    /// The leader that last accepted the write, its term, and the length of its log at that time.
     pub(super) taken: Option<(Id, u64, usize)>,
 }
 
@@ -23,7 +22,7 @@ pub(super) fn hash(number: u32) -> String {
     format!("note{number}")
 }
 
-/// A revision that is known by its only content.
+/// Builds a revision that is identified by its only blob.
 pub(super) fn notes(hash: &str) -> DeploymentSpec {
     let mut content = Content::of(vec![0]);
     content.take();

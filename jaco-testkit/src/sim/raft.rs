@@ -1,12 +1,12 @@
-//! A small model of the replicated log: terms, majorities, disks, and messages that may be late,
-//! lost or out of order. Votes are cast at once; replication goes through the network.
+//! A small model of the replicated log, with terms, majorities, disks, and messages that can be
+//! late, lost or reordered. Elections are instantaneous; replication goes through the network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::cluster::Proposal;
 
-/// A node's place in the simulation.
+/// The index of a node in the simulation.
 pub type Id = usize;
 
 /// One entry of a log.
@@ -16,53 +16,53 @@ pub struct Logged {
     pub proposal: Arc<Proposal>,
 }
 
-/// What one member has on disk, and what it knows while it runs.
+/// The persistent and volatile raft state of one member.
 #[derive(Clone, Debug, Default)]
 pub struct Raft {
-    /// On disk: the newest term that it has heard of.
+    /// The newest term that this member has seen. Persistent.
     pub term: u64,
-    /// On disk: its log.
+    /// The member's log, which is persistent.
     pub log: Vec<Logged>,
-    /// How many entries it knows to be committed.
+    /// The number of entries that are known to be committed.
     pub commit: usize,
-    /// Who leads the term, as far as it knows.
+    /// The leader of the term, if known.
     pub leader: Option<Id>,
-    /// Of a leader: how much each other member is known to hold.
+    /// On a leader: the number of entries that each follower is known to have.
     matched: BTreeMap<Id, usize>,
-    /// Of a leader: where each other member's next entries start.
+    /// On a leader: the index of the next entry to send to each follower.
     next: BTreeMap<Id, usize>,
-    /// Of a leader: the step at which each other member last answered.
+    /// On a leader: the step at which each follower last responded.
     pub heard: BTreeMap<Id, u64>,
 }
 
-/// What members say to each other.
+/// A message between members.
 #[derive(Clone, Debug)]
 pub enum Message {
     Append {
         term: u64,
-        /// How many entries precede these, and the term of the last of them.
+        /// The number of preceding entries, and the term of the last one.
         prev: (usize, u64),
         entries: Vec<Logged>,
         commit: usize,
     },
     Answer {
         term: u64,
-        /// How much is held; an error says where to try again.
+        /// The number of entries that the follower has, or, as an error, the index to retry from.
         held: Result<usize, usize>,
     },
-    /// A command for the leader, who stamps the time.
+    /// A command for the leader, which adds the timestamp.
     Propose(Box<jaco_core::cluster::Command>),
 }
 
 impl Message {
-    /// Whether a member has to write something to take it in.
+    /// Returns true if the receiver must write to its disk.
     pub fn has_entries(&self) -> bool {
         matches!(self, Self::Append { entries, .. } if !entries.is_empty())
     }
 }
 
 impl Raft {
-    /// A member of a formed cluster, whose log everyone has.
+    /// Creates a member of a formed cluster with the initial log.
     pub fn formed(log: Vec<Logged>) -> Self {
         Self {
             commit: log.len(),
@@ -71,8 +71,8 @@ impl Raft {
         }
     }
 
-    /// What is left after a crash: the disk. A member that led takes itself for the leader until
-    /// it hears of another.
+    /// Returns the state after a crash. A former leader assumes that it still leads until it sees a
+    /// newer term.
     pub fn restarted(self, me: Id) -> Self {
         Self {
             term: self.term,
@@ -83,12 +83,12 @@ impl Raft {
         }
     }
 
-    /// True for the leader of this member's own term.
+    /// Returns true if this member is the leader of its current term.
     pub fn leads(&self, me: Id) -> bool {
         self.leader == Some(me)
     }
 
-    /// Which of two logs is the newer: the rule of elections.
+    /// Returns the key by which elections compare logs.
     pub fn freshness(&self) -> (u64, usize) {
         (self.term_at(self.log.len()), self.log.len())
     }
@@ -97,7 +97,7 @@ impl Raft {
         length.checked_sub(1).map_or(0, |i| self.log[i].term)
     }
 
-    /// Votes in a term; a leader starts with nothing known of the others.
+    /// Votes in a term. A new leader starts without knowledge of its followers' logs.
     pub fn vote(&mut self, term: u64, leader: Id) {
         self.term = term;
         self.leader = Some(leader);
@@ -112,7 +112,7 @@ impl Raft {
         self.log.push(Logged { term, proposal });
     }
 
-    /// The leader's message to another member; empty entries are a heartbeat.
+    /// Builds the leader's next message to a follower. Without entries, it is a heartbeat.
     pub fn message_to(&self, other: Id) -> Message {
         let next = self.next.get(&other).copied().unwrap_or(self.log.len());
         Message::Append {
@@ -123,7 +123,7 @@ impl Raft {
         }
     }
 
-    /// Takes in a leader's message and answers it.
+    /// Handles a leader's message and returns the response.
     pub fn follow(&mut self, from: Id, message: Message) -> Option<Message> {
         let Message::Append {
             term,
@@ -164,7 +164,7 @@ impl Raft {
         })
     }
 
-    /// Takes in an answer. What a majority of `members` holds is committed.
+    /// Handles a follower's response, and commits the entries that a majority of `members` has.
     pub fn answered(
         &mut self,
         from: Id,
@@ -187,20 +187,20 @@ impl Raft {
                 *matched = held.max(*matched);
                 self.next.insert(from, *matched);
             }
-            // Who knows of a newer term only may hold more than its new leader.
+            // A follower can have a longer log than its new leader.
             Err(hint) => drop(self.next.insert(from, hint.min(self.log.len()))),
         }
         let mut lengths: Vec<usize> = self.matched.values().copied().collect();
         lengths.push(self.log.len());
         lengths.sort_unstable_by(|a, b| b.cmp(a));
         let by_majority = lengths.get(members / 2).copied().unwrap_or(0);
-        // Only an entry of the present term proves that the earlier ones cannot be replaced.
+        // Only an entry of the current term proves that earlier ones cannot be replaced.
         if self.term_at(by_majority) == self.term {
             self.commit = self.commit.max(by_majority);
         }
     }
 
-    /// How many entries another member lacks, as its leader knows.
+    /// Returns the number of entries that a follower lacks, as far as the leader knows.
     pub fn lag(&self, other: Id) -> u64 {
         let matched = self.matched.get(&other).copied().unwrap_or(0);
         (self.log.len() - matched) as u64

@@ -1,10 +1,10 @@
-//! How a broken rule is told, and the rule that each step of the scheduler is held to.
+//! The type of invariant violations, and the invariant that every scheduler step must keep.
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::manifest::spec::{Placement, ServiceKind};
 
-/// A broken rule, in words.
+/// The description of a violated invariant.
 pub(super) type Broken = String;
 
 macro_rules! hold {
@@ -16,8 +16,8 @@ macro_rules! hold {
 }
 pub(super) use hold;
 
-/// A step of the scheduler takes no serving replica away below the number wanted but the one that
-/// is being replaced.
+/// Checks that a scheduler step leaves the desired number of serving replicas, minus those being
+/// replaced.
 pub(super) fn check_floor(before: &ClusterState, after: &ClusterState) -> Result<(), Broken> {
     let serves = |r: &Replica| {
         r.phase == Phase::Active
@@ -28,7 +28,7 @@ pub(super) fn check_floor(before: &ClusterState, after: &ClusterState) -> Result
         let Some(now) = after.deployments.get(name).filter(|d| !d.deleting) else {
             continue;
         };
-        // A deployment with one service may have renamed it: what the old one serves counts.
+        // A deployment's only service can have been renamed; replicas of the old name count too.
         let is_single = now.spec().services.len() == 1;
         for (service, spec) in &now.spec().services {
             let belongs = |r: &&std::sync::Arc<Replica>| is_single || r.service == *service;

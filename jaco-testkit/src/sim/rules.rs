@@ -1,4 +1,4 @@
-//! What must hold in every state: capacity, hosts, ports, jobs. Shares nothing with the planner.
+//! Invariants of every state: capacity, hosts, ports and jobs. Independent of the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use super::rule::{Broken, hold};
 
 type ServiceKey = (DeploymentName, ServiceName);
 
-/// What has been seen of jobs, and of the containers that wait for them.
+/// The history of jobs and of the containers that depend on them.
 #[derive(Debug, Default)]
 pub(super) struct Jobs {
-    /// Every kind of job that was ever done.
+    /// Every job spec that has ever completed.
     done: BTreeSet<(ServiceKey, SpecHash)>,
-    /// Which replicas did the present kind of each job.
+    /// The replicas that completed the current spec of each job.
     by: BTreeMap<ServiceKey, (SpecHash, BTreeSet<ReplicaId>)>,
-    /// How many containers of each node were looked at.
+    /// The number of containers checked on each node.
     looked_at: BTreeMap<NodeName, u64>,
 }
 
-/// Rules that one state is enough to check.
+/// Checks the invariants that need only one state.
 pub(super) fn check(state: &ClusterState) -> Result<(), Broken> {
     let mut reserved: BTreeMap<&NodeName, u64> = BTreeMap::new();
     for replica in state.replicas().filter(|replica| !replica.is_stopped()) {
@@ -51,18 +51,18 @@ pub(super) fn check(state: &ClusterState) -> Result<(), Broken> {
                 port.host
             );
         }
-        check_seats(deployment)?;
+        check_one_per_node(deployment)?;
     }
     Ok(())
 }
 
-/// A service with hosts of its own, or on every node, has one replica on each at most.
-fn check_seats(deployment: &Deployment) -> Result<(), Broken> {
+/// Checks that pinned and global services have at most one replica per node.
+fn check_one_per_node(deployment: &Deployment) -> Result<(), Broken> {
     let mut seats = BTreeSet::new();
     let active = deployment.replicas.values();
     for replica in active.filter(|replica| replica.phase == Phase::Active) {
         let Some(service) = deployment.service_of(replica) else {
-            return Err(format!("{} is of no revision", replica.id));
+            return Err(format!("{} belongs to no revision", replica.id));
         };
         let single = match &service.placement {
             Placement::Hosts(hosts) => {
@@ -81,7 +81,7 @@ fn check_seats(deployment: &Deployment) -> Result<(), Broken> {
         let is_first = seats.insert((&replica.service, &replica.node));
         hold!(
             is_first || !single,
-            "{} is second on {}",
+            "{} is the second replica on {}",
             replica.id,
             replica.node
         );
@@ -89,7 +89,7 @@ fn check_seats(deployment: &Deployment) -> Result<(), Broken> {
         let (tries, most) = (replica.restarts.total, service.restart.max_attempts);
         hold!(
             !job || tries <= most,
-            "{} is tried {tries} times more",
+            "{} was retried {tries} times",
             replica.id
         );
     }
@@ -97,7 +97,7 @@ fn check_seats(deployment: &Deployment) -> Result<(), Broken> {
 }
 
 impl Jobs {
-    /// Takes in which jobs are done.
+    /// Records the completed jobs.
     pub(super) fn note(&mut self, state: &ClusterState) {
         for replica in state.replicas().filter(|replica| replica.has_completed()) {
             let key = (replica.deployment.clone(), replica.service.clone());
@@ -105,7 +105,7 @@ impl Jobs {
         }
     }
 
-    /// A job that is done is not done again. Takes one state after the other.
+    /// Checks that no completed job runs again. Must be called with each state in order.
     pub(super) fn check(&mut self, state: &ClusterState) -> Result<(), Broken> {
         for deployment in state.deployments.values() {
             for (service, spec) in &deployment.spec().services {
@@ -119,10 +119,10 @@ impl Jobs {
                     (*hash, *by) = (spec.spec_hash.clone(), BTreeSet::new());
                 }
                 if deployment.deleting {
-                    // The next one of this name does its jobs anew.
+                    // A new deployment with this name runs its jobs again.
                     continue;
                 }
-                // What was done under an earlier revision of the same kind may be on its way out.
+                // Replicas of an earlier revision with the same spec can still be present.
                 let done = deployment
                     .replicas_of(service)
                     .filter(|r| r.has_completed() && r.phase == Phase::Active);
@@ -138,7 +138,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// What awaits a job starts after it.
+    /// Checks that containers start only after the jobs that they depend on.
     pub(super) fn check_order(&mut self, nodes: &[SimNode]) -> Result<(), Broken> {
         for node in nodes.iter().filter(|node| node.up) {
             let made = node.engine.made();
@@ -146,7 +146,7 @@ impl Jobs {
             for number in before..made {
                 let container = node.engine.containers.get(&Engine::id(number + 1));
                 let replica = container.and_then(|it| {
-                    // One of a deployment that was deleted meanwhile is nobody's.
+                    // Ignore containers of a deployment that has since been deleted.
                     let replica = node.state.replica(&it.replica).ok()?;
                     Some(replica).filter(|replica| replica.spec_hash.as_str() == it.spec_hash)
                 });
@@ -165,8 +165,8 @@ impl Jobs {
         };
         for (name, on) in &service.depends_on {
             let key = (replica.deployment.clone(), name.clone());
-            // The gate was passed under some revision since the one that brought this replica's
-            // kind; another may have come while the container was on its way.
+            // The dependency can have been met under any revision since this replica's spec
+            // appeared, because a new revision can arrive while the container starts.
             let other = |revision: &&Arc<Revision>| {
                 let same = revision.spec.services.get(&replica.service);
                 same.is_none_or(|same| same.spec_hash != replica.spec_hash)

@@ -26,12 +26,12 @@ pub(super) struct Simulation {
     pub(super) caught_up: CaughtUp,
     pub(super) workload: Workload,
     pub(super) writer: Writer,
-    /// Join tokens given out.
+    /// The number of join tokens issued.
     pub(super) tokens: u32,
     pub(super) calm: bool,
 }
 
-/// Messages under way, and who cannot hear whom.
+/// The messages in flight and the blocked links.
 #[derive(Default)]
 pub(super) struct Network {
     pub(super) queue: BTreeMap<u64, Vec<(Id, Id, Message)>>,
@@ -55,7 +55,7 @@ impl Simulation {
         });
         let log: Vec<Logged> = log.collect();
         let raft = Raft::formed(log);
-        // Some hosts replicate the log without being members yet: they join later.
+        // Some hosts replicate the log before they join as members.
         let hosts = members + random.below(3);
         let node = |number| SimNode::new(number, raft.clone());
         Self {
@@ -73,7 +73,7 @@ impl Simulation {
         }
     }
 
-    /// The beginning of the SHA-256 of a node's state.
+    /// Returns a prefix of the SHA-256 of a node's state.
     pub(super) fn fingerprint(&self) -> u64 {
         let json = serde_json::to_vec(&self.nodes[0].state).expect("a state is plain data");
         let start = &sha256_hex(&json)[..16];
@@ -84,7 +84,7 @@ impl Simulation {
         self.nodes[node].clock.now(self.step)
     }
 
-    /// A leader writes an entry, or ends since its disk takes nothing.
+    /// Appends an entry on a leader, or stops the leader if its disk is full.
     pub(super) fn append(&mut self, leader: Id, command: Command) -> bool {
         let at = self.now(leader);
         let node = &mut self.nodes[leader];
@@ -109,7 +109,7 @@ impl Simulation {
         }
     }
 
-    /// Who leads, or takes itself for the leader.
+    /// Returns a node that considers itself the leader.
     pub(super) fn some_leader(&mut self) -> Option<Id> {
         let leads = |id: &Id| self.nodes[*id].up && self.nodes[*id].raft.leads(*id);
         let leaders: Vec<Id> = (0..self.nodes.len()).filter(leads).collect();

@@ -1,4 +1,4 @@
-//! What the clients of a simulated cluster ask for.
+//! The deployments that the simulated clients apply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,28 +15,30 @@ use super::engine::BROKEN;
 use crate::builders::{bundle, data_mount, deployment, service};
 use crate::soak::Random;
 
+/// The names of the deployments:
+///
 /// - `web`: spread replicas;
-/// - `data`: one with a volume, which is renamed at times, and its client;
-/// - `ledger`: one whose image declares a volume, after a migration;
-/// - `agent`: on every node;
-/// - `batch`: a job, a job that awaits it, and a service that awaits both;
-/// - `large`: of which a node holds two;
-/// - `pinned`: on two hosts by name.
+/// - `data`: a service with a volume, which is sometimes renamed, and its client;
+/// - `ledger`: a service whose image declares a volume, and which waits for a migration;
+/// - `agent`: a global service;
+/// - `batch`: a job, a job that depends on it, and a service that depends on both;
+/// - `large`: replicas of which two fit on a node;
+/// - `pinned`: a service pinned to two hosts.
 const NAMES: [&str; 7] = ["web", "data", "ledger", "agent", "batch", "large", "pinned"];
 
-/// Deployments that name an image which no registry has, once in so many declarations. The last
-/// declaration of the others may be refused, as when a host that they name has left.
+/// The deployments that sometimes use a missing image, and how rarely. The others are excluded
+/// because their last apply can be rejected, for example after a pinned host has left.
 const MISTYPED: ([&str; 3], usize) = (["data", "ledger", "agent"], 5);
 
-/// The share of a node that a replica of `large` reserves: of two cores.
+/// The CPU reservation of a `large` replica in millicores. A node has two cores.
 pub(super) const LARGE: u64 = 900;
 
-/// What clients declared last, by deployment; counts up with every change.
+/// The latest revision of each deployment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workload(BTreeMap<&'static str, u32>);
 
 impl Workload {
-    /// The next revision of some deployment.
+    /// Returns the next revision of a random deployment.
     pub(super) fn declare(&mut self, random: &mut Random) -> Command {
         let name = NAMES[random.below(NAMES.len())];
         let is_mistyped = MISTYPED.0.contains(&name) && random.below(MISTYPED.1) == 0;
@@ -60,22 +62,22 @@ impl Workload {
         }
     }
 
-    /// Everything that was ever declared, once more and anew.
+    /// Returns a new revision of every deployment that was ever applied.
     pub(super) fn repeat(&mut self) -> Vec<Command> {
         let names: Vec<&'static str> = self.0.keys().copied().collect();
         let again = names.into_iter().map(|name| self.again(name, false));
         again.collect()
     }
 
-    /// What names a host that has left cannot be declared once more; it can be started anew.
-    pub(super) fn anew() -> Command {
+    /// Restarts the pinned deployment, which cannot be reapplied once one of its hosts has left.
+    pub(super) fn restart_pinned() -> Command {
         Command::Restart {
             deployment: DeploymentName::new("pinned"),
             service: None,
         }
     }
 
-    /// Something without files: the end of a deployment, or a step to the side.
+    /// Returns a random command that needs no files, such as a delete.
     pub(super) fn change(random: &mut Random) -> Command {
         let deployment = DeploymentName::new(["web", "batch", "large", "agent"][random.below(4)]);
         match random.below(5) {
@@ -186,7 +188,7 @@ fn batch(revision: u32) -> DeploymentSpec {
     deployment("batch", services)
 }
 
-/// A service with every way to be updated, by revision.
+/// Varies the update settings of a service by revision.
 fn rolled(mut service: ServiceSpec, revision: u32) -> ServiceSpec {
     let at = revision as usize;
     let orders = [
@@ -207,7 +209,7 @@ fn rolled(mut service: ServiceSpec, revision: u32) -> ServiceSpec {
     service
 }
 
-/// Two deployments want this port at times.
+/// Returns a published port that two deployments sometimes compete for.
 fn published(revision: u32) -> Vec<PublishedPort> {
     let port = PublishedPort {
         host: 9_000,

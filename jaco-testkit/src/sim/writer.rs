@@ -1,5 +1,5 @@
-//! A client that writes one revision after the other and repeats each until it knows the outcome.
-//! Every revision names a content of its own, which members keep apart from the log.
+//! A client that writes revisions in sequence and retries each until it knows the outcome. Every
+//! revision refers to a unique blob, which members store outside the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use super::rule::Broken;
 use super::simulation::Simulation;
 use crate::builders::bundle;
 
-/// Copies of a write come up to so many steps late.
+/// The maximum delay of a duplicated write, in steps.
 const LATE: usize = 60;
 
 impl Simulation {
-    /// One step of the client.
+    /// Runs one step of the client.
     pub(super) fn write(&mut self) -> Result<(), Broken> {
         if !self.writer.is_waiting {
             if !self.calm && self.random.below(20) == 0 {
@@ -39,7 +39,8 @@ impl Simulation {
             return Ok(());
         }
         self.writer.taken = None;
-        // The answer gets lost at times, as it does with its leader: then the write is repeated.
+        // The response is sometimes lost, as when the leader crashes, and the write is then
+        // retried.
         if still_leads && (self.calm || self.random.below(3) > 0) {
             self.writer.is_waiting = false;
             return self.witness.check_written(&hash(self.writer.number));
@@ -47,7 +48,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Hands the write to a leader, once a majority has the content that it names.
+    /// Sends the write to a leader once a majority has its blob.
     fn send_write(&mut self) {
         let Some(leader) = self.some_leader() else {
             return;
@@ -86,7 +87,7 @@ impl Simulation {
         }
     }
 
-    /// Carries out the plan for a node's contents; what it lacks, any other member gives.
+    /// Carries out a node's blob plan, fetching missing blobs from any other member.
     pub(super) fn keep_contents(&mut self, id: Id) {
         let now = self.now(id);
         let plan = plan(&self.nodes[id].state, &self.nodes[id].contents, now);
@@ -105,8 +106,8 @@ impl Simulation {
     }
 }
 
-/// What a leader writes about certificates, of which the CA refuses every one: the domain waits
-/// longer and longer for its next attempt.
+/// Returns a leader's certificate commands. The CA rejects every order, so the back-off keeps
+/// growing.
 pub(super) fn ask_ca(state: &ClusterState, now: Timestamp) -> Vec<Command> {
     let settings = CertSettings::new(true, "https://ca.test/directory", "", true);
     let actions = certs::plan(state, &settings, &BTreeSet::new(), now);

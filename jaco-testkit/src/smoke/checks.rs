@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::bed::{Bed, Host, poll_ok};
 use crate::project::Project;
 
-/// The ports that a user opens in the host's firewall: those of JACO and the published one.
+/// The ports that a user opens in the host's firewall: JACO's own and the published port.
 pub(super) const OPEN_PORTS: [(&str, u16); 6] = [
     ("tcp", 80),
     ("tcp", 443),
@@ -21,10 +21,10 @@ pub(super) const OPEN_PORTS: [(&str, u16); 6] = [
     ("udp", 51820),
 ];
 const PUBLISHED: u16 = 8080;
-/// Several checks may fail on one kind of host, so none takes as long as a test may.
+/// The timeout of one check. It is short because several checks can fail on one kind of host.
 const TIMEOUT: Duration = Duration::from_secs(40);
 const DOMAIN: &str = "smoke.example.com";
-/// An image that its registry does not have.
+/// An image that is not in any registry.
 const LOCAL_IMAGE: &str = "local-app:latest";
 
 const MANIFEST: &str = "\
@@ -73,7 +73,7 @@ services:
 
 type Check = fn(&Cluster<'_>) -> Result<()>;
 
-/// Every check by its name.
+/// All checks, each with its name.
 pub(super) const CHECKS: [(&str, Check); 15] = [
     ("apply", apply),
     ("traffic between nodes", traffic),
@@ -98,7 +98,7 @@ pub(super) struct Cluster<'a> {
     project: &'a Project,
 }
 
-/// A running container.
+/// A running container on one host.
 struct Container<'a> {
     host: &'a Host,
     id: String,
@@ -121,7 +121,7 @@ impl<'a> Cluster<'a> {
         self.bed.host(1).jaco_json(&words)
     }
 
-    /// The containers of a service on all hosts.
+    /// Returns the containers of a service on all hosts.
     fn containers(&self, service: &str) -> Result<Vec<Container<'a>>> {
         let filter = format!("label=jaco.service={service}");
         let mut found = Vec::new();
@@ -130,16 +130,16 @@ impl<'a> Cluster<'a> {
             let ids = ids.lines().map(str::to_owned);
             found.extend(ids.map(|id| Container { host, id }));
         }
-        ensure!(!found.is_empty(), "no container of {service} runs");
+        ensure!(!found.is_empty(), "no container of {service} is running");
         Ok(found)
     }
 
-    /// Waits until a line of shell prints a text in every container of a service.
-    fn all_say(&self, service: &str, line: &str, expected: &str) -> Result<()> {
-        poll_ok(TIMEOUT, &format!("{service} says {expected:?}"), || {
+    /// Waits until a shell command prints `expected` in every container of a service.
+    fn wait_for_output(&self, service: &str, line: &str, expected: &str) -> Result<()> {
+        poll_ok(TIMEOUT, &format!("{service} prints {expected:?}"), || {
             for container in self.containers(service)? {
-                let said = container.run(line)?;
-                ensure!(said.contains(expected), "{line}: {said}");
+                let printed = container.run(line)?;
+                ensure!(printed.contains(expected), "{line}: {printed}");
             }
             Ok(())
         })
@@ -147,7 +147,7 @@ impl<'a> Cluster<'a> {
 }
 
 impl Container<'_> {
-    /// Runs a line of shell in it and returns the output; a non-zero exit status is an error.
+    /// Runs a shell command in the container, fails on a non-zero status, and returns the output.
     fn run(&self, line: &str) -> Result<String> {
         self.host.docker_text(&["exec", &self.id, "sh", "-c", line])
     }
@@ -161,7 +161,7 @@ impl Container<'_> {
         Ok(answer)
     }
 
-    /// Its address on a network of the deployment.
+    /// Returns the container's address on a network of the deployment.
     fn address(&self, network: &str) -> Result<Ipv4Addr> {
         let format =
             format!("{{{{(index .NetworkSettings.Networks \"jaco_smoke_{network}\").IPAddress}}}}");
@@ -206,7 +206,7 @@ fn names(cluster: &Cluster<'_>) -> Result<()> {
         addresses = replica.host.addresses_of(&replica.id, "db")?;
         ensure!(addresses.len() == 1, "db has the addresses {addresses:?}");
     }
-    // From a container that is on an internal network only.
+    // Resolve from a container that is only on an internal network.
     for database in cluster.containers("db")? {
         let addresses = database.host.addresses_of(&database.id, "web")?;
         ensure!(
@@ -242,7 +242,7 @@ fn ingress(cluster: &Cluster<'_>) -> Result<()> {
     serves(cluster, 80)
 }
 
-/// A container that is only on an internal network reaches the others there, and nothing else.
+/// Checks that a container on an internal network reaches only that network.
 fn internal_networks(cluster: &Cluster<'_>) -> Result<()> {
     let (web, db) = (cluster.containers("web")?, cluster.containers("db")?);
     let inside = format!("{}:80", web[0].address("inside")?);
@@ -258,7 +258,7 @@ fn internal_networks(cluster: &Cluster<'_>) -> Result<()> {
     Ok(())
 }
 
-/// It fails when a firewall drops only packets of containers.
+/// Runs `net check`, which must also detect a firewall that drops only container traffic.
 fn net_check(cluster: &Cluster<'_>) -> Result<()> {
     let (one, two) = (cluster.bed.host(1), cluster.bed.host(2));
     let checked = one.jaco_json(&["net", "check"])?;
@@ -291,8 +291,8 @@ fn net_check(cluster: &Cluster<'_>) -> Result<()> {
 
 fn exec(cluster: &Cluster<'_>) -> Result<()> {
     for host in cluster.bed.hosts() {
-        let said = host.jaco_text(&["exec", "smoke/db", "--", "echo", "hello"])?;
-        ensure!(said == "hello", "{said}");
+        let printed = host.jaco_text(&["exec", "smoke/db", "--", "echo", "hello"])?;
+        ensure!(printed == "hello", "{printed}");
     }
     Ok(())
 }
@@ -339,15 +339,15 @@ fn push_local_image(cluster: &Cluster<'_>, image: &str) -> Result<()> {
 fn image_push(cluster: &Cluster<'_>) -> Result<()> {
     push_local_image(cluster, "web:1")?;
     cluster.apply("local", "deployment: local\n", LOCAL_COMPOSE, &[])?;
-    cluster.all_say("app", "echo version $VERSION", "version 1")
+    cluster.wait_for_output("app", "echo version $VERSION", "version 1")
 }
 
-/// The same tag with another image: how a team without a registry deploys.
+/// Deploys a new image under the same tag, as a team without a registry does.
 fn apply_pull(cluster: &Cluster<'_>) -> Result<()> {
     push_local_image(cluster, "web:2")?;
     let applied = cluster.apply("local", "deployment: local\n", LOCAL_COMPOSE, &["--pull"])?;
     ensure!(applied["changed"] == true, "nothing changed: {applied}");
-    cluster.all_say("app", "echo version $VERSION", "version 2")
+    cluster.wait_for_output("app", "echo version $VERSION", "version 2")
 }
 
 fn apply_build(cluster: &Cluster<'_>) -> Result<()> {
@@ -359,7 +359,7 @@ fn apply_build(cluster: &Cluster<'_>) -> Result<()> {
     cluster.project.write("built/page/page", "made here")?;
     let apply = || cluster.apply("built", "deployment: built\n", BUILT_COMPOSE, &["--build"]);
     apply()?;
-    cluster.all_say("page", "cat /built", "made here")?;
+    cluster.wait_for_output("page", "cat /built", "made here")?;
     let again = apply()?;
     ensure!(
         again["changed"] == false,
@@ -383,7 +383,8 @@ fn engine_restart(cluster: &Cluster<'_>) -> Result<()> {
     traffic(cluster)
 }
 
-/// A deleted deployment leaves nothing; images that are in no registry stay on every node.
+/// Checks that a deleted deployment leaves nothing behind, except images that are not in a
+/// registry.
 fn clean_up(cluster: &Cluster<'_>) -> Result<()> {
     let host = cluster.bed.host(1);
     host.jaco_text(&["delete", "smoke"])?;

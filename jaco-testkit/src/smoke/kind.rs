@@ -12,29 +12,27 @@ use crate::project::Project;
 /// The image store of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Store {
-    /// The engine's own, the default up to Docker 28.
+    /// The engine's own store, the default up to Docker 28.
     Overlay2,
-    /// That of containerd, the default of a fresh Docker 29.
+    /// The containerd store, the default of a new Docker 29 installation.
     Containerd,
 }
 
 /// The host's own firewall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Firewall {
-    /// There is none.
+    /// The host has no firewall.
     Open,
     /// Drops incoming traffic except to the ports of JACO and of the application, as ufw does.
     DropsIncoming,
 }
 
-/// One kind of host.
+/// A combination of engine, image store and firewall.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// The version of the engine; `None` is the installed one.
+    /// The engine version, or `None` for the installed one.
     pub engine: Option<&'static str>,
-    /// The image store.
     pub store: Store,
-    /// The firewall.
     pub firewall: Firewall,
 }
 
@@ -45,7 +43,7 @@ pub const NEWEST: Kind = Kind {
     firewall: Firewall::DropsIncoming,
 };
 
-/// Every tested kind of host.
+/// Returns every tested kind of host.
 pub fn kinds() -> impl Iterator<Item = Kind> {
     let engines = [
         (None, Store::Overlay2),
@@ -66,7 +64,7 @@ pub fn kinds() -> impl Iterator<Item = Kind> {
 }
 
 impl Kind {
-    /// A short name for folders and test clusters.
+    /// Returns a short name for folders and test clusters.
     pub(super) fn name(self) -> String {
         let store = match self.store {
             Store::Overlay2 => "o",
@@ -79,7 +77,7 @@ impl Kind {
         format!("{}{store}{firewall}", self.engine.unwrap_or_default())
     }
 
-    /// Two hosts of this kind.
+    /// Builds a test cluster with two hosts of this kind.
     pub(super) fn bed(self, builder: BedBuilder, project: &Project) -> Result<Bed> {
         let is_containerd = self.store == Store::Containerd;
         let settings = json!({"features": {"containerd-snapshotter": is_containerd}});
@@ -90,7 +88,9 @@ impl Kind {
             let flag = format!("--config-file={}", file.display());
             builder = builder.engine(engine).engine_flag(&flag);
         }
-        builder.build().with_context(|| format!("no hosts: {self}"))
+        builder
+            .build()
+            .with_context(|| format!("failed to start hosts: {self}"))
     }
 }
 

@@ -20,10 +20,11 @@ pub use kind::{Firewall, Kind, NEWEST, Store, kinds};
 /// The results of all checks on one kind of host, in their order.
 pub type Outcomes = Vec<(&'static str, Result<()>)>;
 
-/// Runs every check on one kind of host. `builder` brings the name and the programs.
+/// Runs every check on one kind of host. `builder` supplies the name and the binaries.
 ///
 /// # Errors
-/// When the cluster cannot be created.
+///
+/// Fails if the cluster cannot be created.
 pub fn run(kind: Kind, builder: BedBuilder) -> Result<Outcomes> {
     let project = Project::new(&format!("smoke-{}", kind.name()))?;
     let bed = kind.bed(builder, &project)?;
@@ -42,10 +43,11 @@ pub fn run(kind: Kind, builder: BedBuilder) -> Result<Outcomes> {
     Ok(outcomes.collect())
 }
 
-/// Runs the suite on every kind of host, `at_once` of them at the same time, and prints a table.
+/// Runs the suite on every kind of host, `at_once` at a time, and prints a table.
 ///
 /// # Errors
-/// When a check fails.
+///
+/// Fails if any check fails.
 pub fn matrix(at_once: usize, builder: &BedBuilder) -> Result<()> {
     let kinds: Vec<Kind> = kinds().collect();
     let next = AtomicUsize::new(0);
@@ -76,7 +78,7 @@ pub fn matrix(at_once: usize, builder: &BedBuilder) -> Result<()> {
     Ok(())
 }
 
-/// The result as a cell of the table, and whether every check passed.
+/// Returns the result as a table cell, and true if every check passed.
 fn summary(outcomes: &Result<Outcomes>) -> (String, bool) {
     let outcomes = match outcomes {
         Ok(outcomes) => outcomes,

@@ -1,4 +1,4 @@
-//! Replicas come and go: no host goes on naming them, and nothing of them stays behind (spec 07).
+//! Churns replicas, and checks that removed ones disappear from DNS and leak no resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, UdpSocket};
@@ -14,29 +14,30 @@ use parking_lot::Mutex;
 use crate::bed::{Bed, Host, SOON, StatusWatch, poll_ok, poll_until};
 use crate::project::Project;
 
-/// The deployment; its one service is `web`, on the network `front`.
+/// The name of the deployment, which has the service `web` on the network `front`.
 pub const DEPLOYMENT: &str = "shop";
-/// Asks for `web`, type A.
+/// A DNS query for the A records of `web`.
 const QUESTION: &[u8] =
     b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x03web\x00\x00\x01\x00\x01";
-/// A responder that says nothing for so long names nothing.
+/// The timeout after which a query counts as an empty response.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
-/// What has not been named for so long, while it was asked for all the time, is forgotten.
+/// Time after which an address that is missing from all responses counts as removed.
 const STALE_ANSWER_LIMIT: Duration = Duration::from_millis(100);
 
-/// What a churn showed.
+/// The results of a churn run.
 #[derive(Clone, Debug, Default)]
 pub struct Churn {
-    /// Changes of the service's size.
+    /// The number of scaling operations.
     pub moves: usize,
-    /// For each replica that went, how long after that the last host still named it.
+    /// For each removed replica, the time for which some host still returned its address.
     pub named_for: Vec<Duration>,
 }
 
 /// Applies the deployment with three replicas and waits until they run.
 ///
 /// # Errors
-/// When they do not.
+///
+/// Fails if they do not start in time.
 pub fn prepare(bed: &Bed, project: &Project) -> Result<()> {
     let image = bed.image("web:1");
     project.write(
@@ -54,35 +55,36 @@ pub fn prepare(bed: &Bed, project: &Project) -> Result<()> {
     Ok(())
 }
 
-/// Changes the size of the service for as long as `goes_on` says, through one host after the
-/// other, while every host is asked for its name all the time.
+/// Scales the service through each host in turn while `should_continue` returns true, and queries
+/// every host's DNS throughout.
 ///
 /// # Errors
-/// When a change does not come, or a host goes on naming what went.
-pub fn churn(bed: &Bed, goes_on: impl Fn(usize) -> bool) -> Result<Churn> {
+///
+/// Fails if scaling times out, or if a host keeps returning a removed replica.
+pub fn churn(bed: &Bed, should_continue: impl Fn(usize) -> bool) -> Result<Churn> {
     let status = status(bed.host(1))?;
     let address = status.replicas.first().and_then(|row| row.address);
     let gateway = u32::from(address.context("an address")?) & !0xff | 1;
-    let asked = Asked {
+    let poller = DnsPoller {
         gateway: gateway.into(),
         over: AtomicBool::new(false),
         named: Mutex::default(),
     };
     thread::scope(|scope| {
         for host in bed.hosts() {
-            scope.spawn(|| asked.ask(host));
+            scope.spawn(|| poller.ask(host));
         }
-        let churned = scale(bed, &asked, goes_on);
-        asked.over.store(true, Ordering::Relaxed);
+        let churned = scale(bed, &poller, should_continue);
+        poller.over.store(true, Ordering::Relaxed);
         churned
     })
 }
 
-fn scale(bed: &Bed, asked: &Asked, goes_on: impl Fn(usize) -> bool) -> Result<Churn> {
+fn scale(bed: &Bed, poller: &DnsPoller, should_continue: impl Fn(usize) -> bool) -> Result<Churn> {
     let watch = StatusWatch::start(bed.host(1), DEPLOYMENT)?;
     let (_, mut before) = watch.next(SOON)?;
     let mut churn = Churn::default();
-    while goes_on(churn.moves) {
+    while should_continue(churn.moves) {
         let count = [1, 5, 2, 6, 3][churn.moves % 5];
         let through = bed.host(churn.moves % bed.hosts().len() + 1);
         through.jaco_text(&["scale", &format!("{DEPLOYMENT}/web={count}")])?;
@@ -99,12 +101,12 @@ fn scale(bed: &Bed, asked: &Asked, goes_on: impl Fn(usize) -> bool) -> Result<Ch
             }
         }
         for (address, at) in left {
-            poll_until(SOON, "no host names what went", || {
-                asked
+            poll_until(SOON, "no host returns a removed replica", || {
+                poller
                     .forgotten_since(address)
                     .is_none_or(|since| since >= STALE_ANSWER_LIMIT)
             })?;
-            let last = asked.last_named(address);
+            let last = poller.last_named(address);
             churn
                 .named_for
                 .push(last.map_or(Duration::ZERO, |last| last.duration_since(at)));
@@ -114,7 +116,7 @@ fn scale(bed: &Bed, asked: &Asked, goes_on: impl Fn(usize) -> bool) -> Result<Ch
     Ok(churn)
 }
 
-/// The addresses of the replicas that serve.
+/// Returns the addresses of the serving replicas.
 fn serving(status: &Status) -> BTreeSet<Ipv4Addr> {
     let rows = status.replicas.iter();
     let serving = rows.filter(|row| row.state == ReplicaState::Running);
@@ -126,13 +128,14 @@ fn status(host: &Host) -> Result<Status> {
     Ok(serde_json::from_value(status)?)
 }
 
-/// Every host's peers, routes, networks and rules are those of a fresh rendering of the state, and
-/// none has a neighbour of its own making.
+/// Checks that every host's peers, routes, networks and rules match a fresh rendering of the state,
+/// and that no host has stale neighbour entries.
 ///
 /// # Errors
-/// With the first difference that lasts.
-pub fn as_rendered_anew(bed: &Bed) -> Result<()> {
-    poll_ok(SOON, "the hosts have what the state asks for", || {
+///
+/// Returns the first difference that persists.
+pub fn check_hosts_match_state(bed: &Bed) -> Result<()> {
+    poll_ok(SOON, "the hosts match the state", || {
         let checked = bed.host(1).jaco_json(&["net", "check"])?;
         let rows = checked["checks"].as_array().cloned().unwrap_or_default();
         let tables = rows.iter().filter(|row| row["check"] == "tables");
@@ -152,15 +155,15 @@ pub fn as_rendered_anew(bed: &Bed) -> Result<()> {
     Ok(())
 }
 
-/// What the responders of all hosts say, asked without a pause.
-struct Asked {
+/// The results of continuously querying the responders of all hosts.
+struct DnsPoller {
     gateway: Ipv4Addr,
     over: AtomicBool,
-    /// When each address was last named, by any host.
+    /// The last time at which any host returned each address.
     named: Mutex<BTreeMap<Ipv4Addr, Instant>>,
 }
 
-impl Asked {
+impl DnsPoller {
     fn ask(&self, host: &Host) {
         let bind = || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0));
         let Ok(Ok(socket)) = host.enter(bind) else {
@@ -169,7 +172,7 @@ impl Asked {
         let _ = socket.set_read_timeout(Some(ANSWER_TIMEOUT));
         let mut buffer = [0; 512];
         while !self.over.load(Ordering::Relaxed) {
-            // Without a replica a host has no bridge, and no responder on it.
+            // A host without replicas has no bridge, and therefore no responder.
             let sent = socket.send_to(QUESTION, (self.gateway, 53));
             match sent.and_then(|_| socket.recv(&mut buffer)) {
                 Ok(length) => self.note(&addresses(&buffer[..length])),
@@ -194,11 +197,11 @@ impl Asked {
     }
 }
 
-/// The addresses in an answer to [`QUESTION`].
+/// Parses the addresses in a response to [`QUESTION`].
 fn addresses(answer: &[u8]) -> Vec<Ipv4Addr> {
     let mut found = Vec::new();
     let mut rest = answer.get(QUESTION.len()..).unwrap_or_default();
-    // Each name is a pointer, or labels up to the empty one.
+    // Each name is a pointer, or a list of labels that ends with an empty one.
     while let Some(end) = rest.iter().position(|byte| *byte == 0 || *byte >= 0xc0) {
         let fixed = end + if rest[end] == 0 { 1 } else { 2 };
         let Some(record) = rest.get(fixed..).filter(|record| record.len() >= 10) else {
@@ -221,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_from_an_answer() {
+    fn addresses_are_parsed_from_a_response() {
         let mut answer = QUESTION.to_vec();
         for last in [2, 9] {
             answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4, 10, 244, 0, last]);

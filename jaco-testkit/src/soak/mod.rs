@@ -1,4 +1,4 @@
-//! Faults in a loop on a bed. Each run prints one line in the form of `make soak`.
+//! Soak tests, which repeat faults on a test cluster. Each run prints one result row.
 
 pub mod churn;
 pub mod days;
@@ -17,11 +17,11 @@ use serde_json::Value;
 use crate::bed::{Bed, Host, cluster_status, poll_until};
 use crate::project::Project;
 
-/// How long a cluster may take to agree after the last fault.
+/// The timeout for the nodes to agree after the last fault.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const DEPLOYMENT: &str = "stream";
 
-/// What a run of [`kills`] found.
+/// The results of [`kills`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kills {
     pub rounds: usize,
@@ -30,11 +30,12 @@ pub struct Kills {
     pub lost: usize,
 }
 
-/// SIGKILLs random daemons under a stream of applies; then every acknowledged apply must be in
-/// every node's audit log, and all nodes must hold the same state.
+/// Kills random daemons during a stream of applies. Afterwards, every acknowledged apply must be in
+/// every node's audit log, and all nodes must have the same state.
 ///
 /// # Errors
-/// When the cluster does not come back, or the nodes do not agree.
+///
+/// Fails if the cluster does not recover or the nodes disagree.
 pub fn kills(bed: &Bed, rounds: usize, seed: u64) -> Result<Kills> {
     let project = Project::new("soak-kills")?;
     let image = bed.image("sleep:1");
@@ -76,8 +77,8 @@ pub fn kills(bed: &Bed, rounds: usize, seed: u64) -> Result<Kills> {
     Ok(kills)
 }
 
-/// Applies one revision after the other on random hosts until told to stop. Returns the
-/// revisions that were acknowledged as new, and how many applies were not.
+/// Applies revisions through random hosts until it is stopped. Returns the acknowledged new
+/// revisions and the number of failed applies.
 fn stream(
     bed: &Bed,
     project: &Project,
@@ -121,10 +122,11 @@ fn kill_and_restart(host: &Host, down_for: Duration) -> Result<()> {
     host.start_daemon()
 }
 
-/// True when every node has applied the same index and its state hashes to the same value.
+/// Returns true if every node has applied the same index and has the same state hash.
 ///
 /// # Errors
-/// When a node does not answer.
+///
+/// Fails if a node does not respond.
 pub fn agree(bed: &Bed) -> Result<bool> {
     let mut seen = BTreeSet::new();
     for host in bed.hosts() {
@@ -145,12 +147,12 @@ fn applied_revisions(host: &Host) -> Result<BTreeSet<u64>> {
     Ok(ours.filter_map(revision).collect())
 }
 
-/// A small generator: runs are repeated by their seed.
+/// A small seeded random generator, so that runs are reproducible.
 #[derive(Clone, Debug)]
 pub struct Random(pub u64);
 
 impl Random {
-    /// A number below `limit`.
+    /// Returns a number below `limit`.
     pub fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;

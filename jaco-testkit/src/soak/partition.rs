@@ -1,5 +1,5 @@
-//! A host is cut off from the others and comes back (spec 05, Placement; spec 07, Mesh): what ran
-//! on it is gone before it is ready, replicas return one at a time, data stays where it is.
+//! Partitions a host and reconnects it. It must remove its stale containers before it is ready,
+//! replicas must return one at a time, and data must stay on its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -16,23 +16,24 @@ use crate::project::Project;
 const DEPLOYMENT: &str = "cut";
 const REPLICAS: usize = 6;
 
-/// How long after the end of a cut everything was well again.
+/// The time from the end of a partition until each part has recovered.
 #[derive(Clone, Copy, Debug)]
 pub struct Recovery {
-    /// Until containers on both sides reach each other, by the mesh.
+    /// Time until containers on both sides reach each other over the mesh.
     pub mesh: Duration,
-    /// Until every host names what runs, and nothing else.
+    /// Time until every host resolves exactly the running replicas.
     pub names: Duration,
-    /// Until the host takes replicas again.
+    /// Time until the host is schedulable again.
     pub ready: Duration,
-    /// Until the replicas are spread as before.
+    /// Time until the replicas are spread as before.
     pub spread: Duration,
 }
 
-/// Puts the deployment on a cluster of three: spread replicas, and one with data.
+/// Deploys a spread service and a stateful one on a cluster of three.
 ///
 /// # Errors
-/// When it does not come to run.
+///
+/// Fails if they do not start.
 pub fn prepare(bed: &Bed, project: &Project) -> Result<()> {
     let image = bed.image("web:1");
     project.write(
@@ -51,12 +52,13 @@ pub fn prepare(bed: &Bed, project: &Project) -> Result<()> {
     Ok(())
 }
 
-/// Cuts off the host with the data until its replicas run elsewhere, mends the cut, and follows
-/// what happens then. `mark` is written to the data before.
+/// Writes `mark` to the data, partitions its host until the other replicas have moved, and follows
+/// the recovery.
 ///
 /// # Errors
-/// When something ran where it must not, the data is lost, or the cluster does not recover.
-pub fn cut_and_mend(bed: &Bed, mark: &str) -> Result<Recovery> {
+///
+/// Fails if a replica runs on the wrong node, the data is lost, or the cluster does not recover.
+pub fn partition_and_heal(bed: &Bed, mark: &str) -> Result<Recovery> {
     let before = rows(bed.host(1))?;
     let store = before.iter().find(|row| row.service.as_str() == "store");
     let store = store.context("a replica with data")?.clone();
@@ -87,7 +89,10 @@ pub fn cut_and_mend(bed: &Bed, mark: &str) -> Result<Recovery> {
         .map(|row| row.id.to_string())
         .collect();
     ensure!(!left.is_empty(), "nothing ran on {}", cut.name());
-    ensure!(left.is_subset(&names(cut)?), "{left:?} ended while cut off");
+    ensure!(
+        left.is_subset(&names(cut)?),
+        "{left:?} exited during the partition"
+    );
 
     let watch = StatusWatch::start(survivor, DEPLOYMENT)?;
     bed.heal()?;
@@ -95,7 +100,7 @@ pub fn cut_and_mend(bed: &Bed, mark: &str) -> Result<Recovery> {
     let mut seen = Seen::default();
     poll_until(
         SOON,
-        "the host is ready, and all is as before the cut",
+        "the host is ready and the cluster has recovered",
         || {
             let looked = look(bed, cut, survivor, &left, &store, mended, &mut seen);
             seen.problem = looked.err().map(|error| format!("{error:#}"));
@@ -110,7 +115,7 @@ pub fn cut_and_mend(bed: &Bed, mark: &str) -> Result<Recovery> {
     Ok(recovery)
 }
 
-/// What has been seen to be well so far, and when.
+/// The time at which each part was first seen to have recovered.
 #[derive(Debug, Default)]
 struct Seen {
     mesh: Option<Duration>,
@@ -147,7 +152,7 @@ fn look(
     }
     let rows = rows(survivor)?;
     let home = rows.iter().find(|row| row.service.as_str() == "store");
-    let home = home.context("the replica with data is forgotten")?;
+    let home = home.context("the stateful replica is missing")?;
     ensure!(
         home.id == store.id && home.host == store.host,
         "{home:?} was {store:?}"
@@ -178,7 +183,7 @@ fn look(
     Ok(())
 }
 
-/// No state that the survivor showed since had more than one replica on its way.
+/// Checks that no status of the survivor showed more than one replica moving.
 fn one_move_at_a_time(watch: &StatusWatch) -> Result<()> {
     for (_, status) in watch.pending() {
         let webs = |status: &Status| {
@@ -190,13 +195,13 @@ fn one_move_at_a_time(watch: &StatusWatch) -> Result<()> {
     Ok(())
 }
 
-/// The data has its mark, and no other host was ever given a volume for it.
+/// Checks that the data has its mark, and that no other host created a volume for it.
 fn data_is_there(bed: &Bed, home: &Host, store: &ReplicaRow, mark: &str) -> Result<()> {
     let read = ["exec", store.id.as_str(), "cat", "/data/mark"];
     let found = home.docker_text(&read)?;
     ensure!(
         found.trim() == mark,
-        "the data says {found:?}, not {mark:?}"
+        "the data contains {found:?}, expected {mark:?}"
     );
     for host in bed
         .hosts()
@@ -227,7 +232,7 @@ fn is_ready(by: &Host, host: &Host) -> bool {
     nodes.any(|node| node["hostname"] == host.name() && node["status"] == "ready")
 }
 
-/// The names of the deployment's containers on a host, whatever they do.
+/// Returns the names of the deployment's containers on a host, in any state.
 fn names(host: &Host) -> Result<BTreeSet<String>> {
     let filter = format!("label=jaco.deployment={DEPLOYMENT}");
     let words = ["ps", "--all", "--filter", &filter, "--format", "{{.Names}}"];
@@ -235,7 +240,7 @@ fn names(host: &Host) -> Result<BTreeSet<String>> {
     Ok(names.lines().map(str::to_owned).collect())
 }
 
-/// True when a container gets the page of another by its address.
+/// Returns true if one container can fetch the page of another by address.
 fn fetches(bed: &Bed, from: &ReplicaRow, to: &ReplicaRow) -> bool {
     let mut hosts = bed.hosts().iter();
     let host = hosts.find(|host| host.name() == from.host.as_str());
@@ -248,7 +253,7 @@ fn fetches(bed: &Bed, from: &ReplicaRow, to: &ReplicaRow) -> bool {
         .is_ok_and(|output| output.status.success())
 }
 
-/// The addresses that `web` has on a host, by a container there, if any runs.
+/// Resolves `web` from a container on a host, if the host runs one.
 fn named(host: &Host, rows: &[ReplicaRow]) -> Option<BTreeSet<Ipv4Addr>> {
     let here = |row: &&ReplicaRow| row.host.as_str() == host.name() && runs(row);
     let asker = rows.iter().find(here)?;

@@ -1,5 +1,4 @@
-//! A node that is loaded for real gives one replica to a cooler one, and then there is peace
-//! (spec 05, Rebalancing under pressure).
+//! Puts real load on one node, and checks that exactly one replica moves to another.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,37 +12,37 @@ use crate::bed::{Bed, SOON, poll_until};
 use crate::project::Project;
 
 const DEPLOYMENT: &str = "burn";
-/// Services of one replica: to move one leaves no service uneven.
+/// The number of services. Each has one replica, so a move leaves no service unbalanced.
 const SERVICES: usize = 8;
-/// The average takes ten minutes to reach the trigger, and a replica rests as long.
+/// The average needs ten minutes to reach the trigger, and a replica's cooldown is as long.
 const UNTIL_MOVED: Duration = Duration::from_secs(1_800);
-/// Longer than a target rests between two replicas that it is given.
-const PEACE: Duration = Duration::from_secs(180);
+/// Time to watch for a second move; longer than a target's cooldown.
+const QUIET_PERIOD: Duration = Duration::from_secs(180);
 
-/// Between two looks: to ask takes the CPU from the load.
+/// The polling interval. Frequent polls would take CPU time from the load.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// What was seen of the move.
+/// The observed move of a replica.
 #[derive(Clone, Debug)]
 pub struct Move {
-    /// Since the load began.
+    /// The time from the start of the load until the move.
     pub after: Duration,
-    /// As the audit log has it.
+    /// The audit event of the move.
     pub event: Value,
 }
 
-/// Forms a cluster in which each node takes what its containers use for its own load, and loads
-/// node-1 alone.
+/// Forms a cluster in which each node measures only its own containers, and puts load on node-1.
 ///
 /// # Errors
-/// When the load does not come to run.
+///
+/// Fails if the load does not start.
 pub fn prepare(bed: &Bed, project: &Project) -> Result<()> {
     for host in bed.hosts() {
         host.daemon().enclose();
     }
     bed.form_cluster()?;
     let image = bed.image("sleep:1");
-    // Few shares: the load takes what is left, and the daemons go on.
+    // With few CPU shares, the load uses only idle time and does not starve the daemons.
     let burner = format!(
         "{{image: '{image}', cpu_shares: 16, \
          entrypoint: [/bin/sh, -c, 'trap \"exit 0\" TERM; while :; do :; done']}}"
@@ -76,10 +75,11 @@ pub fn prepare(bed: &Bed, project: &Project) -> Result<()> {
     Ok(())
 }
 
-/// Waits for the move, looks at its reasons, and for a second one that must not come.
+/// Waits for the move, checks its figures, and checks that no second move follows.
 ///
 /// # Errors
-/// When there is no move or a second one, or its numbers break a gate.
+///
+/// Fails unless exactly one replica moves and its figures meet the thresholds.
 pub fn one_move(bed: &Bed) -> Result<Move> {
     let begin = Instant::now();
     poll_until(UNTIL_MOVED, "a replica is moved", || {
@@ -110,10 +110,10 @@ pub fn one_move(bed: &Bed) -> Result<Move> {
     })?;
     let moved = Instant::now();
     let mut count = 1;
-    poll_until(PEACE + SOON, "it stays at one", || {
+    poll_until(QUIET_PERIOD + SOON, "no second move follows", || {
         thread::sleep(PAUSE);
         count = moves(bed).map_or(count, |moves| moves.len());
-        count > 1 || moved.elapsed() > PEACE
+        count > 1 || moved.elapsed() > QUIET_PERIOD
     })?;
     ensure!(count == 1, "{count} moves: {:?}", moves(bed)?);
     Ok(Move { after, event })

@@ -1,5 +1,5 @@
-//! The soaks of `jaco-lab`: each makes a bed of its own, repeats one kind of fault, and prints a
-//! row in the form of `make soak`.
+//! The soak tests of `jaco-lab`. Each creates its own test cluster, repeats one kind of fault, and
+//! prints a result row.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -16,10 +16,11 @@ fn bed() -> Result<Bed> {
     Bed::builder().name("soak").hosts(3).build()
 }
 
-/// SIGKILLs random daemons under a stream of applies.
+/// Kills random daemons during a stream of applies.
 ///
 /// # Errors
-/// When an acknowledged apply is lost, or the bed fails.
+///
+/// Fails if an acknowledged apply is lost or the test cluster fails.
 pub fn kills(rounds: usize, seed: u64) -> Result<()> {
     let bed = bed()?;
     bed.form_cluster()?;
@@ -31,10 +32,11 @@ pub fn kills(rounds: usize, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// SIGKILLs the leader in the middle of each step of a rollout.
+/// Kills the leader in the middle of each rollout step.
 ///
 /// # Errors
-/// When a rollout does not end as one without a death, or the bed fails.
+///
+/// Fails if a rollout ends differently from an undisturbed one, or the test cluster fails.
 pub fn leader_kills(rounds: usize) -> Result<()> {
     let bed = bed()?;
     leader::prepare(&bed)?;
@@ -52,15 +54,16 @@ pub fn leader_kills(rounds: usize) -> Result<()> {
     println!("soak leader_kills rounds={rounds} failures={failures}");
     ensure!(
         failures == 0,
-        "{failures} rollouts did not end as they should"
+        "{failures} rollouts had an unexpected outcome"
     );
     Ok(())
 }
 
-/// Cuts a host off and mends the cut.
+/// Partitions a host and heals the partition.
 ///
 /// # Errors
-/// When a rule is broken meanwhile, or the bed fails.
+///
+/// Fails if an invariant is violated or the test cluster fails.
 pub fn partitions(rounds: usize) -> Result<()> {
     let bed = bed()?;
     bed.form_cluster()?;
@@ -68,7 +71,7 @@ pub fn partitions(rounds: usize) -> Result<()> {
     partition::prepare(&bed, &project)?;
     let mut recoveries = Vec::new();
     for round in 1..=rounds {
-        let recovery = partition::cut_and_mend(&bed, &format!("round-{round}"))?;
+        let recovery = partition::partition_and_heal(&bed, &format!("round-{round}"))?;
         eprintln!("round {round}: {recovery:?}");
         recoveries.push(recovery);
     }
@@ -82,18 +85,19 @@ pub fn partitions(rounds: usize) -> Result<()> {
     Ok(())
 }
 
-/// Has replicas come and go, and compares what is left with a fresh rendering.
+/// Churns replicas, and compares the hosts with a fresh rendering of the state.
 ///
 /// # Errors
-/// When something stays behind, or the bed fails.
+///
+/// Fails if a resource leaks or the test cluster fails.
 pub fn churn(rounds: usize) -> Result<()> {
     let bed = bed()?;
     bed.form_cluster()?;
     let project = Project::new("soak-churn")?;
     churn::prepare(&bed, &project)?;
-    churn::as_rendered_anew(&bed)?;
+    churn::check_hosts_match_state(&bed)?;
     let seen = churn::churn(&bed, |moves| moves < rounds)?;
-    churn::as_rendered_anew(&bed)?;
+    churn::check_hosts_match_state(&bed)?;
     let (gone, late) = (seen.named_for.len(), Duration::from_secs(1));
     let late = seen.named_for.iter().filter(|time| **time > late).count();
     println!(
@@ -102,15 +106,16 @@ pub fn churn(rounds: usize) -> Result<()> {
     );
     ensure!(
         late == 0,
-        "{late} replicas were named for longer than a second"
+        "{late} replicas stayed in DNS for more than a second"
     );
     Ok(())
 }
 
-/// Loads one node until a replica is moved, and looks for a second move.
+/// Loads one node until a replica is moved, and watches for a second move.
 ///
 /// # Errors
-/// When there is none or more than one, or the bed fails.
+///
+/// Fails unless exactly one replica moves, or if the test cluster fails.
 pub fn pressure() -> Result<()> {
     let bed = bed()?;
     let project = Project::new("soak-pressure")?;
@@ -124,11 +129,12 @@ pub fn pressure() -> Result<()> {
     Ok(())
 }
 
-/// Every kind of fault at random on a cluster that is in use.
+/// Injects random faults of every kind into a cluster that is in use.
 ///
 /// # Errors
-/// When anything acknowledged is lost, the cluster does not converge, something leaks, or the bed
-/// fails.
+///
+/// Fails if an acknowledged write is lost, the cluster does not converge, a resource leaks, or the
+/// test cluster fails.
 pub fn days(minutes: u64, seed: u64) -> Result<()> {
     let mut bed = bed()?;
     let found = days::run(&bed, Duration::from_secs(minutes * 60), seed);
@@ -137,7 +143,7 @@ pub fn days(minutes: u64, seed: u64) -> Result<()> {
     for (fault, count) in &found.faults {
         write!(row, " {}={count}", format!("{fault:?}").to_lowercase())?;
     }
-    // Of the daemon that lived through it all.
+    // Report the daemon that was never restarted.
     if let Some((before, after)) = found.inventories.last() {
         let memory = (before.memory_mb, after.memory_mb);
         let descriptors = (before.descriptors, after.descriptors);
@@ -162,7 +168,7 @@ pub fn days(minutes: u64, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// Median and worst, in seconds.
+/// Formats the median and the maximum, in seconds.
 pub(super) fn figures(times: impl Iterator<Item = Duration>) -> String {
     let mut times: Vec<f64> = times.map(|time| time.as_secs_f64()).collect();
     times.sort_by(f64::total_cmp);

@@ -1,24 +1,24 @@
-//! The histograms that `openraft` keeps of its own work. Nothing here reads them.
+//! The histograms that `openraft` uses for its internal statistics, which JACO does not read.
 //!
-//! Stands in for the crate of this name, whose tables take 26 MB of memory (ADR 0020). It has what
-//! `openraft` uses of it.
+//! Replaces the crate of this name, whose tables take 26 MB of memory (ADR 0020). Only the parts
+//! that `openraft` uses are implemented.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// One for zero, then one for each power of two.
+/// One bucket for zero, and one for each power of two.
 const BUCKETS: usize = 65;
 
-/// Counts numbers by their size: percentiles are right to within a factor of two.
+/// A histogram whose percentiles are accurate to within a factor of two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
-    /// The original one can keep something with each period.
+    /// The original type can store user data with each period.
     data: PhantomData<T>,
 }
 
 impl<T> Histogram<T> {
-    /// An empty one.
+    /// Creates an empty histogram.
     pub fn new() -> Self {
         Self {
             counts: [0; BUCKETS],
@@ -26,22 +26,22 @@ impl<T> Histogram<T> {
         }
     }
 
-    /// Counts a number.
+    /// Records a single value.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts a number so many times.
+    /// Records a value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         let bucket = (u64::BITS - value.leading_zeros()) as usize;
         self.counts[bucket] = self.counts[bucket].saturating_add(count);
     }
 
-    /// How many numbers there are, and how large.
+    /// Returns the number of samples and their percentiles.
     pub fn percentile_stats(&self) -> PercentileStats {
         let counts = self.counts.iter();
         let samples = counts.fold(0, |sum: u64, count| sum.saturating_add(*count));
-        // The smallest number of the bucket below which so many thousandths are.
+        // Find the lower bound of the bucket that contains the given quantile.
         let at = |thousandths: u64| {
             let rank = u128::from(samples) * u128::from(thousandths) / 1_000;
             let mut seen = 0;
@@ -74,9 +74,9 @@ impl<T> Default for Histogram<T> {
     }
 }
 
-/// Percentiles of what was counted.
+/// The percentiles of a histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // the names say it
+#[allow(missing_docs)] // the field names are self-explanatory
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,
@@ -102,19 +102,19 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Several histograms, a line each.
+/// A text rendering of several histograms, one per line.
 #[derive(Clone, Debug, Default)]
 pub struct AsciiChart(Vec<(&'static str, PercentileStats)>);
 
 impl AsciiChart {
-    /// An empty one.
+    /// Creates an empty chart.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a line.
+    /// Adds a line for a histogram.
     #[must_use]
-    // As in the original one.
+    // The signature matches the original crate.
     #[allow(clippy::should_implement_trait, clippy::needless_pass_by_value)]
     pub fn add(mut self, name: &'static str, histogram: Histogram) -> Self {
         self.0.push((name, histogram.percentile_stats()));
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_right_to_within_a_factor_of_two() {
+    fn percentiles_are_within_a_factor_of_two() {
         let mut histogram = Histogram::<()>::new();
         assert_eq!(histogram.percentile_stats().p99, 0);
         (0..1_000).for_each(|value| histogram.record(value));

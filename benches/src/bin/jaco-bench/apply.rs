@@ -1,13 +1,12 @@
-//! `make bench-apply`: from `apply` until the engines show all containers running, beside Docker
-//! Swarm on the same three engines, in alternating rounds.
+//! `make bench-apply`: the time from `apply` until all containers run, compared with Docker Swarm
+//! on the same three engines, in alternating rounds.
 //!
-//! The image is present on every engine. Swarm creates the service, JACO applies a deployment;
-//! for both the clock stops when the engines themselves list all containers as running. Swarm
-//! runs twice: on the engine's default bridge, which gives its containers no name resolution
-//! and no neighbours on other hosts, and on an overlay network, which gives them what every
-//! container of JACO has. A second line says where our time goes: until the revision is committed,
-//! until every replica has its node, until the first engine has made a container, and until the
-//! last one runs. `JACO_BENCH_REPLICAS=100 JACO_BENCH_ROUNDS=1` measures that size once.
+//! The image is already on every engine. For both systems, the clock stops when the engines list
+//! all containers as running. Swarm runs twice: on the default bridge, which has no name resolution
+//! and no traffic between hosts, and on an overlay network, which has both, as JACO always does. A
+//! second line splits JACO's time into commit, placement, creation of the first container, and
+//! start of the last one. `JACO_BENCH_REPLICAS=100 JACO_BENCH_ROUNDS=1` measures a single size
+//! once.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -20,7 +19,7 @@ use jaco_testkit::bed::{Bed, Host, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-/// Swarm's network for the like-for-like rows.
+/// The Swarm network for the like-for-like comparison.
 const OVERLAY: &str = "bench-overlay";
 
 pub(crate) fn main() -> Result<()> {
@@ -44,13 +43,13 @@ pub(crate) fn main() -> Result<()> {
         let (mut ours, mut swarm, mut overlay) = (Vec::new(), Vec::new(), Vec::new());
         let mut courses: [Vec<f64>; STAGES.len()] = Default::default();
         for round in 0..=rounds {
-            let (jaco, course) = apply(&bed, &project, &image, count)?;
+            let (jaco, stage_durations) = apply(&bed, &project, &image, count)?;
             let bare = create_service(&bed, &image, count, &[])?;
             let networked = create_service(&bed, &image, count, &["--network", OVERLAY])?;
-            // The first round warms caches of all and does not count.
+            // The first round warms the caches and is discarded.
             if round > 0 {
                 ours.push(jaco.as_secs_f64());
-                for (stage, took) in courses.iter_mut().zip(course) {
+                for (stage, took) in courses.iter_mut().zip(stage_durations) {
                     stage.push(took);
                 }
                 swarm.push(bare.as_secs_f64());
@@ -58,8 +57,8 @@ pub(crate) fn main() -> Result<()> {
             }
         }
         Row::new(&format!("apply_{count}_replicas"), median(&mut ours), "s")
-            .beside("swarm", median(&mut swarm))
-            .beside("swarm-overlay", median(&mut overlay))
+            .with_peer("swarm", median(&mut swarm))
+            .with_peer("swarm-overlay", median(&mut overlay))
             .print();
         let stages = STAGES.iter().zip(&mut courses);
         let stages = stages.map(|(name, took)| format!("{name}={:.3}", median(took)));
@@ -69,16 +68,16 @@ pub(crate) fn main() -> Result<()> {
     Ok(())
 }
 
-/// What an apply passes through, in this order.
+/// The stages of an apply, in order.
 const STAGES: [&str; 4] = ["commit", "plan", "dispatch", "engine"];
 
-/// How long each stage of an apply took that began at `begin`, in seconds. All clocks are this
-/// machine's.
-fn course(bed: &Bed, begin: Timestamp) -> Result<[f64; STAGES.len()]> {
+/// Returns the duration of each stage of an apply that started at `begin`, in seconds. All hosts
+/// share this machine's clock.
+fn stage_durations(bed: &Bed, begin: Timestamp) -> Result<[f64; STAGES.len()]> {
     let host = bed.host(1);
     let at = |value: &Value| -> Result<Timestamp> {
-        let text = value.as_str().context("no time")?;
-        Timestamp::parse(text).with_context(|| format!("{text} is no time"))
+        let text = value.as_str().context("missing timestamp")?;
+        Timestamp::parse(text).with_context(|| format!("{text} is not a timestamp"))
     };
     let history = host.jaco_json(&["history", "bench"])?;
     let revisions = history["revisions"].as_array().context("no revisions")?;
@@ -86,7 +85,7 @@ fn course(bed: &Bed, begin: Timestamp) -> Result<[f64; STAGES.len()]> {
     let status = host.jaco_json(&["status", "bench"])?;
     let replicas = status["replicas"].as_array().context("no replicas")?;
     let placed = replicas.iter().map(|replica| {
-        let id = replica["id"].as_str().context("a replica has an id")?;
+        let id = replica["id"].as_str().context("replica without an ID")?;
         at(&host.jaco_json(&["get", "replica", id])?["placed_at"])
     });
     let (mut created, mut started) = (Vec::new(), Vec::new());
@@ -99,7 +98,7 @@ fn course(bed: &Bed, begin: Timestamp) -> Result<[f64; STAGES.len()]> {
             continue;
         }
         for line in host.docker_text(&inspect)?.lines() {
-            let (creation, start) = line.split_once(' ').context("two times")?;
+            let (creation, start) = line.split_once(' ').context("expected two timestamps")?;
             created.push(at(&serde_json::from_str(creation)?)?);
             started.push(at(&serde_json::from_str(start)?)?);
         }
@@ -115,7 +114,7 @@ fn course(bed: &Bed, begin: Timestamp) -> Result<[f64; STAGES.len()]> {
     Ok(ends.map(|end| end.since(std::mem::replace(&mut from, end)).as_secs_f64()))
 }
 
-/// How long one apply took, and each stage of it.
+/// Runs one apply and returns its total duration and the duration of each stage.
 fn apply(
     bed: &Bed,
     project: &Project,
@@ -137,15 +136,15 @@ fn apply(
     bed.host(1).jaco_text(&["apply", &path, "--no-wait"])?;
     wait_for(bed, "jaco.deployment=bench", count)?;
     let took = begin.elapsed();
-    let course = course(bed, begin_at)?;
+    let stage_durations = stage_durations(bed, begin_at)?;
     bed.host(1).jaco_text(&["delete", "bench"])?;
     wait_for(bed, "jaco.deployment=bench", 0)?;
-    poll_until(CONVERGENCE_TIMEOUT, "the deployment is forgotten", || {
+    poll_until(CONVERGENCE_TIMEOUT, "the deployment is deleted", || {
         bed.host(1)
             .jaco_json(&["get", "deployments"])
             .is_ok_and(|answer| answer["deployments"].as_array().is_some_and(Vec::is_empty))
     })?;
-    Ok((took, course))
+    Ok((took, stage_durations))
 }
 
 fn create_service(bed: &Bed, image: &str, count: usize, options: &[&str]) -> Result<Duration> {

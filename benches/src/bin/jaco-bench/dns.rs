@@ -1,8 +1,9 @@
-//! `make bench-dns`: our responder beside dnsmasq, one worker each, the same names.
+//! `make bench-dns`: JACO's DNS responder compared with dnsmasq, with one worker each and the same
+//! names.
 //!
-//! dnsperf asks each in turn for a few seconds, round after round: as fast as it can for the
-//! rate, and at a fixed rate for the latency. Ours runs in a process of its own, as the peer
-//! does. Everything listens on loopback and ends with this process.
+//! dnsperf queries each server in turn for a few seconds per round: at full speed for throughput,
+//! and at a fixed rate for latency. Both servers run in their own process, listen on loopback and
+//! exit with this process.
 
 use std::fmt::Write as _;
 use std::io::{Read as _, Seek as _};
@@ -25,17 +26,17 @@ use jaco_testkit::builders::{Cluster, deployment, service};
 use tempfile::TempDir;
 
 const PACKAGES: [&str; 2] = ["dnsmasq-base", "dnsperf"];
-/// The word that makes this program the responder.
+/// The subcommand that runs this program as the responder.
 pub(crate) const SERVE: &str = "serve-dns";
-/// Loopback has all of it.
+/// The whole pool is within the loopback range.
 const POOL: &str = "127.77.0.0/16";
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 77, 0, 1);
-/// A replica asks.
-const ASKER: &str = "127.77.0.2";
+/// The source address of queries, which belongs to a replica.
+const CLIENT: &str = "127.77.0.2";
 const SERVICES: usize = 200;
-/// A file system without a disk, for what dnsperf prints of each question.
+/// A tmpfs for dnsperf's per-query output.
 const MEMORY: &str = "/dev/shm";
-/// Questions per second for the latency; either side has room for them.
+/// Queries per second during the latency measurement; neither server is saturated at this rate.
 const STEADY: &str = "20000";
 
 pub(crate) fn main() -> Result<()> {
@@ -48,11 +49,11 @@ pub(crate) fn main() -> Result<()> {
     let (_processes, servers) = servers(files.path(), &cluster)?;
     let mut samples = [Vec::new(), Vec::new()];
     for round in 0..=rounds {
-        // Whoever comes first in a round is the other one each time.
+        // Alternate which server goes first.
         for turn in 0..servers.len() {
             let at = (round + turn) % servers.len();
             let sample = measure(&servers[at], &questions, &seconds)?;
-            // The first round warms everything up and does not count.
+            // The first round is a warm-up and is discarded.
             if round > 0 {
                 samples[at].push(sample);
             }
@@ -62,7 +63,7 @@ pub(crate) fn main() -> Result<()> {
     Ok(())
 }
 
-/// A node with services of one replica each.
+/// Builds a one-node cluster whose services have one replica each.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::of(1);
     let pool = Pool::parse(POOL);
@@ -99,7 +100,7 @@ pub(crate) fn serve(port: u16) -> Result<()> {
     }
 }
 
-/// Every name in two of its forms.
+/// Writes the query file, with the short and the fully qualified form of every name.
 fn questions(files: &Path, cluster: &Cluster) -> Result<String> {
     let mut text = String::new();
     for replica in cluster.state.replicas() {
@@ -157,11 +158,11 @@ fn servers(files: &Path, cluster: &Cluster) -> Result<(Vec<Running>, [Server; 2]
     ))
 }
 
-/// What one turn found.
+/// The measurements of one server in one round.
 struct Sample {
-    /// Questions per second at full speed.
+    /// Queries per second at full speed.
     rate: f64,
-    /// Microseconds at a steady rate.
+    /// Latency at a fixed rate, in microseconds.
     p99: f64,
 }
 
@@ -175,12 +176,12 @@ fn measure(server: &Server, questions: &str, seconds: &str) -> Result<Sample> {
 }
 
 fn dnsperf(server: &Server, questions: &str, more: &[&str]) -> Result<String> {
-    // A pipe that is read late would hold up dnsperf, and its clock runs on.
+    // Use a file: a full pipe would block dnsperf and inflate its latencies.
     let mut lines = tempfile::tempfile_in(MEMORY)?;
     let status = Command::new("dnsperf")
         .args(["-s", &server.address.ip().to_string()])
         .args(["-p", &server.address.port().to_string()])
-        .args(["-d", questions, "-a", ASKER, "-c", "4", "-q", "100"])
+        .args(["-d", questions, "-a", CLIENT, "-c", "4", "-q", "100"])
         .args(more)
         .stdout(lines.try_clone()?)
         .status()?;
@@ -191,28 +192,31 @@ fn dnsperf(server: &Server, questions: &str, more: &[&str]) -> Result<String> {
     ensure!(status.success(), "dnsperf failed on {name}: {text}");
     let lost = figure(&text, "Queries lost:")?;
     let all_known = text.contains("NOERROR") && !text.contains("NXDOMAIN");
-    ensure!(lost == 0.0 && all_known, "{name} left questions: {text}");
+    ensure!(
+        lost == 0.0 && all_known,
+        "{name} did not answer all queries: {text}"
+    );
     Ok(text)
 }
 
-/// The number behind a label of dnsperf's summary.
+/// Returns the number after a label in dnsperf's summary.
 fn figure(text: &str, label: &str) -> Result<f64> {
     let line = text
         .lines()
         .find_map(|line| line.trim().strip_prefix(label));
     let word = line.and_then(|line| line.split_whitespace().next());
-    let word = word.with_context(|| format!("dnsperf prints no {label}"))?;
+    let word = word.with_context(|| format!("dnsperf did not print {label}"))?;
     Ok(word.parse()?)
 }
 
-/// From the lines of single questions: `> NOERROR s1 A 0.000123`.
+/// Computes the 99th percentile from per-query lines such as `> NOERROR s1 A 0.000123`.
 fn p99(text: &str) -> Result<f64> {
     let lines = text.lines().filter(|line| line.starts_with("> "));
     let latencies = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
     let mut latencies: Vec<f64> = latencies.collect();
     latencies.sort_by(f64::total_cmp);
     let at = latencies.len() * 99 / 100;
-    let seconds = latencies.get(at).context("dnsperf asked nothing")?;
+    let seconds = latencies.get(at).context("dnsperf sent no queries")?;
     Ok(seconds * 1e6)
 }
 
@@ -233,6 +237,6 @@ fn print(servers: &[Server; 2], samples: &[Vec<Sample>; 2]) {
     let peer = servers[1].name;
     for (name, (ours, theirs), unit) in [("rate", rate, "questions/s"), ("p99", p99, "us")] {
         let row = Row::new(&format!("dns_{name}"), ours, unit);
-        row.beside(peer, theirs).print();
+        row.with_peer(peer, theirs).print();
     }
 }

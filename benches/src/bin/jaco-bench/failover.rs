@@ -1,12 +1,11 @@
-//! `make bench-failover`: what the loss of the leader and of a host costs, beside Docker Swarm
-//! on the same three hosts. Of five rounds each loses JACO's leader, two lose a host, and one does
-//! both to Swarm.
+//! `make bench-failover`: recovery time after the loss of the leader or of a host, compared with
+//! Docker Swarm on the same three hosts. In every five rounds, JACO loses its leader five times and
+//! a host twice; Swarm loses each once.
 //!
-//! Writes: the leading process gets SIGKILL; the clock stops when one of the other nodes has
-//! accepted a write of a client. Replicas: the cable of a host that leads neither is pulled; the
-//! clock stops when the engines of the other hosts run all replicas. The engines are asked about
-//! their networks on the way, which they do not answer while their swarm has no leader: that must
-//! not be charged to JACO.
+//! Leader loss: the leading process gets SIGKILL, and the clock stops when another node accepts a
+//! write. Host loss: a host that leads neither cluster is disconnected, and the clock stops when
+//! the other hosts run all replicas. The two are measured separately because engines do not answer
+//! network queries while their swarm has no leader, and that delay must not count against JACO.
 
 use std::process::Command;
 use std::time::Instant;
@@ -50,7 +49,7 @@ pub(crate) fn main() -> Result<()> {
         let writing = bench.lose_leader(round)?;
         eprintln!("round {round}: a write after {writing:.2} s");
         writes.push(writing);
-        // A host takes longer to lose and to get back than a leader, and Swarm longer than both.
+        // Host loss takes longer to measure than leader loss, and Swarm takes longer than both.
         if round % 5 == 1 || round % 5 == 3 {
             let moving = bench.lose_host()?;
             eprintln!("round {round}: the replicas after {moving:.2} s");
@@ -71,7 +70,7 @@ pub(crate) fn main() -> Result<()> {
 fn print(name: &str, ours: &mut [f64], swarm: &mut [f64]) {
     let worst = ours.iter().copied().fold(0.0, f64::max);
     Row::new(name, median(ours), "s")
-        .beside("swarm", median(swarm))
+        .with_peer("swarm", median(swarm))
         .worst(worst)
         .print();
 }
@@ -83,7 +82,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// Seconds from the end of JACO's leader until a write is accepted.
+    /// Kills JACO's leader and returns the seconds until a write is accepted.
     fn lose_leader(&self, round: usize) -> Result<f64> {
         self.settle()?;
         self.describe("write", 0, round)?;
@@ -99,7 +98,7 @@ impl Bench {
         Ok(took)
     }
 
-    /// Seconds from the end of the engine that leads the swarm until a write is accepted.
+    /// Kills the engine that leads the swarm and returns the seconds until a write is accepted.
     fn lose_swarm_leader(&self, round: usize) -> Result<f64> {
         self.settle()?;
         self.create_service(0)?;
@@ -127,7 +126,7 @@ impl Bench {
         Ok(took)
     }
 
-    /// Seconds from the loss of a host until JACO runs all replicas on the others.
+    /// Disconnects a host and returns the seconds until JACO runs all replicas on the others.
     fn lose_host(&self) -> Result<f64> {
         self.settle()?;
         self.describe("bench", REPLICAS, 0)?;
@@ -140,7 +139,7 @@ impl Bench {
         Ok(took)
     }
 
-    /// Seconds from the loss of a host until the swarm runs all replicas on the others.
+    /// Disconnects a host and returns the seconds until Swarm runs all replicas on the others.
     fn lose_swarm_host(&self) -> Result<f64> {
         self.settle()?;
         self.create_service(REPLICAS)?;
@@ -154,7 +153,11 @@ impl Bench {
     fn moved(&self, lost: &Host, label: &str) -> Result<f64> {
         let left = others(&self.bed, lost);
         let before = jaco_benches::clusters::running(lost, label)?;
-        ensure!(before > 0, "{} runs nothing of {label}", lost.name());
+        ensure!(
+            before > 0,
+            "{} runs no container with label {label}",
+            lost.name()
+        );
         lost.link_down()?;
         let begin = Instant::now();
         let waited = wait_for_containers(&left, label, REPLICAS);
@@ -211,12 +214,12 @@ impl Bench {
         jaco_leader(&self.bed, &all)
     }
 
-    /// A host that leads neither JACO nor the swarm.
+    /// Returns a host that leads neither JACO nor the swarm.
     fn bystander(&self) -> Result<&Host> {
         let leaders = [self.leader()?.index(), swarm_leader(&self.bed)?.index()];
         let mut hosts = self.bed.hosts().iter();
         let other = hosts.find(|host| !leaders.contains(&host.index()));
-        other.context("every host leads")
+        other.context("every host is a leader")
     }
 
     fn settle(&self) -> Result<()> {
@@ -225,17 +228,17 @@ impl Bench {
     }
 }
 
-/// Repeats a write until it is accepted; the seconds that took.
+/// Retries a write until it is accepted, and returns the elapsed seconds.
 fn accepted(write: impl FnMut() -> Result<()>) -> Result<f64> {
     let begin = Instant::now();
     poll_ok(CONVERGENCE_TIMEOUT, "a write is accepted", write)?;
     Ok(begin.elapsed().as_secs_f64())
 }
 
-/// SIGKILL, and nothing that would take time before the clock starts.
+/// Sends SIGKILL without any clean-up that would delay the start of the clock.
 fn kill(pid: Option<i32>) -> Result<()> {
-    let pid = pid.context("the leader does not run")?.to_string();
+    let pid = pid.context("the leader is not running")?.to_string();
     let status = Command::new("kill").args(["-KILL", &pid]).status()?;
-    ensure!(status.success(), "{pid} could not be killed");
+    ensure!(status.success(), "failed to kill {pid}");
     Ok(())
 }

@@ -1,9 +1,9 @@
-//! `make bench-ingress`: our ingress beside nginx, HAProxy and Caddy.
+//! `make bench-ingress`: JACO's ingress compared with nginx, HAProxy and Caddy.
 //!
-//! Every front has one worker and the same backend, an nginx that answers from memory. A load
-//! generator asks each in turn for a few seconds, round after round, so that a slow moment of
-//! the machine hits all of them. Ours runs a second time with its access log written to nowhere
-//! and its requests counted. `JACO_BENCH_LOADS=http,tcp` measures these only.
+//! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
+//! generator drives each in turn for a few seconds per round, so that noise on the machine affects
+//! all of them. JACO runs a second time with metrics on and its access log discarded.
+//! `JACO_BENCH_LOADS=http,tcp` selects loads.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use jaco_core::ports::IngressProxy;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What is measured, and with how many connections.
+/// The loads to measure, each with its connection counts.
 const PLAN: [(Load, &[usize]); 6] = [
     (Load::Http, &[1, 64, 1000]),
     (Load::Https, &[1, 64, 1000]),
@@ -31,9 +31,9 @@ const PLAN: [(Load, &[usize]); 6] = [
     (Load::Http2, &[1, 64]),
     (Load::Tcp, &[1, 64, 1000]),
 ];
-/// Other hosts for the memory, each with a certificate.
+/// The number of additional hosts in the memory benchmark, each with a certificate.
 const HOSTS: usize = 1_000;
-/// Routes for the time that a change of one takes.
+/// The number of routes in the table whose update time is measured.
 const TABLE: usize = 10_000;
 
 pub(crate) fn main() -> Result<()> {
@@ -44,7 +44,7 @@ pub(crate) fn main() -> Result<()> {
     let only = std::env::var("JACO_BENCH_LOADS").unwrap_or_default();
     let files = TempDir::with_prefix("jaco-bench-ingress-")?;
     let runtime = one_worker()?;
-    runtime.spawn(clean_up_when_told_to_end(files.path().to_owned()));
+    runtime.spawn(clean_up_on_signal(files.path().to_owned()));
     let (_backend, port) = backend(files.path())?;
     let fronts = fronts(files.path(), port)?;
     for (load, counts) in PLAN {
@@ -68,8 +68,9 @@ pub(crate) fn main() -> Result<()> {
     Ok(())
 }
 
-/// A signal runs no destructors. The peers need none: the kernel ends them with this process.
-async fn clean_up_when_told_to_end(files: PathBuf) {
+/// Removes the temporary files on a signal, which runs no destructors. The kernel kills the peers
+/// when this process exits.
+async fn clean_up_on_signal(files: PathBuf) {
     if let Ok(mut terminate) = signal(SignalKind::terminate()) {
         tokio::select! {
             _ = tokio::signal::ctrl_c() => {}
@@ -80,23 +81,23 @@ async fn clean_up_when_told_to_end(files: PathBuf) {
     }
 }
 
-/// Ours first.
+/// Starts all proxies, JACO's first.
 fn fronts(files: &Path, backend: u16) -> Result<Vec<Front>> {
-    let told = Ours {
+    let logged = Ours {
         logged: true,
         metered: true,
         ..Ours::new(backend)?
     };
     Ok(vec![
         Ours::new(backend)?.start("jaco", files)?,
-        told.start("jaco-told", files)?,
+        logged.start("jaco-logged", files)?,
         nginx(files, backend, 0)?,
         haproxy(files, backend)?,
         caddy(files, backend)?,
     ])
 }
 
-/// What one front did, round by round.
+/// The measurements of one proxy, by round.
 struct Figures {
     name: &'static str,
     rounds: [Vec<f64>; 4],
@@ -107,7 +108,7 @@ impl Figures {
         median(&mut self.rounds[at].clone())
     }
 
-    /// The middle of the ratios to another's figures, each of one round.
+    /// Returns the median of the per-round ratios to another proxy.
     fn by_round(&self, other: &Self, at: usize) -> f64 {
         let pairs = self.rounds[at].iter().zip(&other.rounds[at]);
         median(
@@ -135,12 +136,12 @@ fn measure(
     let fronts: Vec<&Front> = fronts.iter().filter(|f| load.url(f).is_some()).collect();
     let mut samples: Vec<Vec<Sample>> = fronts.iter().map(|_| Vec::new()).collect();
     for round in 0..=rounds {
-        // Whoever comes first in a round is another one each time.
+        // Rotate which proxy goes first.
         for turn in 0..fronts.len() {
             let at = (round + turn) % fronts.len();
             let long = if round == 0 { 1 } else { seconds };
             let sample = run(fronts[at], load, connections, long)?;
-            // The first round warms everything up and does not count.
+            // The first round is a warm-up and is discarded.
             if round > 0 {
                 samples[at].push(sample);
             }
@@ -183,18 +184,18 @@ fn print_rows(load: Load, connections: usize, figures: &[Figures]) {
     for (at, (name, unit)) in ROWS.into_iter().enumerate() {
         let name = format!("ingress_{}_{name}_c{connections}", load.name());
         let row = Row::new(&name, ours.median(at), unit);
-        let beside = |row: Row, peer: &Figures| {
-            row.beside_by_round(peer.name, peer.median(at), ours.by_round(peer, at))
+        let with_peer = |row: Row, peer: &Figures| {
+            row.with_peer_by_round(peer.name, peer.median(at), ours.by_round(peer, at))
         };
-        // A generator that tells no latency tells none of anybody.
+        // Some load generators do not report latency.
         if ours.median(at) > 0.0 {
-            peers.iter().fold(row, beside).print();
+            peers.iter().fold(row, with_peer).print();
         }
     }
     println!();
 }
 
-/// What many hosts with certificates take, beside nginx with the same.
+/// Measures the memory of many hosts with certificates, compared with nginx.
 fn memory(files: &Path, backend: u16) -> Result<()> {
     let many = Ours {
         others: HOSTS,
@@ -211,12 +212,12 @@ fn memory(files: &Path, backend: u16) -> Result<()> {
         mebibytes(ours.resident()?),
         "MiB",
     )
-    .beside("nginx", mebibytes(peer.resident()?))
+    .with_peer("nginx", mebibytes(peer.resident()?))
     .print();
     Ok(())
 }
 
-/// How long a change of one route among many takes, from the new table until it is in use.
+/// Measures how long a change to one of many routes takes to come into effect.
 fn swap(backend: u16, rounds: usize) -> Result<()> {
     let ours = Ours::new(backend)?;
     let mut table = Ours::table(&ours)?;
@@ -227,7 +228,7 @@ fn swap(backend: u16, rounds: usize) -> Result<()> {
         let mut routes = routes.clone();
         for route in &mut routes {
             let mut upstreams = route.upstreams.to_vec();
-            // As many upstreams as routes.
+            // Each route gets its own upstream.
             let address = std::net::Ipv4Addr::from_bits(0x0a00_0000 + number as u32);
             upstreams[0].address.set_ip(address);
             route.upstreams = upstreams.into();
@@ -254,7 +255,7 @@ fn swap(backend: u16, rounds: usize) -> Result<()> {
     }
     let first = times.remove(0);
     Row::new("ingress_swap_10000_routes", median(&mut times), "ms")
-        .beside("first", first)
+        .with_peer("first", first)
         .print();
     Ok(())
 }

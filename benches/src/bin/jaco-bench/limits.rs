@@ -1,5 +1,5 @@
 //! `make bench-limits`: time and peak memory for manifests beyond each limit, in `jaco validate`
-//! and in a daemon that gets them from a token with the role `read`. Both may take 512 MB.
+//! and in a daemon that receives them from a `read` token. Both are capped at 512 MB.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -123,7 +123,7 @@ struct Node<'a> {
 impl Node<'_> {
     fn measure(&self, work: impl FnOnce() -> Result<()>) -> Result<String> {
         thread::sleep(REST);
-        // Resets the peak to the present size.
+        // Reset the peak to the current size.
         fs::write(format!("/proc/{}/clear_refs", self.pid), "5")?;
         let start = Instant::now();
         work()?;

@@ -1,5 +1,5 @@
-//! What is measured beside others, and what runs for longer than a test: one program, so that
-//! the release build links once. The `Makefile` has a target for each.
+//! The benchmarks and soak tests. They share one binary so that the release build links only once.
+//! The `Makefile` has a target for each.
 
 mod apply;
 mod conformance;
@@ -10,9 +10,9 @@ mod limits;
 mod mesh;
 mod parity;
 mod scale;
+mod soak_hostile_clients;
 mod soak_ingress;
 mod soak_rollout;
-mod soak_strangers;
 
 use std::path::PathBuf;
 
@@ -20,7 +20,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use jaco_benches::front;
 
-/// Benches beside peers, and soak runs under load.
+/// Comparative benchmarks and soak tests.
 #[derive(Parser)]
 #[command(name = "jaco-bench", version)]
 struct Arguments {
@@ -30,23 +30,23 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Action {
-    /// From `apply` to running containers, beside Docker Swarm.
+    /// Time from `apply` to running containers, compared with Docker Swarm.
     Apply,
-    /// Names of our own, beside dnsmasq.
+    /// Queries for cluster names, compared with dnsmasq.
     Dns,
-    /// The loss of the leader and of a host, beside Docker Swarm.
+    /// Loss of the leader and of a host, compared with Docker Swarm.
     Failover,
-    /// The ingress, beside nginx, `HAProxy` and Caddy.
+    /// The ingress, compared with nginx, `HAProxy` and Caddy.
     Ingress,
     /// Time and memory for manifests beyond each limit.
     Limits,
     /// Mutated manifests through each parser; `JACO_FUZZ` sets their number.
     Fuzz,
-    /// TCP over the encrypted mesh, beside the bare link.
+    /// TCP over the encrypted mesh, compared with the bare link.
     Mesh,
     /// The requests of a public corpus through the ingress.
     Conformance,
-    /// Containers, key by key, beside those of docker-compose.
+    /// Container settings, compared key by key with docker-compose.
     Parity,
     /// Commands, memory and a restart with a thousand replicas.
     Scale,
@@ -54,18 +54,18 @@ enum Action {
     SoakIngress,
     /// Updates, scaling, drains and leader kills under load.
     SoakRollout,
-    /// Strangers who try to wear a cluster out.
-    SoakStrangers,
-    /// The ingress that the others ask.
+    /// Resource exhaustion attempts by unauthenticated clients.
+    SoakHostileClients,
+    /// Runs the ingress that the benchmarks measure.
     #[command(hide = true, name = front::SERVE)]
     Serve {
-        /// What it serves.
+        /// The file that describes its routes.
         file: PathBuf,
     },
-    /// The responder that `dns` asks.
+    /// Runs the responder that `dns` measures.
     #[command(hide = true, name = dns::SERVE)]
     ServeDns {
-        /// Where it listens.
+        /// The port to listen on.
         port: u16,
     },
 }
@@ -84,7 +84,7 @@ fn main() -> Result<()> {
         Action::Scale => scale::main(),
         Action::SoakIngress => soak_ingress::main(),
         Action::SoakRollout => soak_rollout::main(),
-        Action::SoakStrangers => soak_strangers::main(),
+        Action::SoakHostileClients => soak_hostile_clients::main(),
         Action::Serve { file } => front::serve(&file),
         Action::ServeDns { port } => dns::serve(port),
     }

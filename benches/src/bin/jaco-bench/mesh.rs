@@ -1,5 +1,5 @@
-//! `make bench-mesh`: TCP between two hosts of a bed, over the encrypted mesh and over the bare
-//! link between them, in alternating rounds. Both ends of the encryption run on this machine.
+//! `make bench-mesh`: TCP between two hosts of a test cluster, over the encrypted mesh and over the
+//! bare link, in alternating rounds. Both ends of the tunnel run on this machine.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
@@ -24,7 +24,7 @@ pub(crate) fn main() -> Result<()> {
     let mesh = poll_ok(Duration::from_secs(30), "the mesh is up", || {
         mesh_address(to)
     })?;
-    poll_ok(Duration::from_secs(30), "the mesh carries", || {
+    poll_ok(Duration::from_secs(30), "the mesh carries traffic", || {
         trips(from, to, mesh, 1)
     })?;
     let (mut rates, mut bare_rates) = (Vec::new(), Vec::new());
@@ -36,15 +36,15 @@ pub(crate) fn main() -> Result<()> {
         bare_times.push(trips(from, to, to.address(), EXCHANGES)?);
     }
     Row::new("mesh_throughput", median(&mut rates), "Gbit/s")
-        .beside("veth", median(&mut bare_rates))
+        .with_peer("veth", median(&mut bare_rates))
         .print();
     Row::new("mesh_round_trip", median(&mut times), "us")
-        .beside("veth", median(&mut bare_times))
+        .with_peer("veth", median(&mut bare_times))
         .print();
     Ok(())
 }
 
-/// The address on a host's mesh interface.
+/// Returns the address of a host's mesh interface.
 fn mesh_address(host: &Host) -> Result<Ipv4Addr> {
     let output = host.run(Command::new("ip").args(["-4", "-o", "addr", "show", "jaco-wg"]))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -66,12 +66,12 @@ fn connect(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, TcpS
     Ok((out, into))
 }
 
-/// How much arrives in one turn.
+/// Measures the throughput for one turn, in Gbit/s.
 fn gigabits(from: &Host, to: &Host, address: Ipv4Addr, turn: Duration) -> Result<f64> {
     let (mut out, mut into) = connect(from, to, address)?;
     let sender = thread::spawn(move || {
         let block = vec![0; BUFFER];
-        // Ends when the other side has seen enough and closes.
+        // The loop ends when the receiver closes the connection.
         while out.write_all(&block).is_ok() {}
     });
     let mut block = vec![0; BUFFER];
@@ -83,11 +83,11 @@ fn gigabits(from: &Host, to: &Host, address: Ipv4Addr, turn: Duration) -> Result
     let took = begin.elapsed().as_secs_f64();
     drop(into);
     sender.join().expect("sending does not panic");
-    #[allow(clippy::cast_precision_loss)] // a rate for people
+    #[allow(clippy::cast_precision_loss)] // only for display
     Ok(bytes as f64 * 8.0 / took / 1e9)
 }
 
-/// The median time of one byte there and back, microseconds.
+/// Returns the median round-trip time of one byte, in microseconds.
 fn trips(from: &Host, to: &Host, address: Ipv4Addr, count: usize) -> Result<f64> {
     let (mut out, mut into) = connect(from, to, address)?;
     let echo = thread::spawn(move || {

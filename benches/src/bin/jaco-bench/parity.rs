@@ -1,14 +1,14 @@
-//! `make parity`: every compose file of `benches/parity`, and some in the manner of the street,
-//! with docker-compose on one engine and with JACO on another, and what the two engines show.
+//! `make parity`: runs the compose files of `benches/parity` and some real-world examples with
+//! docker-compose on one engine and JACO on another, then compares the containers.
 //!
-//! Ends with a status other than zero when a difference is not on the list, when one on the list
-//! does not occur, and when a key that JACO honours is in no file and not on the list.
+//! Fails if a difference is not listed, if a listed difference does not occur, or if an honoured
+//! key is neither used by a file nor listed.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Result, ensure};
-use jaco_benches::parity::{Difference, Listed, Services, Topic, differences, street, topics};
+use jaco_benches::parity::{Difference, Listed, Services, Topic, differences, real_world, topics};
 use jaco_core::manifest::classify::honoured_keys;
 use jaco_testkit::bed::Bed;
 
@@ -49,21 +49,21 @@ pub(crate) fn main() -> Result<()> {
     for host in [ours, theirs] {
         host.load_image("sleep:1")?;
     }
-    for name in street::STACKS {
-        let (their, our) = street::stack(name, &image, theirs, ours)?;
+    for name in real_world::STACKS {
+        let (their, our) = real_world::stack(name, &image, theirs, ours)?;
         compare(name, &their, &our)?;
     }
     drop(bed);
-    let files = folders.len() + street::STACKS.len();
+    let files = folders.len() + real_world::STACKS.len();
     let unexpected = report(&listed, &found, &used, files);
     ensure!(
         unexpected == 0,
-        "{unexpected} things are not as they are listed"
+        "{unexpected} results do not match the list"
     );
     Ok(())
 }
 
-/// Prints everything that there is to say; how much of it is not as it should be.
+/// Prints the report and returns the number of unexpected results.
 fn report(listed: &Listed, found: &[Difference], used: &BTreeSet<String>, files: usize) -> usize {
     println!("\n{:10} {:20} {:36} seen", "", "where", "field");
     let mut unexpected = 0;

@@ -1,10 +1,9 @@
-//! `make bench-scale`: what people wait for on a cluster with many replicas, and what its daemons
-//! hold.
+//! `make bench-scale`: command latency and daemon memory in a cluster with many replicas.
 //!
-//! Prints how long `jaco --help`, a completion and `jaco status` take, how much memory a daemon
-//! holds at rest, first without and then with 100 deployments of ten replicas each, and how long a
-//! daemon takes from its start until its ingress serves a page again.
-//! `JACO_BENCH_REPLICAS=30` makes 30 replicas instead of 1,000.
+//! Prints the duration of `jaco --help`, a completion and `jaco status`; the memory of an idle
+//! daemon, without deployments and with 100 deployments of ten replicas; and the time from a
+//! daemon's start until its ingress serves a page. `JACO_BENCH_REPLICAS=30` runs 30 replicas
+//! instead of 1,000.
 
 use std::process::Command;
 use std::thread::{self, sleep};
@@ -17,13 +16,13 @@ use jaco_benches::{Row, median};
 use jaco_testkit::bed::{Bed, Host, http, memory_of, poll_until};
 use jaco_testkit::project::Project;
 
-/// Replicas of one deployment.
+/// The number of replicas per deployment.
 const EACH: usize = 10;
-/// How often a command runs; the first does not count.
+/// The number of runs per command; the first is discarded.
 const ROUNDS: usize = 21;
-/// How long daemons have nothing to do before their memory counts.
+/// Idle time before the daemons' memory is measured.
 const REST: Duration = Duration::from_secs(60);
-/// A thousand containers take their time.
+/// Starting a thousand containers is slow.
 const TIMEOUT: Duration = Duration::from_secs(1_800);
 const DOMAIN: &str = "page.test";
 
@@ -54,7 +53,7 @@ pub(crate) fn main() -> Result<()> {
     restart(host)
 }
 
-/// Prints how long a command takes.
+/// Prints the duration of a command.
 fn run(row: &str, host: &Host, words: &[&str], environment: &[(&str, &str)]) -> Result<()> {
     let program = host.daemon().binary("jaco")?;
     let mut took = Vec::new();
@@ -80,10 +79,10 @@ fn run(row: &str, host: &Host, words: &[&str], environment: &[(&str, &str)]) -> 
     Ok(())
 }
 
-/// Prints what the daemons hold: the one in the middle, and the largest.
+/// Prints the median and the maximum resident memory of the daemons.
 fn memory(row: &str, bed: &Bed) -> Result<()> {
     let held = bed.hosts().iter().map(|host| -> Result<f64> {
-        let pid = host.daemon().pid().context("a daemon has ended")?;
+        let pid = host.daemon().pid().context("a daemon has exited")?;
         Ok(memory_of(pid, "VmRSS")? as f64 / f64::from(1 << 20))
     });
     let mut held = held.collect::<Result<Vec<_>>>()?;
@@ -92,7 +91,7 @@ fn memory(row: &str, bed: &Bed) -> Result<()> {
     Ok(())
 }
 
-/// Starts so many deployments, one of them with a page.
+/// Creates `count` deployments, one of which serves a page.
 fn deploy(bed: &Bed, count: usize) -> Result<()> {
     let project = Project::new("bench-scale")?;
     let page = format!("routes:\n  - {{domain: {DOMAIN}, service: page, port: 80, tls: off}}\n");
@@ -121,7 +120,7 @@ fn deploy(bed: &Bed, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Prints how long a daemon is gone when it starts again, for its visitors and for commands.
+/// Restarts a daemon and prints its downtime for HTTP clients and for commands.
 fn restart(host: &Host) -> Result<()> {
     let address = format!("{}:80", host.address());
     let (mut page, mut command) = (Vec::new(), Vec::new());

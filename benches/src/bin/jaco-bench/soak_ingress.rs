@@ -1,8 +1,8 @@
-//! `make soak-ingress`: our ingress under changes, with long-lived and hostile clients.
+//! `make soak-ingress`: the ingress under route changes, with long-lived and hostile clients.
 //!
-//! `JACO_SOAK_ROUNDS` is the number of changes of the table (1000), `JACO_SOAK_MIB` the size of a
-//! large body (1024), `JACO_SOAK_IDLE` the number of idle connections (10000). Everything listens
-//! on loopback; the process needs twice as many file descriptors as there are connections.
+//! `JACO_SOAK_ROUNDS` is the number of table changes (1000), `JACO_SOAK_MIB` the size of a large
+//! body (1024), and `JACO_SOAK_IDLE` the number of idle connections (10000). Everything listens on
+//! loopback. The process needs two file descriptors per connection.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -21,7 +21,7 @@ use jaco_core::ports::IngressProxy;
 use tempfile::TempDir;
 
 const MIB: usize = 1 << 20;
-/// No answer takes as long.
+/// Much longer than any healthy response takes.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn main() -> Result<()> {
@@ -41,10 +41,10 @@ pub(crate) fn main() -> Result<()> {
     Ok(())
 }
 
-/// wrk, asking until it is told to end.
-struct Asking(Child);
+/// A `wrk` process that sends requests until it is interrupted.
+struct RunningWrk(Child);
 
-impl Asking {
+impl RunningWrk {
     fn start(url: &str, more: &[&str]) -> Result<Self> {
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "wrk", "-t1", "-c32", "-d3600s"])
@@ -55,14 +55,14 @@ impl Asking {
         Ok(Self(child))
     }
 
-    /// Requests, and those that were not answered with success.
+    /// Stops `wrk` and returns the number of requests and of failed requests.
     fn end(mut self) -> Result<(u64, u64)> {
         let interrupt = Command::new("kill")
             .args(["-INT", &self.0.id().to_string()])
             .status()?;
-        ensure!(interrupt.success(), "wrk has ended too early");
+        ensure!(interrupt.success(), "wrk exited early");
         let mut text = String::new();
-        let mut output = self.0.stdout.take().context("wrk says nothing")?;
+        let mut output = self.0.stdout.take().context("wrk has no output")?;
         output.read_to_string(&mut text)?;
         self.0.wait()?;
         let mut lines = text.lines().map(str::trim);
@@ -83,13 +83,13 @@ impl Asking {
     }
 }
 
-/// Routes come, change their upstreams and go beside the one that is asked for.
+/// Adds, changes and removes other routes while one route is under load.
 fn changes_of_routes(backend: u16, rounds: usize) -> Result<u64> {
     let ours = Ours::new(backend)?;
     let ingress = start_here(&ours)?;
     let table = ours.table()?;
     ingress.publish(Arc::new(table.clone()));
-    let asking = Asking::start(&ours.url("http"), &[])?;
+    let wrk = RunningWrk::start(&ours.url("http"), &[])?;
     for round in 0..rounds {
         let mut changed = table.clone();
         let routes = changed
@@ -98,7 +98,7 @@ fn changes_of_routes(backend: u16, rounds: usize) -> Result<u64> {
             .context("the host is routed")?;
         for route in routes.iter_mut() {
             let mut upstreams = route.upstreams.to_vec();
-            // One that nobody listens at comes and goes.
+            // Add and remove an upstream that refuses connections.
             let mut other = upstreams[0].clone();
             other.address.set_port(1);
             if round % 2 == 0 {
@@ -114,27 +114,27 @@ fn changes_of_routes(backend: u16, rounds: usize) -> Result<u64> {
         ingress.publish(Arc::new(changed));
         thread::sleep(Duration::from_millis(5));
     }
-    let (requests, failures) = asking.end()?;
+    let (requests, failures) = wrk.end()?;
     println!("soak ingress_changes rounds={rounds} failures={failures} requests={requests}");
     Ok(failures)
 }
 
-/// The certificate changes under visitors that shake hands for every request.
+/// Replaces the certificate while clients do a handshake for every request.
 fn renewals(backend: u16, rounds: usize) -> Result<u64> {
     let ours = Ours::new(backend)?;
     let ingress = start_here(&ours)?;
     ingress.publish(Arc::new(ours.table()?));
-    let asking = Asking::start(&ours.url("https"), &["-H", "Connection: close"])?;
+    let wrk = RunningWrk::start(&ours.url("https"), &["-H", "Connection: close"])?;
     for _ in 0..rounds {
         ingress.publish(Arc::new(ours.table()?));
         thread::sleep(Duration::from_millis(25));
     }
-    let (requests, failures) = asking.end()?;
+    let (requests, failures) = wrk.end()?;
     println!("soak ingress_renewals rounds={rounds} failures={failures} handshakes={requests}");
     Ok(failures)
 }
 
-/// A backend that runs a script on each connection, until the process ends.
+/// Starts a backend that runs `script` on each connection until the process exits.
 fn scripted(script: impl Fn(TcpStream) -> Result<()> + Send + Sync + 'static) -> Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let port = listener.local_addr()?.port();
@@ -142,7 +142,7 @@ fn scripted(script: impl Fn(TcpStream) -> Result<()> + Send + Sync + 'static) ->
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let script = Arc::clone(&script);
-            // What goes wrong shows at the other end.
+            // The client detects any failure.
             thread::spawn(move || drop(script(stream)));
         }
     });
@@ -166,7 +166,7 @@ fn dial(port: u16) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// WebSocket messages of 1 MiB are echoed through a tunnel.
+/// Echoes WebSocket messages of 1 MiB through a tunnel.
 fn tunnels(files: &Path, rounds: usize) -> Result<u64> {
     let port = scripted(|mut stream| {
         head(&mut stream)?;
@@ -177,7 +177,7 @@ fn tunnels(files: &Path, rounds: usize) -> Result<u64> {
         let mut bytes = vec![0; 64 * 1024];
         loop {
             let length = stream.read(&mut bytes)?;
-            ensure!(length > 0, "the client has ended");
+            ensure!(length > 0, "the client closed the connection");
             stream.write_all(&bytes[..length])?;
         }
     })?;
@@ -201,14 +201,14 @@ fn tunnels(files: &Path, rounds: usize) -> Result<u64> {
         let sending = thread::spawn(move || sender.write_all(&sent));
         let mut echo = vec![0; frame.len()];
         let read = client.read_exact(&mut echo);
-        let sent = sending.join().ok().context("the sender")?;
+        let sent = sending.join().ok().context("the sender panicked")?;
         failures += u64::from(read.is_err() || sent.is_err() || echo != *frame);
     }
     println!("soak ingress_websocket rounds={rounds} failures={failures} frame_mib=1");
     Ok(failures)
 }
 
-/// A body as large passes up, and one down, while the memory stays where it was.
+/// Uploads and downloads a large body, and checks that memory stays flat.
 fn large_bodies(files: &Path, mib: usize) -> Result<u64> {
     let size = mib * MIB;
     let port = scripted(move |mut stream| {
@@ -250,7 +250,7 @@ fn large_bodies(files: &Path, mib: usize) -> Result<u64> {
         failures += u64::from(block.iter().any(|&byte| byte != b'x'));
     }
     let grown = front.peak()?.saturating_sub(before) / 1024;
-    // Buffers of two connections, and what the allocator keeps of them.
+    // Allow for the buffers of two connections and for allocator overhead.
     failures += u64::from(grown > 8 * 1024);
     println!(
         "soak ingress_large_bodies rounds=2 failures={failures} mib={mib} grown_kib={grown} \
@@ -261,7 +261,7 @@ fn large_bodies(files: &Path, mib: usize) -> Result<u64> {
     Ok(failures)
 }
 
-/// Connections that were used once and then do nothing.
+/// Measures the memory of connections that stay idle after one request.
 fn idle_connections(files: &Path, backend: u16, count: usize) -> Result<u64> {
     let front = Ours::new(backend)?.start("idle", files)?;
     let before = front.resident()?;
@@ -283,7 +283,7 @@ fn idle_connections(files: &Path, backend: u16, count: usize) -> Result<u64> {
     Ok(failures)
 }
 
-/// Clients that are too slow or too large are closed, while others are served.
+/// Checks that slow and oversized requests are closed while other clients are served.
 fn hostile_clients(backend: u16) -> Result<u64> {
     const SLOW: usize = 500;
     const LARGE: usize = 200;
@@ -294,7 +294,7 @@ fn hostile_clients(backend: u16) -> Result<u64> {
     };
     let ingress: HyperIngress = start_with(&ours, limits)?;
     ingress.publish(Arc::new(ours.table()?));
-    let asking = Asking::start(&ours.url("http"), &[])?;
+    let wrk = RunningWrk::start(&ours.url("http"), &[])?;
     let mut slow = Vec::new();
     for _ in 0..SLOW {
         let mut client = dial(ours.http)?;
@@ -304,7 +304,7 @@ fn hostile_clients(backend: u16) -> Result<u64> {
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(3) {
         for client in &mut slow {
-            // It is closed at some point, and that is meant.
+            // The write is expected to fail once the ingress closes the connection.
             let _ = client.write(b"x");
         }
         thread::sleep(Duration::from_millis(100));
@@ -327,11 +327,11 @@ fn hostile_clients(backend: u16) -> Result<u64> {
             "GET / HTTP/1.1\r\nHost: {PLAIN}\r\nX-Large: {value}\r\n\r\n"
         );
         let mut answer = Vec::new();
-        // A client that sends on is reset, with or without an answer.
+        // A client that keeps sending is reset, with or without a response.
         let _ = client.read_to_end(&mut answer);
         failures += u64::from(answer.starts_with(b"HTTP/1.1 200"));
     }
-    let (requests, lost) = asking.end()?;
+    let (requests, lost) = wrk.end()?;
     failures += lost;
     println!(
         "soak ingress_hostile rounds={} failures={failures} slow={SLOW} large={LARGE} \

@@ -1,11 +1,10 @@
-//! `make soak-rollout`: rolling updates, scaling, drains and the loss of the leader under the
-//! load of `wrk` on every host, round after round; no request may fail (spec 05).
+//! `make soak-rollout`: rolling updates, scaling, drains and leader kills while `wrk` loads every
+//! host. No request may fail.
 //!
-//! A daemon that is killed takes its connections along: in the phase of the killed leader the
-//! load is on the two other hosts. Its ports are kept, so that a restart is borne by the host
-//! itself. A request that takes five seconds is in flight in each phase. Failures are answers
-//! with a status above 399, connections that break, and requests that take longer than ten
-//! seconds.
+//! A killed daemon drops its connections, so only the other two hosts are loaded in that phase.
+//! During a restart the service manager keeps the ports open, so the restarted host stays under
+//! load. Each phase also has a five-second request in flight. A failure is a status above 399, a
+//! broken connection, or a request that takes more than ten seconds.
 
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};
@@ -22,7 +21,7 @@ use jaco_testkit::project::Project;
 const DOMAIN: &str = "web.example.com";
 const IMAGES: [&str; 2] = ["fast:1", "fast:2"];
 const CONNECTIONS: &str = "4";
-/// Longer than any phase; the load is ended by a signal.
+/// Longer than any phase; a signal stops the load.
 const DURATION: &str = "600s";
 
 pub(crate) fn main() -> Result<()> {
@@ -64,7 +63,7 @@ pub(crate) fn main() -> Result<()> {
     Ok(())
 }
 
-/// What the visitors of one kind of phase saw, over all rounds.
+/// The client-side totals of one kind of phase, over all rounds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Phase {
     requests: u64,
@@ -73,7 +72,7 @@ struct Phase {
 }
 
 impl Phase {
-    /// Requests per second.
+    /// Returns the requests per second.
     fn rate(&self) -> f64 {
         self.requests as f64 / self.seconds
     }
@@ -135,7 +134,8 @@ impl Soak<'_> {
         })
     }
 
-    /// Does `work` while visitors and one slow request are on `hosts`, and adds up what they saw.
+    /// Runs `work` while `hosts` are under load and serve one slow request, and records the
+    /// results.
     fn phase(
         &mut self,
         name: &'static str,
@@ -213,7 +213,7 @@ fn write_image(bed: &Bed, project: &Project, image: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits until exactly `count` replicas are left and all of them run.
+/// Waits until exactly `count` replicas exist and all are running.
 fn settles(host: &Host, count: usize) -> Result<()> {
     poll_until(
         CONVERGENCE_TIMEOUT,
@@ -226,7 +226,7 @@ fn settles(host: &Host, count: usize) -> Result<()> {
     )
 }
 
-/// One request that takes five seconds; true when it was served.
+/// Sends a request that takes five seconds, and returns true if it succeeded.
 fn slow_request(host: &Host) -> Result<bool> {
     let answer = host.http_get(DOMAIN, "127.0.0.1:80", "/cgi-bin/slow?5")?;
     Ok(answer.status == 200)
@@ -254,7 +254,7 @@ impl Load {
         })
     }
 
-    /// Ends it as Ctrl-C does; how many requests it made, and how many of them failed.
+    /// Interrupts `wrk` and returns the number of requests and of failed requests.
     fn end(self) -> Result<(u64, u64)> {
         let pid = self.child.id().to_string();
         let status = Command::new("kill").args(["-INT", &pid]).status()?;
@@ -270,7 +270,7 @@ impl Load {
     }
 }
 
-/// Requests and failures from what wrk prints at its end.
+/// Parses the number of requests and failures from wrk's summary.
 fn read_summary(text: &str) -> Option<(u64, u64)> {
     let lines = || text.lines().map(str::trim);
     let requests = lines().find_map(|line| line.split_once(" requests in "))?;
@@ -291,7 +291,7 @@ mod tests {
     use super::read_summary;
 
     #[test]
-    fn a_summary_counts_what_failed() {
+    fn summary_counts_failed_requests() {
         let text = "  100 requests in 2.00s, 1MB read\n  Socket errors: connect 1, read 2, \
                     write 0, timeout 3\n  Non-2xx or 3xx responses: 4\nRequests/sec: 50\n";
         assert_eq!(read_summary(text), Some((106, 10)));

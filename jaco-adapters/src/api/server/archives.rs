@@ -1,4 +1,4 @@
-//! Archives that a caller reads.
+//! Streams archives to API callers.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +11,16 @@ use tonic::{Response, Status};
 
 use super::{Api, RIGHTS_CHECK_INTERVAL, refuse};
 
-/// How long a reader may take nothing: containers may wait for the end of the archive.
+/// Maximum time to wait for a stalled reader, since containers may be paused until the archive
+/// ends.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-const TOO_SLOW: &str = "nobody read the archive for 30 s";
+const TOO_SLOW: &str = "client stopped reading the archive for 30 s";
 
 pub(super) type Messages<T> = ReceiverStream<Result<T, Status>>;
 
 impl Api {
-    /// Sends an archive in messages while its reader takes them and has the right to. The code is
-    /// for one that breaks off.
+    /// Streams an archive for as long as the caller keeps reading and remains authorized. `code` is
+    /// the error code if the archive is interrupted.
     pub(super) fn stream_archive<T: Send + 'static>(
         &self,
         caller: Caller,
@@ -29,23 +30,26 @@ impl Api {
     ) -> Response<Messages<T>> {
         let (sender, receiver) = mpsc::channel(1);
         let api = self.clone();
-        let broke_off = move |reason| refuse(Error::new(code, reason));
+        let archive_interrupted = move |reason| refuse(Error::new(code, reason));
         tokio::spawn(async move {
             let mut checked = Instant::now();
-            while let Some(piece) = archive.next().await {
-                let mut piece = piece.map_err(broke_off).map(&message);
+            while let Some(chunk) = archive.next().await {
+                let mut chunk = chunk.map_err(archive_interrupted).map(&message);
                 if checked.elapsed() > RIGHTS_CHECK_INTERVAL {
                     checked = Instant::now();
-                    piece = api.still_seen(&caller).await.map_err(refuse).and(piece);
+                    chunk = api.reauthorize(&caller).await.map_err(refuse).and(chunk);
                 }
-                let is_over = piece.is_err();
-                match tokio::time::timeout(READ_TIMEOUT, sender.send(piece)).await {
-                    Ok(Ok(())) if !is_over => {}
+                let is_last = chunk.is_err();
+                match tokio::time::timeout(READ_TIMEOUT, sender.send(chunk)).await {
+                    Ok(Ok(())) if !is_last => {}
                     Ok(_) => return,
                     Err(_) => {
-                        // First, so that the containers go on. The error says that this is no end.
+                        // Drop the archive first to resume the containers. The error signals that
+                        // the archive is incomplete.
                         drop(archive);
-                        let _ = sender.send(Err(broke_off(TOO_SLOW.to_owned()))).await;
+                        let _ = sender
+                            .send(Err(archive_interrupted(TOO_SLOW.to_owned())))
+                            .await;
                         return;
                     }
                 }

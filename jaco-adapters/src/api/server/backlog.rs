@@ -1,4 +1,5 @@
-//! Counts the unanswered plans and applies of a listener against `jaco_core::node::backlog`.
+//! Counts a listener's pending plan and apply requests against the limits in
+//! `jaco_core::node::backlog`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,26 +18,26 @@ use tonic::body::Body;
 
 use crate::api::convert::to_status;
 
-/// The unanswered requests of one listener.
+/// The pending requests of one listener.
 pub(super) struct Backlog {
     all: Arc<Quota>,
     by_identity: Mutex<BTreeMap<Identity, Weak<Quota>>>,
 }
 
-/// The usage of a listener or of one identity.
+/// The resources in use by a listener or by one identity.
 struct Quota {
     bytes: AtomicUsize,
     active: Arc<Semaphore>,
 }
 
-/// The bytes of one request; released on drop.
+/// The bytes charged for one request, which are released on drop.
 struct Charge {
     bytes: AtomicUsize,
     own: Arc<Quota>,
     all: Arc<Quota>,
 }
 
-/// A request that may parse its manifests.
+/// A permit for a request to parse its manifests.
 pub(super) struct ActiveRequest {
     _charge: Arc<Charge>,
     _permits: Vec<OwnedSemaphorePermit>,
@@ -50,7 +51,7 @@ impl Backlog {
         }
     }
 
-    /// Registers a request, and returns a body that fails once it exceeds a limit.
+    /// Registers a request and returns a body that fails once it exceeds a limit.
     pub(super) fn enter(
         &self,
         identity: &Identity,
@@ -88,10 +89,10 @@ impl Backlog {
 /// Waits until a registered request may become active.
 pub(super) async fn activate(extensions: &Extensions) -> Result<ActiveRequest, Status> {
     let Some(charge) = extensions.get::<Arc<Charge>>() else {
-        return Err(to_status(&Error::internal("a call came past the gate")));
+        return Err(to_status(&Error::internal("request was not authenticated")));
     };
     let mut permits = Vec::new();
-    // In this order, one identity cannot fill the queue of the listener.
+    // Acquire the identity's permit first, so that one identity cannot fill the listener's queue.
     for quota in [&charge.own, &charge.all] {
         let permit = Arc::clone(&quota.active).acquire_owned().await;
         permits.push(permit.expect("the semaphore is never closed"));

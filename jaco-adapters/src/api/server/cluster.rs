@@ -1,11 +1,12 @@
-//! `Cluster`: membership, keys, shared networks, registries, backups, images and diagnostics.
+//! The `Cluster` service: membership, keys, shared networks, registries, backups, images and
+//! diagnostics.
 
 use std::collections::BTreeSet;
 
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Rhythm};
+use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
 use jaco_core::images::registries::RegistryName;
@@ -27,7 +28,7 @@ use jaco_core::view::top::Top;
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
-use super::turns::STATUS_TURNS;
+use super::permits::STATUS_PERMITS;
 use super::{Api, refuse};
 use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::Reply;
@@ -76,12 +77,13 @@ impl Cluster for Api {
             state => state.map_err(refuse)?,
         };
         let consensus = self.control_plane.consensus();
-        // The leader notes who does not answer. Without one, this node has to look.
+        // The leader records unreachable nodes in the state. Without a leader, this node must probe
+        // them.
         let unreachable = match consensus.leader {
             Some(_) => BTreeSet::new(),
             None => self.control_plane.unreachable_nodes().await,
         };
-        let status = STATUS_TURNS.run(move || Ok(view::cluster::status(&state, &consensus)));
+        let status = STATUS_PERMITS.run(move || Ok(view::cluster::status(&state, &consensus)));
         answer(&status.await.map_err(refuse)?.without(&unreachable))
     }
 
@@ -89,7 +91,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::IssueJoinTokenRequest>,
     ) -> Reply<proto::JoinTokenAnswer> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let invitation = JoinTokenRequest {
             node: Some(request.node_name)
                 .filter(|name| !name.is_empty())
@@ -109,7 +111,7 @@ impl Cluster for Api {
         }))
     }
 
-    /// Not authenticated by a bearer token: the join token is the credential.
+    /// Needs no bearer token, because the join token is the credential.
     async fn enter(&self, request: Request<proto::EnterRequest>) -> Reply<proto::EnterAnswer> {
         let from = incoming::peer(request.extensions());
         let request = request.into_inner();
@@ -135,8 +137,8 @@ impl Cluster for Api {
     }
 
     async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeList> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::cluster::nodes(&state))
     }
 
@@ -144,7 +146,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::DrainNodeRequest>,
     ) -> JsonReply<NodeDraining> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let (node, drain) = (NodeName::new(request.hostname), request.drain);
         let command = Command::NodeDrain {
             node: node.clone(),
@@ -158,7 +160,7 @@ impl Cluster for Api {
     }
 
     async fn label_node(&self, request: Request<proto::LabelNodeRequest>) -> JsonReply<NodeLabels> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let node = NodeName::new(request.hostname);
         let command = Command::NodeLabel {
             node: node.clone(),
@@ -166,7 +168,7 @@ impl Cluster for Api {
             remove: request.remove.into_iter().collect(),
         };
         self.write(&caller, command).await?;
-        // The leader has applied it; this node may be a moment behind.
+        // Read consistently, because this node may lag behind the leader.
         let state = self.control_plane.state(true).await.map_err(refuse)?;
         let labels = state.node(&node).map_err(refuse)?.labels();
         answer(&NodeLabels {
@@ -179,7 +181,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::RemoveNodeRequest>,
     ) -> JsonReply<NodeRemoved> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let node = NodeName::new(request.hostname);
         let command = Command::NodeRemove {
             node: node.clone(),
@@ -199,14 +201,14 @@ impl Cluster for Api {
         &self,
         request: Request<proto::RotateKeysRequest>,
     ) -> JsonReply<RotationsStarted> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let proto::RotateKeysRequest { ca, state_key } = request;
         if !ca && !state_key {
-            return Err(invalid("ca", "name at least one key to replace"));
+            return Err(invalid("ca", "specify at least one key to rotate"));
         }
         let command = Command::RotateKeys { ca, state_key };
         self.write(&caller, command).await?;
-        // The leader has applied it; this node may be a moment behind.
+        // Read consistently, because this node may lag behind the leader.
         let state = self.control_plane.state(true).await.map_err(refuse)?;
         answer(&RotationsStarted {
             rotations: view::keys::rotations(&state),
@@ -214,8 +216,8 @@ impl Cluster for Api {
     }
 
     async fn networks(&self, request: Request<proto::ReadRequest>) -> JsonReply<SharedNetworks> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::network::shared(&state))
     }
 
@@ -223,7 +225,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::NameRequest>,
     ) -> JsonReply<NetworkCreated> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let name = request.name;
         let command = Command::NetworkCreate { name: name.clone() };
         self.write(&caller, command).await?;
@@ -237,7 +239,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::NameRequest>,
     ) -> JsonReply<NetworkRemoved> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let name = request.name;
         let command = Command::NetworkRemove { name: name.clone() };
         self.write(&caller, command).await?;
@@ -248,11 +250,11 @@ impl Cluster for Api {
     }
 
     async fn diagnose(&self, request: Request<proto::ReadRequest>) -> JsonReply<Diagnosis> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         let consensus = self.control_plane.consensus();
         let mut diagnosis = view::doctor::examine(&state, &consensus);
-        // Outside a cluster there is no network to check.
+        // Ignore errors: outside a cluster, there is no network to check.
         if let Ok(checked) = self.control_plane.check_network().await {
             let found = view::doctor::of_network(&state, &checked);
             diagnosis.findings.extend(found);
@@ -261,14 +263,14 @@ impl Cluster for Api {
     }
 
     async fn top(&self, request: Request<proto::ReadRequest>) -> JsonReply<Top> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::top::top(&state))
     }
 
     async fn registries(&self, request: Request<proto::ReadRequest>) -> JsonReply<RegistryList> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::registry::list(&state))
     }
 
@@ -276,7 +278,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::RegistryLogin>,
     ) -> JsonReply<RegistryLoggedIn> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let registry = RegistryName::parse(&request.registry).map_err(refuse)?;
         let (username, password) = (request.username, request.password.into());
         let login =
@@ -290,7 +292,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::NameRequest>,
     ) -> JsonReply<RegistryLoggedOut> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let registry = RegistryName::parse(&request.name).map_err(refuse)?;
         let command = Command::RegistryLogout {
             registry: registry.clone(),
@@ -303,20 +305,20 @@ impl Cluster for Api {
     }
 
     async fn backup(&self, request: Request<proto::Empty>) -> Reply<Self::BackupStream> {
-        let (caller, _) = self.open(request)?;
+        let (caller, _) = self.authenticated(request)?;
         let archive = self.control_plane.back_up(&caller).await.map_err(refuse)?;
-        let (code, piece) = (ErrorCode::StorageFailed, |data| proto::ArchivePiece {
+        let (code, chunk) = (ErrorCode::StorageFailed, |data| proto::ArchivePiece {
             data,
         });
-        Ok(self.stream_archive(caller, archive, code, piece))
+        Ok(self.stream_archive(caller, archive, code, chunk))
     }
 
     async fn backup_schedule(
         &self,
         request: Request<proto::ReadRequest>,
     ) -> JsonReply<ScheduledBackups> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::backup::scheduled(&state))
     }
 
@@ -324,7 +326,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::ScheduleBackupsRequest>,
     ) -> JsonReply<BackupScheduleSet> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let destination = match Bucket::parse(&request.destination) {
             None => Destination::Directory(request.destination),
             Some((name, folder)) => Destination::Bucket(Bucket {
@@ -340,9 +342,9 @@ impl Cluster for Api {
         let plan = BackupPlan {
             destination,
             rhythm: if request.cron.is_empty() {
-                Rhythm::Every(request.every_seconds)
+                Recurrence::Every(request.every_seconds)
             } else {
-                Rhythm::Cron(request.cron)
+                Recurrence::Cron(request.cron)
             },
             keep: request.keep,
         };
@@ -362,7 +364,7 @@ impl Cluster for Api {
         &self,
         request: Request<proto::Empty>,
     ) -> JsonReply<BackupScheduleRemoved> {
-        let (caller, _) = self.open(request)?;
+        let (caller, _) = self.authenticated(request)?;
         self.write(&caller, Command::Backups(BackupStep::End))
             .await?;
         answer(&BackupScheduleRemoved { removed: true })
@@ -378,7 +380,7 @@ impl Cluster for Api {
     }
 
     async fn prune_images(&self, request: Request<proto::Empty>) -> JsonReply<ImageList> {
-        let (caller, _) = self.open(request)?;
+        let (caller, _) = self.authenticated(request)?;
         self.write(&caller, Command::ImagePrune).await?;
         answer(&self.control_plane.images(true).await.map_err(refuse)?)
     }

@@ -1,4 +1,4 @@
-//! `Deploy`: manifests in, status out.
+//! The `Deploy` service: applies manifests and reports the status of deployments.
 
 use std::sync::Arc;
 
@@ -27,9 +27,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
+use super::permits::{MANIFEST_PERMITS, ManifestExecutor};
 use super::streams::JsonStream;
-use super::turns::{MANIFEST_TURNS, ManifestExecutor};
-use super::{Api, backlog, given, refuse};
+use super::{Api, backlog, non_empty, refuse};
 use crate::api::archive::ReceivedArchive;
 use crate::api::calls::GetKinds;
 use crate::api::convert::{JsonReply, answer, document};
@@ -41,12 +41,12 @@ use crate::transport::proto::v1::deploy_server::Deploy;
 impl Deploy for Api {
     async fn apply(&self, request: Request<proto::ApplyRequest>) -> JsonReply<AppliedRevision> {
         let _active = backlog::activate(request.extensions()).await?;
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let options = DeployOptions {
             dry_run: request.dry_run,
             pull: request.pull,
         };
-        let bundle = MANIFEST_TURNS
+        let bundle = MANIFEST_PERMITS
             .run(move || decode_bundle(&request.bundle))
             .await
             .map_err(refuse)?;
@@ -55,7 +55,7 @@ impl Deploy for Api {
     }
 
     async fn missing(&self, request: Request<proto::ContentList>) -> Reply<proto::ContentList> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let proto::ContentList { deployment, hashes } = request;
         let name = DeploymentName::new(&deployment);
         self.require(&caller, Role::Deploy, &name).await?;
@@ -66,19 +66,19 @@ impl Deploy for Api {
     }
 
     async fn send(&self, request: Request<Streaming<proto::ContentPiece>>) -> Reply<proto::Empty> {
-        let (caller, request) = self.open(request)?;
-        let _turn = self.uploads.acquire().await;
-        let mut pieces = request;
+        let (caller, request) = self.authenticated(request)?;
+        let _permit = self.uploads.acquire().await;
+        let mut chunks = request;
         let (mut bytes, mut total) = (Vec::new(), 0);
-        while let Some(piece) = pieces.next().await {
-            let proto::ContentPiece { data, last } = piece?;
+        while let Some(chunk) = chunks.next().await {
+            let proto::ContentPiece { data, last } = chunk?;
             total += data.len();
             limits::check_upload_size(total).map_err(refuse)?;
             bytes.extend(data);
             if last {
-                let whole = std::mem::take(&mut bytes);
+                let blob = std::mem::take(&mut bytes);
                 self.control_plane
-                    .send(&caller, whole)
+                    .send(&caller, blob)
                     .await
                     .map_err(refuse)?;
             }
@@ -100,9 +100,9 @@ impl Deploy for Api {
         &self,
         request: Request<Streaming<proto::ImagePiece>>,
     ) -> Reply<Self::PushImageStream> {
-        // Who may load an archive may give any image any name: that is for admins.
-        let (caller, mut pieces) = self.open(request)?;
-        let first = pieces.next().await.transpose()?.unwrap_or_default();
+        // Admins only: an archive can assign any name to any image.
+        let (caller, mut chunks) = self.authenticated(request)?;
+        let first = chunks.next().await.transpose()?.unwrap_or_default();
         let image = PushedImage {
             name: first.name,
             id: first.id,
@@ -116,11 +116,11 @@ impl Deploy for Api {
         self.write(&caller, record).await?;
         let (sender, receiver) = mpsc::channel(1);
         let control_plane = Arc::clone(&self.control_plane);
-        let turns = Arc::clone(&self.pushes);
-        // The answer begins at once: an image may take longer than a call may be silent.
+        let permits = Arc::clone(&self.pushes);
+        // Start the response immediately, because a push may take longer than the request timeout.
         tokio::spawn(async move {
-            let _turn = turns.acquire_owned().await;
-            let pushed = control_plane.push_image(image, Box::new(ReceivedArchive(pieces)));
+            let _permit = permits.acquire_owned().await;
+            let pushed = control_plane.push_image(image, Box::new(ReceivedArchive(chunks)));
             let pushed = pushed.await.map_err(refuse);
             let _ = sender
                 .send(pushed.and_then(|pushed| document(&pushed)))
@@ -131,10 +131,10 @@ impl Deploy for Api {
 
     async fn plan(&self, request: Request<proto::PlanRequest>) -> JsonReply<Forecast> {
         let _active = backlog::activate(request.extensions()).await?;
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let query = PlanQuery {
             bundle: Some(request.bundle).filter(|json| !json.is_empty()),
-            lose: given(request.lose),
+            lose: non_empty(request.lose),
             pull: request.pull,
         };
         let forecast = self.control_plane.plan(&caller, query, &ManifestExecutor);
@@ -142,7 +142,7 @@ impl Deploy for Api {
     }
 
     async fn delete(&self, request: Request<proto::NameRequest>) -> JsonReply<DeploymentDeleting> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.name);
         let command = Command::Delete {
             deployment: deployment.clone(),
@@ -158,7 +158,7 @@ impl Deploy for Api {
         &self,
         request: Request<proto::RollbackRequest>,
     ) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let applied = self
             .control_plane
@@ -167,7 +167,7 @@ impl Deploy for Api {
     }
 
     async fn scale(&self, request: Request<proto::ScaleRequest>) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = ServiceName::new(request.service);
         let applied = self
@@ -177,15 +177,15 @@ impl Deploy for Api {
     }
 
     async fn restart(&self, request: Request<proto::RestartRequest>) -> JsonReply<AppliedRevision> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
-        let service = given(request.service);
+        let service = non_empty(request.service);
         let applied = self.control_plane.restart(&caller, &deployment, service);
         answer(&applied.await.map_err(refuse)?)
     }
 
     async fn run_now(&self, request: Request<proto::RestartRequest>) -> JsonReply<RunStarted> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         let service = ServiceName::new(request.service);
         let started = self.control_plane.run_now(&caller, &deployment, service);
@@ -196,19 +196,19 @@ impl Deploy for Api {
         &self,
         request: Request<proto::StatusRequest>,
     ) -> JsonReply<view::status::Status> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
-        let deployment = given(request.deployment);
-        let service = given(request.service);
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+        let deployment = non_empty(request.deployment);
+        let service = non_empty(request.service);
         let status = view::status::status(&state, deployment.as_ref(), service.as_ref());
         answer(&status.map_err(refuse)?)
     }
 
     async fn get(&self, request: Request<proto::GetRequest>) -> Reply<proto::Document> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let handler = GetHandler {
             control_plane: &*self.control_plane,
-            state: self.seen(&caller, request.consistent).await?,
+            state: self.visible_state(&caller, request.consistent).await?,
             caller,
             request: &request,
         };
@@ -219,7 +219,7 @@ impl Deploy for Api {
         &self,
         request: Request<proto::RenewCertificateRequest>,
     ) -> JsonReply<CertificateOrdering> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let domain = Domain::new(request.domain.to_ascii_lowercase());
         let command = Command::CertificateRenew {
             domain: domain.clone(),
@@ -232,17 +232,17 @@ impl Deploy for Api {
     }
 
     async fn history(&self, request: Request<proto::NameRequest>) -> JsonReply<History> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         let history = view::deployment::history(&state, &DeploymentName::new(request.name));
         answer(&history.map_err(refuse)?)
     }
 }
 
-/// One call of `Deploy.Get`.
+/// The handler of one `Deploy.Get` call.
 struct GetHandler<'a> {
     control_plane: &'a dyn ControlPlane,
-    /// The part of the state that the caller may see.
+    /// The part of the state that is visible to the caller.
     state: Arc<ClusterState>,
     caller: Caller,
     request: &'a proto::GetRequest,

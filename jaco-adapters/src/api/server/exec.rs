@@ -1,4 +1,4 @@
-//! `Exec`: commands in the containers of replicas, wherever they run, and in one-off containers.
+//! The `Exec` service: runs commands in replicas on any node, and in one-off containers.
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -7,7 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::ports::container_exec::{ExecOutputs, Process};
-use jaco_core::view::replica::entered;
+use jaco_core::view::replica::exec_target;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{Api, refuse};
@@ -22,7 +22,7 @@ impl Exec for Api {
     type RunStream = Outputs;
 
     async fn run(&self, call: Request<Streaming<proto::ExecInput>>) -> Reply<Outputs> {
-        let (caller, mut input) = self.open(call)?;
+        let (caller, mut input) = self.authenticated(call)?;
         let first = input.next().await.transpose()?.unwrap_or_default();
         let start = first.start.unwrap_or_default();
         let wanted = request(&start);
@@ -31,13 +31,14 @@ impl Exec for Api {
             Process::New | Process::Own => None,
         };
         if start.command.is_empty() && port.is_none() {
-            return Err(invalid("command", "there is no command"));
+            return Err(invalid("command", "missing command"));
         }
-        let state = self.seen(&caller, false).await?;
-        let replica = entered(&state, &start.target).map_err(refuse)?.clone();
+        let state = self.visible_state(&caller, false).await?;
+        let replica = exec_target(&state, &start.target).map_err(refuse)?.clone();
         self.require(&caller, Role::Deploy, &replica.deployment)
             .await?;
-        // The leader looks again at the caller's rights, and the log says who was there.
+        // The write makes the leader check the caller's rights again, and records the access in the
+        // audit log.
         let entry = Command::Exec {
             deployment: replica.deployment.clone(),
             replica: replica.id.clone(),
@@ -50,7 +51,7 @@ impl Exec for Api {
             let message = format!("{}: {error}", replica.id);
             refuse(Error::new(ErrorCode::DockerError, message))
         })?;
-        Ok(Response::new(self.told(running, caller)))
+        Ok(Response::new(self.authorized_outputs(running, caller)))
     }
 
     type RunOneOffStream = BoxStream<'static, Result<proto::ExecOutput, Status>>;
@@ -59,7 +60,7 @@ impl Exec for Api {
         &self,
         call: Request<Streaming<proto::ExecInput>>,
     ) -> Reply<Self::RunOneOffStream> {
-        let (caller, mut input) = self.open(call)?;
+        let (caller, mut input) = self.authenticated(call)?;
         let first = input.next().await.transpose()?.unwrap_or_default();
         let start = first.start.unwrap_or_default();
         let Some((deployment, service)) = start.target.split_once('/') else {
@@ -69,24 +70,25 @@ impl Exec for Api {
         self.require(&caller, Role::Deploy, &deployment).await?;
         let (wanted, input) = (request(&start), Box::new(ReceivedInput(input)));
         let api = self.clone();
-        let begun = async move {
+        let started = async move {
             let target = (deployment, service);
             let running = api.control_plane.run(&caller, target, &wanted, input);
             let running = running.await.map_err(refuse)?;
-            Ok::<_, Status>(api.told(running, caller))
+            Ok::<_, Status>(api.authorized_outputs(running, caller))
         };
-        // An answer has to begin within two minutes, and pulling an image may take longer.
-        Ok(Response::new(stream::once(begun).try_flatten().boxed()))
+        // Start the response immediately: it must begin within two minutes, and an image pull may
+        // take longer.
+        Ok(Response::new(stream::once(started).try_flatten().boxed()))
     }
 }
 
 impl Api {
-    /// What a command gives, for as long as the caller's rights last.
-    fn told(&self, running: Box<dyn ExecOutputs>, caller: Caller) -> Outputs {
+    /// Streams a command's output for as long as the caller remains authorized.
+    fn authorized_outputs(&self, running: Box<dyn ExecOutputs>, caller: Caller) -> Outputs {
         let api = self.clone();
         outputs(running, move || {
             let (api, caller) = (api.clone(), caller.clone());
-            async move { api.still_seen(&caller).await.map(drop).map_err(refuse) }
+            async move { api.reauthorize(&caller).await.map(drop).map_err(refuse) }
         })
     }
 }

@@ -1,4 +1,4 @@
-//! `File`: the cluster's own secrets and configs.
+//! The `File` service: manages cluster-wide secrets and configs.
 
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
@@ -13,7 +13,7 @@ use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::file_server::File;
 
-#[allow(clippy::result_large_err)] // what the generated traits return
+#[allow(clippy::result_large_err)] // the generated traits return `Status`
 fn kind(text: &str) -> Result<FileKind, Status> {
     match text {
         "secret" => Ok(FileKind::Secret),
@@ -28,13 +28,13 @@ fn kind(text: &str) -> Result<FileKind, Status> {
 #[async_trait]
 impl File for Api {
     async fn list(&self, request: Request<proto::FileRequest>) -> JsonReply<FileList> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::file::list(&state, kind(&request.kind)?))
     }
 
     async fn set(&self, request: Request<proto::SetFileRequest>) -> JsonReply<FileStored> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let state = self.control_plane.state(false).await.map_err(refuse)?;
         caller.require_all(&state).map_err(refuse)?;
         let proto::SetFileRequest {
@@ -54,7 +54,7 @@ impl File for Api {
     }
 
     async fn remove(&self, request: Request<proto::FileRequest>) -> JsonReply<FileRemoved> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let command = Command::FileRemove {
             kind: kind(&request.kind)?,
             name: request.name.clone(),

@@ -1,4 +1,5 @@
-//! Identifies the caller and checks its rights before a request's body is read (spec 10).
+//! Authenticates the caller and checks its rights before a request's body is read. See
+//! `docs/reference/rights.md`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,44 +28,46 @@ use crate::api::convert::{WRITE_ID, to_status};
 use crate::system::{SystemClock, user_name};
 use crate::transport::{gate, incoming};
 
-/// Bytes of a request whose sender has shown nothing yet: a join token and a certificate request.
+/// Maximum size in bytes of an unauthenticated request, which holds only a join token and a
+/// certificate request.
 const MAX_JOIN_REQUEST: usize = 64 << 10;
 
 /// Checks every request on a listener before it reaches a service.
 #[derive(Clone)]
 pub struct ApiGate {
     control_plane: Arc<dyn ControlPlane>,
-    entrance: Authentication,
+    auth_mode: Authentication,
     logins: Arc<Mutex<Logins>>,
     backlog: Arc<Backlog>,
 }
 
 impl ApiGate {
-    /// For one listener.
-    pub fn new(control_plane: Arc<dyn ControlPlane>, entrance: Authentication) -> Self {
+    /// Creates the gate for one listener.
+    pub fn new(control_plane: Arc<dyn ControlPlane>, auth_mode: Authentication) -> Self {
         Self {
             control_plane,
-            entrance,
+            auth_mode,
             logins: Arc::default(),
             backlog: Arc::new(Backlog::new()),
         }
     }
 
-    /// The caller; `None` where the request itself contains the credential.
+    /// Authenticates a request. Returns `None` if the credential is in the request body.
     async fn caller(&self, request: &Parts) -> Result<Option<Caller>, Error> {
         let path = request.uri.path();
         let Some(rpc) = rpc::of_path(path) else {
-            let message = format!("{path} is no call of this version");
+            let message = format!("unknown RPC {path}; client and daemon versions may differ");
             return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "path"));
         };
-        match (self.entrance, rpc.need) {
+        match (self.auth_mode, rpc.need) {
             (_, Need::JoinToken) => Ok(None),
             (Authentication::Local, _) => {
                 let connection = request.extensions.get::<UdsConnectInfo>();
                 let uid = connection
                     .and_then(|it| it.peer_cred)
                     .map(|peer| peer.uid());
-                // Without the kernel's word it is nobody in particular; the socket let it in.
+                // Without peer credentials the caller is anonymous; the socket's permissions
+                // already admitted it.
                 let (uid, user) = match uid {
                     Some(uid) => (uid, user_name(uid)),
                     None => (u32::MAX, "unknown".to_owned()),
@@ -72,7 +75,7 @@ impl ApiGate {
                 Ok(Some(Caller::local(self.control_plane.node(), uid, user)))
             }
             (Authentication::Remote, Need::Socket) => {
-                let message = format!("`jaco {}` works only on the host itself", rpc.command);
+                let message = format!("`jaco {}` can only be run on the host itself", rpc.command);
                 Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "unix socket"))
             }
             (Authentication::Remote, Need::Role(role)) => {
@@ -95,7 +98,7 @@ impl ApiGate {
             Some(secret) => self.caller_with(secret, from, now).await,
             None => Err(Error::new(
                 ErrorCode::TokenInvalid,
-                "a bearer token is needed on this address",
+                "this address requires a bearer token",
             )),
         };
         let (Err(error), Some(from)) = (&found, from) else {
@@ -104,20 +107,22 @@ impl ApiGate {
         if ![ErrorCode::TokenInvalid, ErrorCode::TokenRevoked].contains(&error.code) {
             return found;
         }
-        let (limited, told) = {
+        let (limited, report) = {
             let mut logins = self.logins.lock();
             (logins.admit(from, now), logins.fail(from, now))
         };
-        if let Some(told) = told {
-            let address = told.address.map_or("many".to_owned(), |it| it.to_string());
+        if let Some(report) = report {
+            let address = report
+                .address
+                .map_or("many".to_owned(), |it| it.to_string());
             tracing::warn!(
                 subsystem = "api",
                 address,
-                count = told.count,
+                count = report.count,
                 code = error.code.as_str(),
                 "failed logins"
             );
-            self.record(told.address, told.count);
+            self.record(report.address, report.count);
         }
         limited?;
         found
@@ -125,9 +130,9 @@ impl ApiGate {
 
     /// Finds the caller that a bearer token belongs to.
     ///
-    /// The local state may lack a recent token, for example after a restart on a host that is cut
-    /// off. An unknown token is therefore looked up again in a state that is confirmed by the
-    /// leader. Without a leader this fails as unavailable, and the client tries another node.
+    /// The local state may be missing a recent token, for example after a restart on a partitioned
+    /// host. An unknown token is therefore looked up again in a state confirmed by the leader.
+    /// Without a leader this fails as unavailable, and the client tries another node.
     async fn caller_with(
         &self,
         secret: &str,
@@ -166,13 +171,13 @@ impl ApiGate {
         };
         tokio::spawn(async move {
             if let Err(error) = control_plane.write(&daemon, command).await {
-                tracing::debug!(subsystem = "api", %error, "record failed logins");
+                tracing::debug!(subsystem = "api", %error, "failed to record login failures");
             }
         });
     }
 }
 
-/// What the caller calls its write.
+/// Returns the write ID from the request's metadata, if it is well-formed.
 fn write_id(request: &Parts) -> Option<Secret> {
     let id = request.headers.get(WRITE_ID)?.to_str().ok()?;
     let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -1,4 +1,4 @@
-//! `Logs`: the replicas of a service, merged over all nodes in order of arrival.
+//! The `Logs` service: merges the logs of a service's replicas from all nodes, in order of arrival.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ type LogStream = ReceiverStream<Result<proto::LogsLine, Status>>;
 type LogSender = mpsc::Sender<Result<proto::LogsLine, Status>>;
 
 const BUFFERED_LINES: usize = 256;
-/// How long a followed log that broke off waits before it is opened again.
+/// Delay before reopening a followed log that was interrupted.
 const REOPEN_AFTER: Duration = Duration::from_millis(500);
 
 #[async_trait]
@@ -32,14 +32,14 @@ impl Logs for Api {
     type StreamStream = LogStream;
 
     async fn stream(&self, request: Request<proto::LogsRequest>) -> Reply<LogStream> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let options = options(&request)?;
         let (name, service) = (&request.deployment, &request.service);
         if !service.is_empty() {
             let deployment = DeploymentName::new(name);
             self.require(&caller, Role::Read, &deployment).await?;
         }
-        let state = self.seen(&caller, false).await?;
+        let state = self.visible_state(&caller, false).await?;
         let selection = select(&state, name, service, request.failed_revision).map_err(refuse)?;
         self.require(&caller, Role::Read, &selection.deployment)
             .await?;
@@ -53,7 +53,7 @@ impl Logs for Api {
                 }
             }
             let (mut opened, mut seen) = (BTreeSet::new(), None);
-            while let Some(state) = api.next_seen(&caller, &sender, seen).await {
+            while let Some(state) = api.next_visible_state(&caller, &sender, seen).await {
                 seen = Some(state.index);
                 let Some(deployment) = state.deployments.get(&selection.deployment) else {
                     return;
@@ -75,15 +75,15 @@ impl Logs for Api {
     }
 }
 
-/// The reader of a stream has left.
-struct ReaderLeft;
+/// The error when the client has closed the stream.
+struct ClientDisconnected;
 
 /// Sends the last lines of containers that failed and were removed.
 async fn send_runs(
     runs: &[Arc<FailedRun>],
     options: &LogOptions,
     sender: &LogSender,
-) -> Result<(), ReaderLeft> {
+) -> Result<(), ClientDisconnected> {
     for run in runs {
         let lines = run.lines.iter();
         let lines: Vec<_> = lines
@@ -100,15 +100,18 @@ async fn send_runs(
                 failed_revision: run.revision,
                 is_missing: false,
             };
-            sender.send(Ok(line)).await.map_err(|_| ReaderLeft)?;
+            sender
+                .send(Ok(line))
+                .await
+                .map_err(|_| ClientDisconnected)?;
         }
     }
     Ok(())
 }
 
 impl Api {
-    /// Sends one replica's lines, each in its own order; opens a followed log again when its
-    /// container is replaced. Reports once that a log cannot be read.
+    /// Streams one replica's log lines in order. When following, reopens the log if the container
+    /// is replaced. Reports an unreadable log only once.
     async fn pump(&self, replica: &Replica, mut options: LogOptions, sender: &LogSender) {
         let id = &replica.id;
         let of_replica = || proto::LogsLine {
@@ -147,8 +150,8 @@ impl Api {
             let now = self.control_plane.state(false).await;
             let now = now.ok().and_then(|state| state.replica(id).cloned().ok());
             if let Some(reason) = failure {
-                tracing::debug!(replica = %id, reason, "read log");
-                // One without a container has no log yet.
+                tracing::debug!(replica = %id, reason, "failed to read log");
+                // A replica without a container has no log yet.
                 let has_log = |it: &Arc<Replica>| it.observed.container_id.is_some();
                 if !is_reported && now.as_ref().is_some_and(has_log) {
                     is_reported = true;

@@ -1,4 +1,4 @@
-//! The services of a daemon, over its unix socket and over TLS.
+//! The daemon's gRPC services, served over its Unix socket and over TLS.
 
 mod archives;
 mod backlog;
@@ -9,10 +9,10 @@ mod files;
 mod gate;
 mod logs;
 mod notify;
+mod permits;
 mod streams;
 mod tokens;
 mod traced;
-mod turns;
 mod volumes;
 
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use tonic::service::Routes;
 use tonic::{Request, Status};
 
 pub use gate::ApiGate;
+pub use permits::{ComputePermits, MANIFEST_PERMITS};
 pub use traced::Traced;
-pub use turns::{MANIFEST_TURNS, Turns};
 
 use super::convert::to_status;
 use super::exec::RIGHTS_CHECK_INTERVAL;
@@ -44,31 +44,31 @@ use crate::transport::proto::v1::token_server::TokenServer;
 use crate::transport::proto::v1::volume_server::VolumeServer;
 use crate::transport::proto::v1::watch_server::WatchServer;
 
-/// How a listener knows its callers.
+/// The way in which a listener authenticates its callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
-    /// The unix socket: whoever may open it is the local operator.
+    /// The Unix socket. Any process that can open it acts as the local operator.
     Local,
-    /// TLS: a bearer token says who it is.
+    /// TLS, where a bearer token identifies the caller.
     Remote,
 }
 
-/// The services behind one listener.
+/// The implementation of all services of one listener.
 #[derive(Clone)]
 pub struct Api {
     control_plane: Arc<dyn ControlPlane>,
-    /// For those who send contents, which are in memory until they are whole.
+    /// Limits concurrent blob uploads, which are buffered in memory until they are complete.
     uploads: Arc<Semaphore>,
-    /// For images, which take long.
+    /// Limits concurrent image pushes, which are slow.
     pushes: Arc<Semaphore>,
 }
 
-/// Streams of contents that are taken at once.
+/// Maximum number of concurrent blob uploads.
 const MAX_UPLOADS: usize = 4;
-/// Images that are given to nodes at once.
+/// Maximum number of concurrent image pushes.
 const MAX_PUSHES: usize = 2;
 
-/// Everything that a listener serves behind a [`ApiGate`].
+/// Returns all services of a listener. They must be served behind an [`ApiGate`].
 pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
     let uploads = Arc::new(Semaphore::new(MAX_UPLOADS));
     let api = Api {
@@ -89,11 +89,12 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
 }
 
 impl Api {
-    /// The caller, as the gate has identified it, and the request.
-    #[allow(clippy::result_large_err)] // what the generated traits return
-    fn open<T>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
+    /// Splits a request into the caller that the gate authenticated and the message.
+    #[allow(clippy::result_large_err)] // the generated traits return `Status`
+    fn authenticated<T>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
         let caller = request.extensions().get::<Caller>().cloned();
-        let caller = caller.ok_or_else(|| refuse(Error::internal("a call came past the gate")))?;
+        let caller =
+            caller.ok_or_else(|| refuse(Error::internal("request was not authenticated")))?;
         Ok((caller, request.into_inner()))
     }
 
@@ -102,13 +103,17 @@ impl Api {
         written.map_err(refuse)
     }
 
-    /// What a caller may see of the state.
-    async fn seen(&self, caller: &Caller, consistent: bool) -> Result<Arc<ClusterState>, Status> {
+    /// Returns the part of the state that is visible to the caller.
+    async fn visible_state(
+        &self,
+        caller: &Caller,
+        consistent: bool,
+    ) -> Result<Arc<ClusterState>, Status> {
         let state = self.control_plane.state(consistent).await.map_err(refuse)?;
-        Ok(state.seen_with(&caller.rights))
+        Ok(state.visible_to(&caller.rights))
     }
 
-    /// Refuses a caller who may not do this with a deployment.
+    /// Fails unless the caller has `role` for the deployment.
     async fn require(
         &self,
         caller: &Caller,
@@ -121,23 +126,26 @@ impl Api {
             .map_err(refuse)
     }
 
-    /// For streams, which outlive the question at the gate: what the caller may see, at once or
-    /// after news since `after`. `None` ends the stream: its reader has left, or the caller's token
-    /// no longer counts, which the reader is told.
-    async fn next_seen<T>(
+    /// Returns the state visible to the caller of a stream, checking its token again because
+    /// streams outlive the check at the gate. If `after` is set, first waits for a newer state or
+    /// the next periodic check.
+    ///
+    /// Returns `None` if the client has disconnected or its token is no longer valid. In the second
+    /// case, the error is sent to the client.
+    async fn next_visible_state<T>(
         &self,
         caller: &Caller,
         reader: &mpsc::Sender<Result<T, Status>>,
         after: Option<u64>,
     ) -> Option<Arc<ClusterState>> {
         if let Some(index) = after {
-            let news = self.control_plane.changed_after(index);
+            let changed = self.control_plane.changed_after(index);
             tokio::select! {
-                _ = tokio::time::timeout(RIGHTS_CHECK_INTERVAL, news) => {}
+                _ = tokio::time::timeout(RIGHTS_CHECK_INTERVAL, changed) => {}
                 () = reader.closed() => return None,
             }
         }
-        match self.still_seen(caller).await {
+        match self.reauthorize(caller).await {
             Ok(state) => Some(state),
             Err(error) => {
                 let _ = reader.send(Err(refuse(error))).await;
@@ -146,23 +154,23 @@ impl Api {
         }
     }
 
-    async fn still_seen(&self, caller: &Caller) -> Result<Arc<ClusterState>, Error> {
+    async fn reauthorize(&self, caller: &Caller) -> Result<Arc<ClusterState>, Error> {
         let state = self.control_plane.state(false).await?;
         let rights = match &caller.author {
             Author::Token(hash) => Caller::of_token(&state, hash, SystemClock.now())?.rights,
             _ => caller.rights.clone(),
         };
-        Ok(state.seen_with(&rights))
+        Ok(state.visible_to(&rights))
     }
 }
 
-/// Lets `?` turn an [`Error`] into the status that carries it.
-#[allow(clippy::needless_pass_by_value)] // the shape that `map_err` wants
+/// Converts an [`Error`] to a status, for use with `map_err`.
+#[allow(clippy::needless_pass_by_value)] // `map_err` passes the error by value
 fn refuse(error: Error) -> Status {
     to_status(&error)
 }
 
-/// An empty text means: not given.
-fn given<T: From<String>>(text: String) -> Option<T> {
+/// Converts an empty string to `None`.
+fn non_empty<T: From<String>>(text: String) -> Option<T> {
     Some(text).filter(|text| !text.is_empty()).map(T::from)
 }

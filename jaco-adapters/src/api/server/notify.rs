@@ -1,4 +1,4 @@
-//! `Notify`: who is told of incidents.
+//! The `Notify` service: manages the receivers of incident notifications.
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::incidents::ReceiverKind;
@@ -8,7 +8,7 @@ use jaco_core::view::receipt::{ReceiverAdded, ReceiverRemoved};
 use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
 use tonic::{Request, async_trait};
 
-use super::{Api, given, refuse};
+use super::{Api, non_empty, refuse};
 use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::notify_server::Notify;
@@ -16,13 +16,13 @@ use crate::transport::proto::v1::notify_server::Notify;
 #[async_trait]
 impl Notify for Api {
     async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<ReceiverList> {
-        let (caller, request) = self.open(request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::receiver::list(&state))
     }
 
     async fn add(&self, request: Request<proto::ReceiverRequest>) -> JsonReply<ReceiverAdded> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let proto::ReceiverRequest {
             kind,
             name,
@@ -41,7 +41,7 @@ impl Notify for Api {
     }
 
     async fn remove(&self, request: Request<proto::NameRequest>) -> JsonReply<ReceiverRemoved> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let name = ReceiverName::new(request.name);
         let command = Command::ReceiverRemove { name: name.clone() };
         self.write(&caller, command).await?;
@@ -52,8 +52,11 @@ impl Notify for Api {
     }
 
     async fn test(&self, request: Request<proto::NameRequest>) -> JsonReply<ReceiverTests> {
-        let (_, request) = self.open(request)?;
-        let tests = self.control_plane.test_receivers(given(request.name)).await;
+        let (_, request) = self.authenticated(request)?;
+        let tests = self
+            .control_plane
+            .test_receivers(non_empty(request.name))
+            .await;
         answer(&tests.map_err(refuse)?)
     }
 }

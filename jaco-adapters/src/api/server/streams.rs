@@ -1,6 +1,6 @@
-//! `Watch` and `Audit`: documents that follow the state.
+//! The `Watch` and `Audit` services, which stream documents as the state changes.
 //!
-//! A stream of a token that is revoked or expires ends with `token_revoked` within a second.
+//! If a stream's token is revoked or expires, the stream ends with `token_revoked` within a second.
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::audit::{Event, EventType};
@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
 
-use super::{Api, given, refuse};
+use super::{Api, non_empty, refuse};
 use crate::api::convert::{JsonReply, answer, document, invalid};
 use crate::transport::Reply;
 use crate::transport::json::Json;
@@ -22,7 +22,7 @@ use crate::transport::proto::v1::watch_server::Watch;
 
 pub(super) type JsonStream<T> = ReceiverStream<Result<Json<T>, Status>>;
 
-/// Documents that wait for a slow reader before the next state is looked at.
+/// Number of documents buffered for a slow reader before the stream stops reading new states.
 const BUFFERED_MESSAGES: usize = 4;
 
 #[async_trait]
@@ -30,15 +30,15 @@ impl Watch for Api {
     type StatusStream = JsonStream<view::status::Status>;
 
     async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<Self::StatusStream> {
-        let (caller, request) = self.open(request)?;
-        let deployment: Option<DeploymentName> = given(request.deployment);
-        let service: Option<ServiceName> = given(request.service);
+        let (caller, request) = self.authenticated(request)?;
+        let deployment: Option<DeploymentName> = non_empty(request.deployment);
+        let service: Option<ServiceName> = non_empty(request.service);
         let api = self.clone();
         let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
         tokio::spawn(async move {
             let (mut last, mut seen) = (None, None);
-            while let Some(state) = api.next_seen(&caller, &sender, seen).await {
-                // Between changes only the token is looked at again.
+            while let Some(state) = api.next_visible_state(&caller, &sender, seen).await {
+                // The state is unchanged; this wake-up only checked the token.
                 if seen == Some(state.index) {
                     continue;
                 }
@@ -46,8 +46,8 @@ impl Watch for Api {
                 let next = status_of(&state, deployment.as_ref(), service.as_ref());
                 if last.as_ref() != next.as_ref().ok() {
                     last = next.as_ref().ok().cloned();
-                    let is_over = next.is_err();
-                    if sender.send(next).await.is_err() || is_over {
+                    let is_last = next.is_err();
+                    if sender.send(next).await.is_err() || is_last {
                         return;
                     }
                 }
@@ -62,21 +62,21 @@ impl Audit for Api {
     type FollowStream = JsonStream<Event>;
 
     async fn list(&self, request: Request<proto::AuditRequest>) -> JsonReply<AuditLog> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let (since, types) = filter(&request)?;
-        let state = self.seen(&caller, request.consistent).await?;
+        let state = self.visible_state(&caller, request.consistent).await?;
         let events = view::cluster::audit(&state, 0, since, &types);
         answer(&AuditLog { events })
     }
 
     async fn follow(&self, request: Request<proto::AuditRequest>) -> Reply<Self::FollowStream> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let (since, types) = filter(&request)?;
         let api = self.clone();
         let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
         tokio::spawn(async move {
             let mut seen = None;
-            while let Some(state) = api.next_seen(&caller, &sender, seen).await {
+            while let Some(state) = api.next_visible_state(&caller, &sender, seen).await {
                 let after = seen.replace(state.index).unwrap_or_default();
                 for event in view::cluster::audit(&state, after, since, &types) {
                     if sender.send(document(&event)).await.is_err() {
@@ -89,7 +89,7 @@ impl Audit for Api {
     }
 }
 
-#[allow(clippy::result_large_err)] // what the generated traits return
+#[allow(clippy::result_large_err)] // the generated traits return `Status`
 fn status_of(
     state: &ClusterState,
     deployment: Option<&DeploymentName>,
@@ -98,7 +98,7 @@ fn status_of(
     document(&view::status::status(state, deployment, service).map_err(refuse)?)
 }
 
-/// Reads a time; an empty text is none.
+/// Parses an RFC 3339 time. Returns `None` for an empty string.
 pub(super) fn since(text: &str) -> Result<Option<Timestamp>, Status> {
     let wrong = || invalid("since", format!("\"{text}\" is not an RFC 3339 time"));
     let read = || Timestamp::parse(text).ok_or_else(wrong);
@@ -113,7 +113,7 @@ fn filter(request: &proto::AuditRequest) -> Result<(Option<Timestamp>, Vec<Event
         let known = known.join(", ");
         invalid(
             "type",
-            format!("\"{name}\" is not an event type; there are {known}"),
+            format!("\"{name}\" is not an event type; expected one of {known}"),
         )
     };
     let types = request.types.iter();

@@ -1,4 +1,4 @@
-//! `Token`: operator tokens.
+//! The `Token` service: manages operator tokens.
 
 use jaco_core::access::{Rights, Role, limits};
 use jaco_core::cluster::Command;
@@ -16,7 +16,7 @@ use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::token_server::Token;
 
-#[allow(clippy::result_large_err)] // what the generated traits return
+#[allow(clippy::result_large_err)] // the generated traits return `Status`
 fn rights(request: &proto::IssueTokenRequest) -> Result<Rights, Status> {
     let role = match request.role.as_str() {
         "" => Role::default(),
@@ -42,7 +42,7 @@ impl Token for Api {
         &self,
         request: Request<proto::IssueTokenRequest>,
     ) -> Reply<proto::IssueTokenAnswer> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let rights = rights(&request)?;
         let token = caller.secret(&SystemIds);
         let command = Command::TokenIssue {
@@ -63,7 +63,7 @@ impl Token for Api {
     }
 
     async fn revoke(&self, request: Request<proto::RevokeTokenRequest>) -> JsonReply<TokenRevoked> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let name = Identity::new(request.name);
         let command = Command::TokenRevoke {
             name: name.clone(),
@@ -86,7 +86,7 @@ impl Token for Api {
     }
 
     async fn own(&self, request: Request<proto::Empty>) -> JsonReply<OwnRights> {
-        let (caller, _) = self.open(request)?;
+        let (caller, _) = self.authenticated(request)?;
         answer(&OwnRights {
             name: caller.identity,
             rights: caller.rights,

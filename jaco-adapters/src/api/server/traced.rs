@@ -1,4 +1,4 @@
-//! Makes each call a span, in its caller's trace if it names one.
+//! Wraps each call in a span, which continues the caller's trace if the request carries one.
 
 use std::task::{Context, Poll};
 
@@ -11,11 +11,12 @@ use tracing::instrument::Instrumented;
 
 use crate::transport::spans::{SPANS, TRACEPARENT, continue_trace, parent_of_calls};
 
-/// Goes behind the gate, so that strangers make no spans.
+/// A layer that traces calls. Install it behind the gate, so that unauthenticated clients cannot
+/// create spans.
 #[derive(Clone, Copy, Debug)]
 pub struct Traced;
 
-/// A service whose calls are spans.
+/// A service that wraps each call in a span.
 #[derive(Clone, Debug)]
 pub struct TracedService<S>(S);
 
@@ -48,7 +49,8 @@ where
             continue_trace(&span, parent);
         }
         if let Some(caller) = request.extensions_mut().get_mut::<Caller>() {
-            // Without a collector of our own, those of other nodes still know whose call it was.
+            // Pass the trace on even without a local collector, so that other nodes can attribute
+            // their spans.
             caller.trace = parent_of_calls(&span).or(theirs);
         }
         self.0.call(request).instrument(span)

@@ -1,4 +1,4 @@
-//! `Volume`: whole volumes in and out.
+//! The `Volume` service: lists, backs up, restores and removes volumes.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Streaming, async_trait};
 
 use super::archives::Messages;
 use super::streams::JsonStream;
-use super::{Api, given, refuse};
+use super::{Api, non_empty, refuse};
 use crate::api::archive::ReceivedArchive;
 use crate::api::convert::{JsonReply, answer, document};
 use crate::transport::Reply;
@@ -27,7 +27,7 @@ fn wanted(request: proto::VolumeRequest) -> Wanted {
     Wanted {
         deployment: DeploymentName::new(request.deployment),
         key: request.volume,
-        node: given(request.node),
+        node: non_empty(request.node),
     }
 }
 
@@ -37,7 +37,7 @@ impl Volume for Api {
     type RestoreStream = JsonStream<VolumeRow>;
 
     async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<VolumeList> {
-        let (caller, _) = self.open(request)?;
+        let (caller, _) = self.authenticated(request)?;
         let mut list = self.control_plane.volumes().await.map_err(refuse)?;
         let is_seen = |name: &DeploymentName| caller.rights.covers(name);
         list.volumes.retain(|row| is_seen(&row.deployment));
@@ -45,7 +45,7 @@ impl Volume for Api {
     }
 
     async fn backup(&self, request: Request<proto::VolumeRequest>) -> Reply<Self::BackupStream> {
-        let (caller, request) = self.open(request)?;
+        let (caller, request) = self.authenticated(request)?;
         let options = BackupOptions {
             live: request.live,
             sealed: request.sealed,
@@ -55,24 +55,25 @@ impl Volume for Api {
             .await?;
         let archive = self.control_plane.read_volume(&caller, &wanted, options);
         let archive = archive.await.map_err(refuse)?;
-        let piece = |data| proto::VolumePiece { volume: None, data };
-        Ok(self.stream_archive(caller, archive, ErrorCode::DockerError, piece))
+        let chunk = |data| proto::VolumePiece { volume: None, data };
+        Ok(self.stream_archive(caller, archive, ErrorCode::DockerError, chunk))
     }
 
     async fn restore(
         &self,
         request: Request<Streaming<proto::VolumePiece>>,
     ) -> Reply<Self::RestoreStream> {
-        let (caller, mut pieces) = self.open(request)?;
-        let first = pieces.next().await.transpose()?.unwrap_or_default();
+        let (caller, mut chunks) = self.authenticated(request)?;
+        let first = chunks.next().await.transpose()?.unwrap_or_default();
         let wanted = wanted(first.volume.unwrap_or_default());
         self.require(&caller, Role::Deploy, &wanted.deployment)
             .await?;
         let (sender, receiver) = mpsc::channel(1);
         let control_plane = Arc::clone(&self.control_plane);
-        // The answer begins at once: a volume may take longer than a call may be silent.
+        // Start the response immediately, because a restore may take longer than the request
+        // timeout.
         tokio::spawn(async move {
-            let archive = Box::new(ReceivedArchive(pieces));
+            let archive = Box::new(ReceivedArchive(chunks));
             let filled = control_plane.fill_volume(&caller, &wanted, archive).await;
             let filled = filled.map_err(refuse).and_then(|row| document(&row));
             let _ = sender.send(filled).await;
@@ -81,7 +82,7 @@ impl Volume for Api {
     }
 
     async fn remove(&self, request: Request<proto::VolumeRequest>) -> JsonReply<VolumeRemoved> {
-        let (caller, request): (Caller, _) = self.open(request)?;
+        let (caller, request): (Caller, _) = self.authenticated(request)?;
         let wanted = wanted(request);
         self.require(&caller, Role::Deploy, &wanted.deployment)
             .await?;

@@ -1,4 +1,4 @@
-//! Every key of a container, and where the engine gets it.
+//! Tests that each container setting reaches the right field of the create call.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::docker::engine::ApiVersion;
-use crate::docker::files::Laid;
+use crate::docker::files::HostFiles;
 use crate::docker::mounts::mounts;
 
 const OLD: ApiVersion = ApiVersion(1, 41);
@@ -52,32 +52,32 @@ fn request(spec: ContainerSpec) -> ContainerRequest {
 }
 
 fn converted(request: &ContainerRequest, version: ApiVersion) -> Result<Value, RuntimeError> {
-    let laid = Laid {
+    let host_files = HostFiles {
         trees: BTreeMap::from([(0, PathBuf::from("/run/files/0"))]),
         resolv_conf: None,
     };
-    let body = create_body(request, mounts(request, &laid, version)?)?;
+    let body = create_body(request, mounts(request, &host_files, version)?)?;
     Ok(serde_json::to_value(body).unwrap())
 }
 
 #[test]
-fn containers_may_write_their_resolv_conf_unless_they_may_write_nothing() {
-    let laid = Laid {
+fn resolv_conf_is_writable_unless_container_is_read_only() {
+    let host_files = HostFiles {
         resolv_conf: Some(PathBuf::from("/run/files/resolv.conf")),
-        ..Laid::default()
+        ..HostFiles::default()
     };
     for (read_only, access) in [(false, "rw"), (true, "ro")] {
         let spec = ContainerSpec {
             read_only,
             ..ContainerSpec::default()
         };
-        let binds = mounts(&request(spec), &laid, OLD).unwrap().binds;
+        let binds = mounts(&request(spec), &host_files, OLD).unwrap().binds;
         let expected = format!("/run/files/resolv.conf:/etc/resolv.conf:{access},z");
         assert_eq!(binds, [expected]);
     }
 }
 
-/// Asserts that all of `part` is in `whole`.
+/// Asserts that `whole` contains every field of `part`.
 fn assert_contains(whole: &Value, part: &Value, path: &str) {
     match part {
         Value::Object(part) => {
@@ -96,7 +96,7 @@ fn check(spec: ContainerSpec, expected: &Value) {
 }
 
 #[test]
-fn an_empty_spec_leaves_everything_to_the_image_and_the_engine() {
+fn empty_spec_keeps_image_and_engine_defaults() {
     let spec = ContainerSpec {
         image: "web:1".to_owned(),
         ..ContainerSpec::default()
@@ -193,7 +193,7 @@ fn privileges_are_converted() {
 }
 
 #[test]
-fn namespaces_and_the_environment_of_the_container_are_converted() {
+fn namespaces_and_runtime_options_are_converted() {
     let spec = ContainerSpec {
         annotations: pairs([("note", "x")]),
         extra_hosts: texts(["db:10.0.0.9"]),
@@ -278,7 +278,7 @@ fn limits_and_accelerators_are_converted() {
 }
 
 #[test]
-fn a_health_check_is_converted_inherited_or_switched_off() {
+fn healthcheck_is_converted_inherited_or_disabled() {
     let with = |healthcheck| ContainerSpec {
         healthcheck,
         ..ContainerSpec::default()
@@ -315,7 +315,7 @@ fn a_health_check_is_converted_inherited_or_switched_off() {
 }
 
 #[test]
-fn only_the_first_endpoint_is_in_the_create_call() {
+fn create_call_has_only_first_endpoint() {
     let endpoint = |network: &str, last| Endpoint {
         network: network.to_owned(),
         address: [10, 244, 1, last].into(),
@@ -366,7 +366,7 @@ fn volume(subpath: Option<&str>) -> MountSource {
 }
 
 #[test]
-fn mounts_are_told_in_the_form_that_can_say_them() {
+fn mount_uses_api_form_that_supports_its_options() {
     let files = FileTree {
         kind: FileKind::Secret,
         files: vec![FileEntry {
@@ -426,7 +426,7 @@ fn mounts_are_told_in_the_form_that_can_say_them() {
 }
 
 #[test]
-fn what_an_old_engine_would_ignore_is_refused() {
+fn options_that_old_engine_ignores_are_rejected() {
     let spec = ContainerSpec {
         mounts: vec![mount("/data", volume(Some("part")), false)],
         ..ContainerSpec::default()
@@ -440,7 +440,7 @@ fn what_an_old_engine_would_ignore_is_refused() {
 }
 
 #[test]
-fn words_that_the_engine_does_not_have_are_refused() {
+fn unknown_enum_values_are_rejected() {
     let missing = BindSource {
         selinux: text("z"),
         ..bind("/no/such/folder", false)
@@ -457,18 +457,18 @@ fn words_that_the_engine_does_not_have_are_refused() {
         cgroup: text("elsewhere"),
         ..ContainerSpec::default()
     };
-    for (spec, said) in [
+    for (spec, expected) in [
         (with(missing), "does not exist: /no/such/folder"),
         (with(odd), "sideways"),
         (cgroup, "elsewhere"),
     ] {
         let refused = converted(&request(spec), NEW).unwrap_err().to_string();
-        assert!(refused.contains(said), "{refused}");
+        assert!(refused.contains(expected), "{refused}");
     }
 }
 
 #[test]
-fn hooks_stay_out_of_the_create_call() {
+fn create_call_omits_hooks() {
     let hook = Hook {
         command: texts(["true"]),
         user: None,
@@ -487,7 +487,7 @@ fn hooks_stay_out_of_the_create_call() {
 }
 
 #[test]
-fn tuning_of_a_compose_file_reaches_the_engine() {
+fn compose_tuning_options_reach_engine() {
     let compose = "
         services:
           web:

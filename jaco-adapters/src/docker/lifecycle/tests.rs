@@ -1,4 +1,4 @@
-//! The end of a container under engines that do not do what they are asked for.
+//! Tests stopping a container when the engine misbehaves.
 
 use std::path::{Path, PathBuf};
 
@@ -7,29 +7,29 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
 
-/// What an engine does when it is asked to stop a container.
+/// The fake engine's response to a stop request.
 #[derive(Clone, Copy)]
-enum Manner {
+enum StopBehaviour {
     Refuses,
-    HangsUp,
-    SaysNothing,
+    Disconnects,
+    Hangs,
 }
 
-/// Accepts connections on a socket below a folder of its own, and speaks just enough of the
-/// engine's API.
+/// A fake engine on a Unix socket in a temporary directory, which implements just enough of the
+/// API.
 struct Stub {
     folder: PathBuf,
 }
 
 impl Stub {
-    fn start(name: &str, manner: Manner) -> (Self, Lifecycle) {
+    fn start(name: &str, behaviour: StopBehaviour) -> (Self, Lifecycle) {
         let folder = std::env::temp_dir().join(format!("jaco-stub-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let socket = folder.join("docker.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, manner));
+                tokio::spawn(answer(stream, behaviour));
             }
         });
         (
@@ -55,7 +55,7 @@ fn lifecycle(socket: &Path, folder: &Path) -> Lifecycle {
     }
 }
 
-async fn answer(stream: UnixStream, manner: Manner) {
+async fn answer(stream: UnixStream, behaviour: StopBehaviour) {
     let mut stream = BufReader::new(stream);
     let mut first = String::new();
     if stream.read_line(&mut first).await.is_err() {
@@ -65,11 +65,11 @@ async fn answer(stream: UnixStream, manner: Manner) {
     while stream.read_line(&mut line).await.is_ok_and(|read| read > 2) {
         line.clear();
     }
-    let (status, body) = match manner {
+    let (status, body) = match behaviour {
         _ if first.contains("/version") => ("200 OK", r#"{"ApiVersion":"1.41"}"#),
-        Manner::Refuses => ("500 Internal Server Error", r#"{"message":"no"}"#),
-        Manner::HangsUp => return,
-        Manner::SaysNothing => std::future::pending().await,
+        StopBehaviour::Refuses => ("500 Internal Server Error", r#"{"message":"no"}"#),
+        StopBehaviour::Disconnects => return,
+        StopBehaviour::Hangs => std::future::pending().await,
     };
     let length = body.len();
     let head = format!(
@@ -85,21 +85,21 @@ const BRIEF: StopTiming = StopTiming {
 };
 
 #[tokio::test]
-async fn a_stop_that_never_ends_is_given_up() {
-    let (_stub, lifecycle) = Stub::start("mute", Manner::SaysNothing);
+async fn hanging_stop_times_out() {
+    let (_stub, lifecycle) = Stub::start("mute", StopBehaviour::Hangs);
     lifecycle.stop("any", BRIEF).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_stop_that_is_refused_makes_way_for_the_removal() {
-    let (_stub, lifecycle) = Stub::start("refusing", Manner::Refuses);
-    let patient = StopTiming::of(None);
-    lifecycle.stop("any", patient).await.unwrap();
+async fn rejected_stop_allows_forced_removal() {
+    let (_stub, lifecycle) = Stub::start("refusing", StopBehaviour::Refuses);
+    let timing = StopTiming::of(None);
+    lifecycle.stop("any", timing).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_stop_that_is_cut_off_is_an_error() {
-    let (_stub, lifecycle) = Stub::start("gone", Manner::HangsUp);
-    let patient = StopTiming::of(None);
-    lifecycle.stop("any", patient).await.unwrap_err();
+async fn stop_fails_when_connection_is_lost() {
+    let (_stub, lifecycle) = Stub::start("gone", StopBehaviour::Disconnects);
+    let timing = StopTiming::of(None);
+    lifecycle.stop("any", timing).await.unwrap_err();
 }

@@ -1,4 +1,4 @@
-//! Published ports: TCP connections and UDP flows (spec 08).
+//! Proxies published ports: TCP connections and UDP flows. See `docs/concepts/ingress.md`.
 
 pub(super) mod tcp;
 pub(super) mod udp;

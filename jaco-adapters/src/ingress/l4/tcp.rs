@@ -20,10 +20,10 @@ use crate::ingress::table::{Table, UpstreamUse, UseKind};
 use crate::ingress::upstream::dial;
 use crate::transport::connection_slots::LimitedStream;
 
-/// Per direction and connection.
+/// Size of the copy buffer for each direction of a connection.
 const COPY_BUFFER: usize = 32 * 1024;
 
-/// Serves one connection until both sides have ended. The table may change meanwhile.
+/// Serves one connection until both sides have closed it. Later table changes do not affect it.
 pub(crate) async fn serve(
     context: Rc<WorkerContext>,
     client: LimitedStream<TcpStream>,
@@ -46,42 +46,44 @@ pub(crate) async fn serve(
             return;
         }
     }
-    // A long connection must not keep this table in memory.
+    // A long-lived connection must not keep this table in memory.
     drop(table);
     copy(client, upstream, context.limits.tcp_idle).await;
 }
 
-/// Copies bytes both ways until both sides have ended, or there were none for `idle_timeout`.
+/// Copies bytes in both directions until both sides have closed, or nothing was transferred for
+/// `idle_timeout`.
 async fn copy(
     mut client: LimitedStream<TcpStream>,
     mut upstream: TcpStream,
     idle_timeout: Duration,
 ) {
-    // All bytes pass the client's side, so its slot shows both directions.
+    // All bytes pass through the client stream, so its slot tracks activity in both directions.
     let slot = client.slot();
     let mut timer = DeadlineTimer::new(idle_timeout);
-    let (mut heard, mut since) = (slot.heard(), Instant::now());
+    let (mut last_activity, mut since) = (slot.last_activity(), Instant::now());
     let copied =
         copy_bidirectional_with_sizes(&mut client, &mut upstream, COPY_BUFFER, COPY_BUFFER);
     let mut copied = pin!(copied);
     poll_fn(|cx| {
-        // On an error one side is gone; dropping both closes the other.
+        // An error means that one side has disconnected; dropping both streams closes the other.
         if copied.as_mut().poll(cx).is_ready() {
             return Poll::Ready(());
         }
-        // While the replica receives nothing, copying waits for it and does not poll the client.
+        // Check for eviction here: while the replica is not reading, the copy does not poll the
+        // client.
         if slot.poll_lost(cx).is_ready() {
             return Poll::Ready(());
         }
-        if slot.heard() != heard {
-            (heard, since) = (slot.heard(), Instant::now());
+        if slot.last_activity() != last_activity {
+            (last_activity, since) = (slot.last_activity(), Instant::now());
         }
         timer.poll(cx, since.checked_add(idle_timeout), idle_timeout)
     })
     .await;
 }
 
-/// Tries the upstreams one after the other, least busy first.
+/// Tries the upstreams in turn, least busy first.
 async fn connect(
     context: &WorkerContext,
     table: &Table,

@@ -1,8 +1,8 @@
-//! Published UDP ports: forwards datagrams between a client and a replica (spec 08).
+//! Published UDP ports: forwards datagrams between a client and a replica.
 //!
-//! A flow is what a client sends from one address to one address of this host. It has its own
-//! socket to its replica, which tells the responses of flows apart. It stays with the replica until
-//! that is gone, or the flow has been idle for too long.
+//! A flow is the traffic from one client address to one address of this host. Each flow has its own
+//! socket to its replica, which keeps the responses of different flows separate. A flow stays with
+//! its replica until the replica is removed or the flow times out.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
@@ -29,27 +29,27 @@ use tokio::task::AbortHandle;
 use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
 
-/// Datagrams that are read from one socket before others get their turn.
+/// Maximum number of datagrams read from one socket before yielding to other tasks.
 const BATCH: usize = 64;
 
-/// One published port on one worker.
+/// The state of one published port on one worker.
 struct Port {
     context: Rc<WorkerContext>,
-    /// Of all published ports of this worker together.
+    /// Limits shared by all published ports of this worker.
     room: ConnectionLimits,
     socket: UdpSocket,
     number: u16,
-    flows: RefCell<HashMap<Ends, Flow>>,
-    /// Flows that had no response when they were last checked, oldest first. A sender that forges
-    /// addresses gets none, so these make room for new ones.
-    unanswered: RefCell<VecDeque<(Ends, Instant)>>,
+    flows: RefCell<HashMap<FlowEndpoints, Flow>>,
+    /// Flows that had no response when last checked, oldest first. They are evicted first, because
+    /// flows from spoofed addresses typically get no response.
+    unanswered: RefCell<VecDeque<(FlowEndpoints, Instant)>>,
 }
 
-/// The client's address, and the address of this host that it uses.
+/// The client's address and the local address that it sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Ends {
+struct FlowEndpoints {
     client: SocketAddr,
-    here: IpAddr,
+    local: IpAddr,
 }
 
 struct Flow {
@@ -57,7 +57,7 @@ struct Flow {
     socket: Rc<UdpSocket>,
     used: Rc<Cell<Instant>>,
     is_answered: Rc<Cell<bool>>,
-    /// Distinguishes it from another flow between the same addresses.
+    /// Start time, which distinguishes this flow from an earlier one between the same addresses.
     began: Instant,
     upstream_use: UpstreamUse,
     responses: AbortHandle,
@@ -69,7 +69,7 @@ impl Drop for Flow {
     }
 }
 
-/// Forwards until the port is closed; its flows end with it.
+/// Forwards datagrams until the port is closed, then drops its flows.
 pub(crate) async fn serve(
     context: Rc<WorkerContext>,
     room: ConnectionLimits,
@@ -86,12 +86,12 @@ pub(crate) async fn serve(
         room,
     });
     let limits = port.context.limits;
-    let mut sweep = tokio::time::interval(limits.unanswered.min(limits.idle) / 4);
+    let mut close_idle = tokio::time::interval(limits.unanswered_flow.min(limits.idle) / 4);
     loop {
         tokio::select! {
             biased;
             _ = open.changed() => break,
-            _ = sweep.tick() => port.remove_idle(),
+            _ = close_idle.tick() => port.remove_idle(),
             ready = port.socket.readable() => {
                 ready?;
                 port.receive();
@@ -100,7 +100,8 @@ pub(crate) async fn serve(
         }
     }
     port.flows.borrow_mut().clear();
-    // Their tasks hold the port for a moment, and whoever sees it closed may open it again.
+    // The flow tasks hold the socket until they exit, and the caller may reopen the port as soon as
+    // this returns.
     while Rc::strong_count(&port) > 1 {
         tokio::task::yield_now().await;
     }
@@ -108,7 +109,7 @@ pub(crate) async fn serve(
 }
 
 impl Port {
-    /// Reads waiting datagrams and forwards them.
+    /// Reads a batch of datagrams and forwards them.
     fn receive(self: &Rc<Self>) {
         let context = Rc::clone(&self.context);
         let table = context.table();
@@ -118,31 +119,32 @@ impl Port {
                 .socket
                 .try_io(Interest::READABLE, || receive(&self.socket, &mut buffer));
             match read {
-                Ok((length, Some(ends))) => self.forward(&table, ends, &buffer[..length]),
-                // Without its addresses a datagram cannot be answered.
+                Ok((length, Some(endpoints))) => self.forward(&table, endpoints, &buffer[..length]),
+                // A datagram without addresses cannot be answered, so drop it.
                 Ok((_, None)) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                Err(error) => tracing::debug!(port = self.number, %error, "datagram not read"),
+                Err(error) => {
+                    tracing::debug!(port = self.number, %error, "failed to read datagram");
+                }
             }
         }
     }
 
-    /// Sends a client's datagram to the replica of its flow. If it cannot be sent it is lost, as
-    /// datagrams may be.
-    fn forward(self: &Rc<Self>, table: &Table, ends: Ends, datagram: &[u8]) {
+    /// Sends a client's datagram to the replica of its flow, or drops it if that fails.
+    fn forward(self: &Rc<Self>, table: &Table, endpoints: FlowEndpoints, datagram: &[u8]) {
         let mut flows = self.flows.borrow_mut();
         let Some(route) = table.routes.ports.get(&(self.number, Protocol::Udp)) else {
             return;
         };
-        if let Some(flow) = flows.get(&ends) {
+        if let Some(flow) = flows.get(&endpoints) {
             let is_routed = route.upstreams.iter().any(|u| u.address == flow.to);
             if is_routed && flow.send(datagram, &self.context) {
                 return;
             }
-            flows.remove(&ends);
+            flows.remove(&endpoints);
         }
         while flows.len() >= self.max_flows(table) {
-            self.make_room(&mut flows);
+            self.evict(&mut flows);
         }
         let load = |upstream: &_| table.load(upstream);
         let Some(at) = balance::least_connections(&route.upstreams, &[], load) else {
@@ -150,22 +152,25 @@ impl Port {
         };
         let upstream = &route.upstreams[at];
         let upstream_use = table.begin(upstream, UseKind::Lasting);
-        match self.begin(ends, upstream.address, upstream_use) {
+        match self.begin(endpoints, upstream.address, upstream_use) {
             Ok(flow) => {
                 flow.send(datagram, &self.context);
                 let mut unanswered = self.unanswered.borrow_mut();
-                unanswered.push_back((ends, flow.began));
-                flows.insert(ends, flow);
-                // A replica that refuses datagrams causes a new flow for each.
+                unanswered.push_back((endpoints, flow.began));
+                flows.insert(endpoints, flow);
+                // Prune the queue: if a replica rejects datagrams, each one creates a new flow.
                 if unanswered.len() > 2 * self.context.limits.flows {
                     unanswered.retain(|it| is_unanswered(&flows, it));
                 }
             }
-            Err(error) => tracing::warn!(port = self.number, %error, "no socket for a flow"),
+            Err(error) => {
+                tracing::warn!(port = self.number, %error, "failed to open a socket for a UDP \
+                    flow");
+            }
         }
     }
 
-    /// The share of one port.
+    /// Returns this port's share of the worker's flow limit.
     fn max_flows(&self, table: &Table) -> usize {
         let room = self.room.with_ports(table.routes.ports.len());
         let share = room.flows / table.udp_ports.max(1);
@@ -174,7 +179,7 @@ impl Port {
 
     fn begin(
         self: &Rc<Self>,
-        ends: Ends,
+        endpoints: FlowEndpoints,
         to: SocketAddrV4,
         upstream_use: UpstreamUse,
     ) -> io::Result<Flow> {
@@ -185,7 +190,7 @@ impl Port {
         let used = Rc::new(Cell::new(Instant::now()));
         let is_answered = Rc::new(Cell::new(false));
         let marks = (Rc::clone(&used), Rc::clone(&is_answered));
-        let responses = responses(Rc::clone(self), ends, Rc::clone(&socket), marks);
+        let responses = responses(Rc::clone(self), endpoints, Rc::clone(&socket), marks);
         let responses = tokio::task::spawn_local(responses).abort_handle();
         Ok(Flow {
             to,
@@ -205,7 +210,7 @@ impl Port {
             let limit = if flow.is_answered.get() {
                 limits.idle
             } else {
-                limits.unanswered
+                limits.unanswered_flow
             };
             flow.used.get().elapsed() < limit
         });
@@ -213,9 +218,9 @@ impl Port {
         unanswered.retain(|it| is_unanswered(&flows, it));
     }
 
-    /// Ends the oldest flow without a response, or if there is none the least recently used one: a
-    /// new client is never refused.
-    fn make_room(&self, flows: &mut HashMap<Ends, Flow>) {
+    /// Evicts the oldest unanswered flow, or else the least recently used flow, so that a new
+    /// client is never rejected.
+    fn evict(&self, flows: &mut HashMap<FlowEndpoints, Flow>) {
         let mut unanswered = self.unanswered.borrow_mut();
         while let Some(oldest) = unanswered.pop_front() {
             if is_unanswered(flows, &oldest) {
@@ -224,36 +229,37 @@ impl Port {
             }
         }
         let oldest = flows.iter().min_by_key(|(_, flow)| flow.used.get());
-        if let Some(ends) = oldest.map(|(ends, _)| *ends) {
-            flows.remove(&ends);
+        if let Some(endpoints) = oldest.map(|(endpoints, _)| *endpoints) {
+            flows.remove(&endpoints);
         }
     }
 
-    /// Ends a flow whose replica does not listen. The client's next datagram goes to another one.
-    fn end(&self, ends: Ends) {
-        if let Some(flow) = self.flows.borrow_mut().remove(&ends) {
+    /// Ends a flow whose replica is not listening. The client's next datagram goes to another
+    /// replica.
+    fn end(&self, endpoints: FlowEndpoints) {
+        if let Some(flow) = self.flows.borrow_mut().remove(&endpoints) {
             flow.upstream_use.eject(self.context.limits.ejection);
         }
     }
 
     /// Sends a replica's datagram to the client, from the address that the client used.
-    fn respond(&self, ends: Ends, datagram: &[u8]) -> io::Result<()> {
-        let client = SockaddrStorage::from(ends.client);
+    fn respond(&self, endpoints: FlowEndpoints, datagram: &[u8]) -> io::Result<()> {
+        let client = SockaddrStorage::from(endpoints.client);
         let (fd, data) = (self.socket.as_raw_fd(), [IoSlice::new(datagram)]);
         let send = |from: ControlMessage<'_>| {
             sendmsg(fd, &data, &[from], MsgFlags::MSG_DONTWAIT, Some(&client))
         };
-        match ends.here {
-            IpAddr::V4(here) => send(ControlMessage::Ipv4PacketInfo(&in_pktinfo {
+        match endpoints.local {
+            IpAddr::V4(local) => send(ControlMessage::Ipv4PacketInfo(&in_pktinfo {
                 ipi_ifindex: 0,
                 ipi_spec_dst: in_addr {
-                    s_addr: u32::from_ne_bytes(here.octets()),
+                    s_addr: u32::from_ne_bytes(local.octets()),
                 },
                 ipi_addr: in_addr { s_addr: 0 },
             }))?,
-            IpAddr::V6(here) => send(ControlMessage::Ipv6PacketInfo(&in6_pktinfo {
+            IpAddr::V6(local) => send(ControlMessage::Ipv6PacketInfo(&in6_pktinfo {
                 ipi6_addr: in6_addr {
-                    s6_addr: here.octets(),
+                    s6_addr: local.octets(),
                 },
                 ipi6_ifindex: 0,
             }))?,
@@ -262,18 +268,22 @@ impl Port {
     }
 }
 
-/// Whether this flow still exists and has no response.
-fn is_unanswered(flows: &HashMap<Ends, Flow>, (ends, began): &(Ends, Instant)) -> bool {
-    let flow = flows.get(ends);
+/// Returns true if the flow still exists and has had no response.
+fn is_unanswered(
+    flows: &HashMap<FlowEndpoints, Flow>,
+    (endpoints, began): &(FlowEndpoints, Instant),
+) -> bool {
+    let flow = flows.get(endpoints);
     flow.is_some_and(|flow| flow.began == *began && !flow.is_answered.get())
 }
 
 impl Flow {
-    /// False if the replica does not listen, as an earlier datagram has shown. Other errors are
-    /// ignored.
+    /// Sends a datagram to the replica. Returns false if an earlier datagram showed that the
+    /// replica is not listening. Other errors are ignored.
     fn send(&self, datagram: &[u8], context: &WorkerContext) -> bool {
         self.used.set(Instant::now());
-        // If the kernel has no room the datagram is lost: waiting would delay every other flow.
+        // Drop the datagram if the send buffer is full, because waiting would delay every other
+        // flow.
         let sent = send(self.socket.as_raw_fd(), datagram, MsgFlags::MSG_DONTWAIT);
         let refused = sent == Err(nix::errno::Errno::ECONNREFUSED);
         if refused {
@@ -286,7 +296,7 @@ impl Flow {
 /// Forwards a replica's datagrams to the client until the flow ends.
 async fn responses(
     port: Rc<Port>,
-    ends: Ends,
+    endpoints: FlowEndpoints,
     socket: Rc<UdpSocket>,
     (used, is_answered): (Rc<Cell<Instant>>, Rc<Cell<bool>>),
 ) {
@@ -298,14 +308,15 @@ async fn responses(
                 Ok(length) => {
                     used.set(Instant::now());
                     is_answered.set(true);
-                    if let Err(error) = port.respond(ends, &buffer[..length]) {
-                        tracing::debug!(client = %ends.client, %error, "response not sent");
+                    if let Err(error) = port.respond(endpoints, &buffer[..length]) {
+                        tracing::debug!(client = %endpoints.client, %error, "failed to send \
+                            response");
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                     drop(buffer);
-                    // This ends the task too.
-                    port.end(ends);
+                    // Ending the flow also aborts this task.
+                    port.end(endpoints);
                     return;
                 }
                 Err(_) => break,
@@ -315,15 +326,15 @@ async fn responses(
     }
 }
 
-/// One datagram with its addresses, if the kernel names them.
-fn receive(socket: &UdpSocket, room: &mut [u8]) -> io::Result<(usize, Option<Ends>)> {
-    // That of IPv4 is shorter.
+/// Receives one datagram. Returns its length, and its addresses if the kernel reports them.
+fn receive(socket: &UdpSocket, room: &mut [u8]) -> io::Result<(usize, Option<FlowEndpoints>)> {
+    // This is also large enough for the IPv4 control message.
     let mut control = nix::cmsg_space!(in6_pktinfo);
     let mut slices = [IoSliceMut::new(room)];
     let fd = socket.as_raw_fd();
     let flags = MsgFlags::MSG_DONTWAIT;
     let read = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), flags)?;
-    let here = read.cmsgs()?.find_map(|message| match message {
+    let local = read.cmsgs()?.find_map(|message| match message {
         ControlMessageOwned::Ipv4PacketInfo(info) => {
             Some(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes()).into())
         }
@@ -338,6 +349,8 @@ fn receive(socket: &UdpSocket, room: &mut [u8]) -> io::Result<(usize, Option<End
             .map(|it| SocketAddrV4::from(*it).into());
         v4.or_else(|| Some(SocketAddrV6::from(*address.as_sockaddr_in6()?).into()))
     });
-    let ends = client.zip(here).map(|(client, here)| Ends { client, here });
-    Ok((read.bytes, ends))
+    let endpoints = client
+        .zip(local)
+        .map(|(client, local)| FlowEndpoints { client, local });
+    Ok((read.bytes, endpoints))
 }

@@ -1,6 +1,5 @@
-//! Listening sockets that survive a restart of the daemon: the service manager holds them meanwhile
-//! (systemd's file descriptor store), so that visitors wait in the kernel's queue instead of being
-//! refused.
+//! Listening sockets that survive a restart of the daemon. systemd's file descriptor store holds
+//! them during the restart, so clients wait in the kernel's queue instead of being refused.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -17,25 +16,26 @@ use socket2::Socket;
 
 use super::socket;
 
-/// The name of the unix socket for the host's operators, which `jaco.socket` opens.
+/// Name of the operators' Unix socket, which `jaco.socket` opens.
 const LOCAL: &str = "local";
 
-/// Inherited sockets that are not used by then are closed.
+/// Inherited sockets that are not claimed within this time are closed.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The service manager's store. By default, and without a manager, nothing is stored.
+/// The service manager's file descriptor store. The default value stores nothing, as does a store
+/// without a service manager.
 #[derive(Default)]
 pub struct FdStore {
     is_available: bool,
-    /// Inherited at the start and not used yet, by name.
+    /// Inherited sockets that have not been claimed yet, by name.
     inherited: Mutex<BTreeMap<String, Vec<Socket>>>,
     local: Mutex<Option<UnixListener>>,
     holds_local: bool,
 }
 
 impl FdStore {
-    /// Takes the inherited sockets; those of other kinds or without a name are closed. Must be
-    /// called before there is a second thread, because it removes environment variables.
+    /// Takes ownership of the inherited sockets, closing those that have no name or the wrong type.
+    /// Must be called before any other thread starts, because it removes environment variables.
     pub fn from_environment() -> Self {
         let mut received = ListenFd::from_env();
         let names = env::var("LISTEN_FDNAMES").unwrap_or_default();
@@ -53,7 +53,8 @@ impl FdStore {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(subsystem = "ingress", name, %error, "inherited socket lost");
+                    tracing::warn!(subsystem = "ingress", name, %error, "failed to take over \
+                        inherited socket");
                 }
             }
         }
@@ -65,13 +66,13 @@ impl FdStore {
         }
     }
 
-    /// Whether the service manager has opened the unix socket. It gives that to a process that it
-    /// starts itself only.
+    /// Returns true if the service manager opened the Unix socket. It passes the socket only to
+    /// processes that it starts itself.
     pub fn holds_local(&self) -> bool {
         self.holds_local
     }
 
-    /// The unix socket that the service manager has opened, once.
+    /// Takes the Unix socket that the service manager opened. Later calls return `None`.
     pub fn take_local(&self) -> Option<UnixListener> {
         self.local.lock().take()
     }
@@ -80,7 +81,8 @@ impl FdStore {
         self.is_available
     }
 
-    /// Takes the inherited sockets of a name. Those of other addresses are closed.
+    /// Claims the inherited sockets called `name`, and closes those that are not bound to one of
+    /// `addresses`.
     pub(crate) fn take(&self, name: &str, addresses: &[SocketAddr]) -> Vec<Socket> {
         let mut sockets = self.inherited.lock().remove(name).unwrap_or_default();
         sockets.retain(|socket| addresses.iter().any(|at| socket::is_at(socket, *at)));
@@ -90,13 +92,14 @@ impl FdStore {
         sockets
     }
 
-    /// Stores copies under a name.
+    /// Stores copies of `sockets` under `name`.
     pub(crate) fn add(&self, name: &str, sockets: &[Socket]) {
         if !self.is_available {
             return;
         }
         for socket in sockets {
-            // One per message: the manager appends to what the name holds, and returns a list.
+            // Send one socket per message. The manager appends each to the list stored under the
+            // name.
             notify(
                 name,
                 &[NotifyState::FdStore, NotifyState::FdName(name)],
@@ -105,7 +108,7 @@ impl FdStore {
         }
     }
 
-    /// Has the manager close its copies, so that the address is free once ours are closed.
+    /// Asks the manager to close its copies, so that the address is free once ours are closed.
     pub(super) fn remove(&self, name: &str) {
         if !self.is_available {
             return;
@@ -118,7 +121,7 @@ impl FdStore {
     }
 }
 
-/// Closes inherited sockets that were not used in time.
+/// Closes inherited sockets that were not claimed in time.
 pub(crate) async fn close_unclaimed(store: Weak<FdStore>) {
     tokio::time::sleep(CLAIM_TIMEOUT).await;
     if let Some(store) = store.upgrade() {
@@ -131,6 +134,6 @@ pub(crate) async fn close_unclaimed(store: Weak<FdStore>) {
 
 fn notify(name: &str, states: &[NotifyState<'_>], sockets: &[BorrowedFd<'_>]) {
     if let Err(error) = sd_notify::notify_with_fds(states, sockets) {
-        tracing::warn!(subsystem = "ingress", name, %error, "service manager not notified");
+        tracing::warn!(subsystem = "ingress", name, %error, "failed to notify the service manager");
     }
 }

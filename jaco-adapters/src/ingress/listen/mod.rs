@@ -1,7 +1,7 @@
-//! Listeners: their sockets, those that survive a restart, TLS, and the loop that accepts.
+//! Listeners: their sockets, the file descriptor store, TLS and the accept loop.
 
 mod fd_store;
-pub(super) mod purpose;
+pub(super) mod kind;
 pub(super) mod socket;
 pub(super) mod tls;
 
@@ -16,19 +16,19 @@ use tokio::sync::watch;
 use super::shutdown::ActiveRequests;
 pub use fd_store::FdStore;
 pub(super) use fd_store::close_unclaimed;
-use purpose::Purpose;
+use kind::ListenerKind;
 
-/// After `accept` failed, most likely because file descriptors have run out.
+/// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// A listener on its way to its worker. It is closed when `open` becomes false.
+/// A listener that is handed to a worker. It is closed when `open` becomes false.
 pub(super) struct OpenedListener {
-    pub(super) purpose: Purpose,
+    pub(super) kind: ListenerKind,
     pub(super) socket: Socket,
     pub(super) open: watch::Receiver<bool>,
 }
 
-/// Accepts until the listener is closed. Its connections live on.
+/// Accepts connections until the listener is closed. Accepted connections stay open.
 pub(super) async fn accept(
     opened: OpenedListener,
     in_flight: &ActiveRequests,
@@ -36,13 +36,15 @@ pub(super) async fn accept(
     serve: impl Fn(TcpStream, SocketAddr),
 ) {
     let OpenedListener {
-        purpose,
+        kind,
         socket,
         mut open,
     } = opened;
     let listener = match TcpListener::from_std(socket.into()) {
         Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, ?purpose, "listener lost"),
+        Err(error) => {
+            return tracing::error!(%error, purpose = ?kind, "failed to register listener");
+        }
     };
     loop {
         let accepted = tokio::select! {
@@ -56,17 +58,17 @@ pub(super) async fn accept(
         }
     }
     if in_flight.is_shutting_down() && fd_store.is_available() {
-        // Connections in the kernel's queue wait there for the next daemon.
+        // Leave queued connections in the kernel for the next daemon.
         return;
     }
-    if let Some(name) = purpose.stored_as() {
+    if let Some(name) = kind.stored_as() {
         fd_store.remove(&name);
     }
-    // For the client, a connection in the kernel's queue is open.
+    // Serve queued connections, since their clients already consider them open.
     while let Some(Ok((stream, peer))) = listener.accept().now_or_never() {
         serve(stream, peer);
     }
-    // In this order: whoever sees the receiver gone may open the address again.
+    // Drop the listener first: once the receiver is dropped, the address may be bound again.
     drop(listener);
     drop(open);
 }

@@ -1,4 +1,4 @@
-//! Listening sockets: one per worker on each address.
+//! Creates listening sockets, one per worker for each address.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,32 +7,32 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
-use super::purpose::Purpose;
+use super::kind::ListenerKind;
 
 const BACKLOG: i32 = 4096;
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// Opens one socket per worker on the same address. `SO_REUSEPORT` has the kernel spread
-/// connections over them.
+/// Opens one socket per worker on the same address. With `SO_REUSEPORT`, the kernel distributes
+/// connections among them.
 pub(crate) fn bind(
-    purpose: Purpose,
+    kind: ListenerKind,
     address: SocketAddr,
     workers: usize,
 ) -> io::Result<Vec<Socket>> {
-    let socket = match purpose {
-        Purpose::Udp { .. } => datagram,
+    let socket = match kind {
+        ListenerKind::Udp { .. } => datagram,
         _ => stream,
     };
-    // Any process of this user, such as a second daemon, could join the group and take a share of
-    // the connections unnoticed. A socket without the option fails if there is one.
+    // Another process of this user, such as a second daemon, could silently share the port and take
+    // some of the connections. Binding once without `SO_REUSEPORT` detects that.
     let probe = socket(address, false)?;
     let address = self::address(&probe)?;
     drop(probe);
     (0..workers).map(|_| socket(address, true)).collect()
 }
 
-/// The addresses that a listener needs sockets for. That of all IPv6 addresses means those of IPv4
-/// too, unless the kernel has no IPv6.
+/// Returns the addresses to bind for a listener. The IPv6 wildcard also includes the IPv4 wildcard,
+/// and becomes just that if the kernel has no IPv6.
 pub(crate) fn addresses(of: SocketAddr) -> Vec<SocketAddr> {
     if of.is_ipv4() || !of.ip().is_unspecified() {
         return vec![of];
@@ -44,15 +44,15 @@ pub(crate) fn addresses(of: SocketAddr) -> Vec<SocketAddr> {
     }
 }
 
-/// Where a socket is bound.
+/// Returns the address that a socket is bound to.
 pub(crate) fn address(socket: &Socket) -> io::Result<SocketAddr> {
     let address = socket.local_addr()?.as_socket();
-    address.ok_or_else(|| io::Error::other("a listener without an address"))
+    address.ok_or_else(|| io::Error::other("the listener has no IP address"))
 }
 
-/// True for a socket that is bound there.
-pub(crate) fn is_at(socket: &Socket, there: SocketAddr) -> bool {
-    address(socket).is_ok_and(|address| address == there)
+/// Returns true if `socket` is bound to `expected`.
+pub(crate) fn is_at(socket: &Socket, expected: SocketAddr) -> bool {
+    address(socket).is_ok_and(|address| address == expected)
 }
 
 fn datagram(address: SocketAddr, is_shared: bool) -> io::Result<Socket> {
@@ -60,7 +60,8 @@ fn datagram(address: SocketAddr, is_shared: bool) -> io::Result<Socket> {
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_port(is_shared)?;
     socket.set_nonblocking(true)?;
-    // Responses must come from the address that the client used, also on hosts with several.
+    // Record each datagram's destination, because responses must come from the address that the
+    // client used.
     match address {
         SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?,
         SocketAddr::V6(_) => {
@@ -76,12 +77,12 @@ fn stream(address: SocketAddr, is_shared: bool) -> io::Result<Socket> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
-        // IPv4 has a socket of its own, so that clients have the addresses that they know.
+        // IPv4 has its own socket, so that client addresses are not IPv4-mapped.
         socket.set_only_v6(true)?;
     }
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(is_shared)?;
-    // Accepted sockets inherit these two, which saves calls per connection.
+    // Accepted sockets inherit these two options, which saves system calls on each connection.
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
     socket.set_nonblocking(true)?;

@@ -1,5 +1,4 @@
-//! TLS for visitors: versions 1.2 and 1.3, with the certificate for the requested name from the
-//! current table (spec 08).
+//! TLS 1.2 and 1.3 for clients, with the certificate chosen by server name from the current table.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,9 +14,9 @@ use crate::ingress::table::Table;
 
 const HTTP_11: &[u8] = b"http/1.1";
 
-/// In order of preference. AES-128 comes first because it is as safe as anybody needs, and most
-/// processors have instructions for its hash but not for that of AES-256, which saves an eighth
-/// of a handshake.
+/// Cipher suites in order of preference. AES-128 is first because it is secure enough and most CPUs
+/// accelerate its hash (SHA-256) but not that of AES-256, which saves an eighth of the handshake
+/// time.
 const SUITES: [SupportedCipherSuite; 9] = [
     cipher_suite::TLS13_AES_128_GCM_SHA256,
     cipher_suite::TLS13_AES_256_GCM_SHA384,
@@ -30,10 +29,11 @@ const SUITES: [SupportedCipherSuite; 9] = [
     cipher_suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 ];
 
-/// The configuration of every worker.
+/// Builds the TLS configuration that all workers share.
 ///
 /// # Errors
-/// When rustls rejects it, which would be a defect.
+///
+/// Fails if rustls rejects the configuration, which would be a bug.
 pub(crate) fn config(table: Arc<ArcSwap<Table>>) -> Result<Arc<ServerConfig>, rustls::Error> {
     let mut provider = aws_lc_rs::default_provider();
     provider.cipher_suites = SUITES.to_vec();
@@ -41,23 +41,23 @@ pub(crate) fn config(table: Arc<ArcSwap<Table>>) -> Result<Arc<ServerConfig>, ru
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&version::TLS13, &version::TLS12])?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(ByName(table)));
+        .with_cert_resolver(Arc::new(SniResolver(table)));
     config.alpn_protocols = vec![http2::ALPN.to_vec(), HTTP_11.to_vec()];
     config.ignore_client_order = true;
     config.ticketer = aws_lc_rs::Ticketer::new()?;
     Ok(Arc::new(config))
 }
 
-/// Finds the certificate for the name in a client's hello.
-struct ByName(Arc<ArcSwap<Table>>);
+/// A resolver that selects the certificate by the server name in the ClientHello.
+struct SniResolver(Arc<ArcSwap<Table>>);
 
-impl fmt::Debug for ByName {
+impl fmt::Debug for SniResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ByName")
+        f.write_str("SniResolver")
     }
 }
 
-impl ResolvesServerCert for ByName {
+impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.0.load().certificate(hello.server_name()?).cloned()
     }

@@ -1,4 +1,4 @@
-//! What a client is doing, and when it has been too slow (spec 08, limits).
+//! Tracks a client's activity and computes its timeouts.
 
 use std::cell::Cell;
 use std::time::Instant;
@@ -7,7 +7,7 @@ use crate::ingress::limits::IngressLimits;
 
 /// The state of one client connection.
 pub(crate) struct Activity {
-    /// Requests received whose response has not ended.
+    /// Number of requests whose response has not ended.
     requests: Cell<u32>,
     idle_since: Cell<Instant>,
     head_since: Cell<Option<Instant>>,
@@ -33,12 +33,13 @@ impl Activity {
         self.idle_since.set(Instant::now());
     }
 
-    /// True while the client waits for a response.
+    /// Returns true while the client is waiting for a response.
     pub(crate) fn awaits_response(&self) -> bool {
         self.requests.get() > 0
     }
 
-    /// The client sent bytes; `in_head` if the head that they belong to is not complete.
+    /// Records that the client sent bytes. `in_head` is true if they are part of an incomplete
+    /// request head.
     pub(crate) fn received(&self, in_head: bool) {
         self.stalled_since.set(None);
         if !in_head {
@@ -48,19 +49,20 @@ impl Activity {
         }
     }
 
-    /// The client received bytes.
+    /// Records that the client accepted bytes.
     pub(crate) fn sent(&self) {
         self.stalled_since.set(None);
     }
 
-    /// The client does not receive its response, or does not send the body that is expected.
+    /// Records that the client is not reading its response, or is not sending an expected body.
     pub(crate) fn stalled(&self) {
         if self.stalled_since.get().is_none() {
             self.stalled_since.set(Some(Instant::now()));
         }
     }
 
-    /// When the client will have been too slow; none while it waits for a response.
+    /// Returns the time at which the client times out, or `None` while it is waiting for a
+    /// response.
     pub(crate) fn due(&self, limits: &IngressLimits) -> Option<Instant> {
         let (since, limit) = match (self.stalled_since.get(), self.head_since.get()) {
             (Some(stalled), _) => (stalled, limits.idle),

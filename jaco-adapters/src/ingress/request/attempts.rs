@@ -1,4 +1,4 @@
-//! Sends one request to replicas until one answers, or the retry rules say to stop.
+//! Sends a request to replicas until one responds or the retry policy gives up.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use jaco_core::node::balance::{self, AttemptFailure, RetryDecision};
 use jaco_core::node::ingress::Upstream;
 use jaco_core::node::protocol::{self, RequestKind, UpstreamProtocol};
 
-use super::client::ClientConnection;
+use super::connection::ClientConnection;
 use super::error::ProxyError;
 use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
@@ -25,7 +25,7 @@ use crate::ingress::upstream::pool::UpstreamConnection;
 use crate::ingress::upstream::request_body::{RequestBody, Upload};
 use crate::transport::web::innermost;
 
-/// The head of a request, which each attempt copies.
+/// The head of a request, which is copied for each attempt.
 pub(super) struct RequestHead {
     method: Method,
     uri: Uri,
@@ -49,7 +49,8 @@ impl RequestHead {
         request
     }
 
-    /// In HTTP/2 the host is part of the target, and no header describes the connection.
+    /// Builds the HTTP/2 request, in which the host is part of the target and connection headers
+    /// are not allowed.
     fn for_http2(&self, body: RequestBody) -> Request<RequestBody> {
         let mut request = self.for_http1(body);
         let headers = request.headers_mut();
@@ -60,7 +61,7 @@ impl RequestHead {
         let mut target = self.uri.clone().into_parts();
         target.scheme = Some(Scheme::HTTP);
         target.authority = authority;
-        // Without an authority it stays a path, which hyper sends as it is.
+        // Without an authority, the target remains a path, which hyper sends unchanged.
         if let Ok(target) = Uri::from_parts(target) {
             *request.uri_mut() = target;
         }
@@ -68,24 +69,24 @@ impl RequestHead {
     }
 }
 
-/// A request with everything that its attempts need.
+/// A request and the context needed to attempt it.
 pub(super) struct RequestAttempts<'a> {
     pub(super) context: &'a WorkerContext,
     pub(super) client: &'a ClientConnection,
     pub(super) table: &'a Table,
     pub(super) upstreams: &'a [Upstream],
     pub(super) began: Instant,
-    /// From the end of the request until the response begins.
+    /// Maximum time from the end of the request to the start of the response.
     pub(super) response_timeout: Duration,
     pub(super) is_idempotent: bool,
-    /// Whether a pooled connection may be used.
+    /// True if a pooled connection may be used.
     pub(super) may_reuse: bool,
     pub(super) kind: RequestKind,
     pub(super) upload: Option<Rc<Upload>>,
     pub(super) message: RequestHead,
 }
 
-/// The head of a response, and the connection that its body comes over.
+/// The head of a response, and the connection that carries its body.
 pub(super) struct UpstreamResponse {
     pub(super) response: Response<Incoming>,
     pub(super) connection: UpstreamConnection,
@@ -104,14 +105,14 @@ enum AttemptError {
     Timeout,
 }
 
-/// An attempt without a response.
+/// An attempt that produced no response.
 struct FailedAttempt {
     error: AttemptError,
-    /// The replica may have received the request.
+    /// True if the replica may have received the request.
     was_sent: bool,
-    /// On a connection that had been used before.
+    /// True if the attempt used a pooled connection.
     was_reused: bool,
-    /// The replica answered with something other than HTTP/1.1.
+    /// True if the replica's response was not HTTP/1.1.
     not_understood: bool,
 }
 
@@ -125,7 +126,7 @@ impl FailedAttempt {
         }
     }
 
-    /// A replica that is slow with one request would be slow with it again.
+    /// Creates a timeout failure. The request counts as sent, since a retry would be just as slow.
     fn timeout() -> Self {
         Self {
             error: AttemptError::Timeout,
@@ -137,7 +138,7 @@ impl FailedAttempt {
 
     fn broken(upstream: &Upstream, error: TrySendError<Request<RequestBody>>) -> Self {
         let (was_sent, error) = (error.message().is_none(), error.into_error());
-        tracing::debug!(address = %upstream.address, %error, was_sent, "connection lost");
+        tracing::debug!(address = %upstream.address, %error, was_sent, "upstream connection lost");
         Self {
             was_sent,
             was_reused: false,
@@ -148,7 +149,8 @@ impl FailedAttempt {
 }
 
 impl RequestAttempts<'_> {
-    /// Returns the first response. Without one, writes the last failure to the log `entry`.
+    /// Returns the first response. If all attempts fail, records the last failure in the log
+    /// `entry`.
     pub(super) async fn run(
         mut self,
         entry: Option<&mut AccessLogEntry>,
@@ -195,8 +197,8 @@ impl RequestAttempts<'_> {
         balance::power_of_two(self.upstreams, tried, self.context.random(), load)
     }
 
-    /// What to do after a failed attempt. A replica has not carried out what it did not
-    /// understand, and may understand it over HTTP/2.
+    /// Decides whether to retry after a failed attempt. A request that the replica could not parse
+    /// was not executed, and may succeed over HTTP/2.
     fn after(&mut self, failed: &FailedAttempt, retries: u8) -> RetryDecision {
         let not_understood = failed.not_understood && self.kind.http2;
         self.kind.not_understood |= not_understood;
@@ -222,8 +224,8 @@ impl RequestAttempts<'_> {
         let upstream_use = self.table.begin(upstream, UseKind::Request);
         if protocol::choose(upstream_use.protocol(), self.kind) == UpstreamProtocol::H2c {
             let (h2c, limits) = (&self.context.h2c, &self.context.limits);
-            // On the heap, like all that most requests do without: every request's future has room
-            // for the largest of its steps.
+            // Box rarely used steps, because every request's future is as large as its largest
+            // step.
             match Box::pin(h2c.take(upstream.address, limits)).await {
                 Ok(stream) => {
                     upstream_use.set_http2(true);
@@ -273,7 +275,8 @@ impl RequestAttempts<'_> {
             Some(Err(error)) => {
                 let mut failed = FailedAttempt::broken(upstream, error);
                 failed.was_reused = was_reused;
-                // A new connection that takes no request was closed, or the replica spoke first.
+                // If a new connection rejects the request, it was closed or the replica sent data
+                // first.
                 failed.not_understood |= !was_reused && !failed.was_sent;
                 Err(failed)
             }
@@ -300,7 +303,7 @@ impl RequestAttempts<'_> {
                 upstream: upstream.clone(),
                 upstream_use,
             }),
-            // The connection may just have been closed; another one will show.
+            // The connection may have just been closed, so allow a retry on a new one.
             Some(Err(error)) => Err(FailedAttempt {
                 was_reused: true,
                 ..FailedAttempt::broken(upstream, error)
@@ -321,20 +324,20 @@ impl RequestAttempts<'_> {
         request
     }
 
-    /// Leaves out a replica that could not be reached for a while.
+    /// Temporarily excludes a replica that could not be reached.
     fn eject(
         &self,
         upstream: &Upstream,
         used: &UpstreamUse,
         error: std::io::Error,
     ) -> FailedAttempt {
-        tracing::debug!(address = %upstream.address, %error, "upstream unreachable");
+        tracing::debug!(address = %upstream.address, %error, "failed to connect to upstream");
         used.eject(self.context.limits.ejection);
         FailedAttempt::unreachable(error)
     }
 
-    /// When the response must have begun, counted from the end of the request. None while a gRPC
-    /// call is still sending: it may pause for as long as it likes.
+    /// Returns the deadline for the start of the response, counted from the end of the request.
+    /// Returns `None` while a gRPC call is still sending, since it may pause indefinitely.
     fn response_due(&self) -> Option<Instant> {
         let since = match &self.upload {
             Some(upload) if self.kind.grpc && !upload.has_ended() => return None,

@@ -1,4 +1,4 @@
-//! Random bytes from visitors: no head, PROXY header or server name brings a worker down.
+//! Fuzzes the parsers of client input: request heads, PROXY headers and TLS server names.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use rustls::server::Acceptor;
 
 use super::headers::{Forwarded, requested_upgrade, to_client, to_upstream};
 use super::target;
+use crate::ingress::client::framing::Framing;
 use crate::ingress::listen::tls;
-use crate::ingress::proxy_protocol::{Beginning, beginning};
+use crate::ingress::proxy_protocol::{ConnectionStart, beginning};
 use crate::ingress::table::Table;
-use crate::ingress::visitor::framing::Framing;
 
 const HEADS: &[&[u8]] = &[
     b"GET /a/b?c=d HTTP/1.1\r\nHost: a.test\r\nAccept: */*\r\n\r\n",
@@ -27,7 +27,7 @@ const HEADS: &[&[u8]] = &[
 ];
 
 #[test]
-fn no_request_head_brings_a_worker_down() {
+fn request_head_parsing_never_panics() {
     each(HEADS, |bytes| {
         let mut framing = Framing::default();
         let (first, second) = bytes.split_at(bytes.len() / 2);
@@ -38,8 +38,7 @@ fn no_request_head_brings_a_worker_down() {
     });
 }
 
-/// A request of the first line and the headers, as far as they make one. hyper itself refuses
-/// more than this does.
+/// Builds a request from a request line and headers, if possible. This is more lenient than hyper.
 fn parse(bytes: &[u8]) -> Option<Request<()>> {
     let mut lines = bytes.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
     let mut words = lines.next()?.split(|&byte| byte == b' ');
@@ -78,7 +77,7 @@ fn take(request: Request<()>) {
 }
 
 #[test]
-fn no_proxy_header_brings_a_worker_down() {
+fn proxy_header_parsing_never_panics() {
     const HEADERS: &[&[u8]] = &[
         b"PROXY TCP4 192.0.2.7 10.0.0.1 12345 80\r\nGET /",
         b"PROXY TCP6 2001:db8::7 2001:db8::1 1 2\r\n",
@@ -90,14 +89,14 @@ fn no_proxy_header_brings_a_worker_down() {
         b"\x16\x03\x01\x02\0\x01\0",
     ];
     each(HEADERS, |bytes| {
-        if let Beginning::Header(length, _) = beginning(bytes) {
+        if let ConnectionStart::Header(length, _) = beginning(bytes) {
             assert!(length <= bytes.len());
         }
     });
 }
 
 #[test]
-fn no_server_name_brings_a_worker_down() {
+fn server_name_parsing_never_panics() {
     let config = tls::config(Arc::new(ArcSwap::from_pointee(Table::default()))).expect("TLS");
     let hellos = [hello("a.test"), hello("a-much-longer.name.example.org")];
     let corpus: Vec<&[u8]> = hellos.iter().map(Vec::as_slice).collect();
@@ -116,17 +115,19 @@ fn no_server_name_brings_a_worker_down() {
     });
 }
 
-/// What a client says first.
+/// Returns a ClientHello for the server name `name`.
 fn hello(name: &str) -> Vec<u8> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let client = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .expect("the provider has suites of both versions")
+        .expect("the provider has suites for both versions")
         .with_root_certificates(rustls::RootCertStore::empty())
         .with_no_client_auth();
     let name = name.to_owned().try_into().expect("a name");
     let mut client = rustls::ClientConnection::new(Arc::new(client), name).expect("a client");
     let mut hello = Vec::new();
-    client.write_tls(&mut hello).expect("memory takes it");
+    client
+        .write_tls(&mut hello)
+        .expect("writing to memory succeeds");
     hello
 }

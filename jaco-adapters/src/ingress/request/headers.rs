@@ -1,5 +1,5 @@
-//! Headers between a client and an upstream: removes those of one hop, and adds those that
-//! describe the client (spec 08).
+//! Rewrites headers between a client and an upstream: removes hop-by-hop headers and adds
+//! `X-Forwarded-*` headers.
 
 use std::fmt::Write;
 
@@ -21,10 +21,10 @@ const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
 const UNKNOWN_CODING: ProxyError =
-    ProxyError::BadRequest("the request has a transfer coding besides chunked\n");
+    ProxyError::BadRequest("only the chunked transfer coding is supported\n");
 
-/// Headers of one connection. `Trailer` is not among them: it belongs to the
-/// message, and without it hyper sends no trailers.
+/// Hop-by-hop headers. `Trailer` is not included: it belongs to the message, and hyper sends no
+/// trailers without it.
 const HOP_BY_HOP: [HeaderName; 6] = [
     KEEP_ALIVE,
     PROXY_CONNECTION,
@@ -34,35 +34,35 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     UPGRADE,
 ];
 
-/// Headers that a client cannot have removed by naming them in `Connection`.
+/// Headers that a client cannot remove by listing them in `Connection`.
 const END_TO_END: [HeaderName; 3] = [HOST, CONTENT_LENGTH, TRANSFER_ENCODING];
 
-/// What the upstream learns about the client.
+/// Information about the client that is passed to the upstream.
 pub(super) struct Forwarded<'a> {
     pub(super) client: &'a HeaderValue,
-    /// The client is a load balancer whose own `X-Forwarded-*` headers are kept.
+    /// True if the client is a load balancer whose own `X-Forwarded-*` headers are kept.
     pub(super) is_trusted: bool,
     pub(super) is_tls: bool,
     /// The port that the client connected to.
     pub(super) port: HeaderValue,
-    /// The requested host, if the `Host` header does not name it.
+    /// The requested host, if it comes from the target instead of the `Host` header.
     pub(super) host: Option<HeaderValue>,
     pub(super) request_id: HeaderValue,
 }
 
-/// The protocol that a client asks to switch to. `h2c` is refused: such a tunnel would carry
-/// requests past the routes.
+/// Returns the protocol that a client asks to switch to. Ignores `h2c`, because such a tunnel would
+/// let requests bypass routing.
 pub(super) fn requested_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocol = headers.get(UPGRADE)?;
-    let needs_probe = headers
+    let is_upgrade = headers
         .get_all(CONNECTION)
         .iter()
-        .any(|line| names(line, "upgrade"));
+        .any(|line| has_token(line, "upgrade"));
     let is_h2c = tokens(protocol).any(|name| name.eq_ignore_ascii_case("h2c"));
-    (needs_probe && !is_h2c).then(|| protocol.clone())
+    (is_upgrade && !is_h2c).then(|| protocol.clone())
 }
 
-/// Turns a client's headers into those for the upstream.
+/// Rewrites a client's headers for the upstream.
 pub(super) fn to_upstream(
     headers: &mut HeaderMap,
     forwarded: Forwarded<'_>,
@@ -75,14 +75,14 @@ pub(super) fn to_upstream(
     let trailers = headers
         .get_all(TE)
         .iter()
-        .any(|line| names(line, "trailers"));
+        .any(|line| has_token(line, "trailers"));
     remove_hop_by_hop(headers);
     if trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONNECTION, HeaderValue::from_static("te"));
     }
     if chunked {
-        // hyper sends a GET without a body unless told.
+        // Without this header, hyper sends a GET without its body.
         headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
     if let Some(host) = forwarded.host {
@@ -98,7 +98,7 @@ pub(super) fn to_upstream(
     let proto = if forwarded.is_tls { "https" } else { "http" };
     let host = headers.get(HOST).cloned();
     let mut set = |name: HeaderName, value: HeaderValue| {
-        // What a trusted balancer says about the visitor is kept.
+        // Keep the values that a trusted load balancer has set.
         if !(forwarded.is_trusted && headers.contains_key(&name)) {
             headers.insert(name, value);
         }
@@ -112,8 +112,8 @@ pub(super) fn to_upstream(
     Ok(())
 }
 
-/// Removes what an untrusted client claims about its address and connection, because some programs
-/// believe it. Programs that turn header names into variables read `_` like `-`.
+/// Removes an untrusted client's claims about its address and connection, because some applications
+/// trust them. `_` is treated like `-`, as in applications that map header names to variables.
 fn remove_identity(headers: &mut HeaderMap) {
     let mut claims = headers
         .keys()
@@ -140,11 +140,11 @@ fn claims_identity(name: &str) -> bool {
     name == "forwarded" || starts("x-forwarded-") || starts("x-real-ip") && name.len() == 9
 }
 
-/// True if a trusted balancer says that the visitor used TLS.
+/// Returns true if `X-Forwarded-Proto` shows that the original client used TLS.
 pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
     let schemes = headers.get(X_FORWARDED_PROTO);
     let schemes = schemes.and_then(|schemes| schemes.to_str().ok());
-    // Of several balancers, the first one saw the visitor.
+    // With several load balancers, the first value describes the original client.
     let first = schemes
         .unwrap_or_default()
         .split(',')
@@ -153,12 +153,12 @@ pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
     first.trim().eq_ignore_ascii_case("https")
 }
 
-/// The id that a trusted balancer gave the request.
+/// Returns the request ID that a trusted load balancer assigned.
 pub(super) fn forwarded_id(headers: &HeaderMap) -> Option<HeaderValue> {
     headers.get(X_REQUEST_ID).cloned()
 }
 
-/// The addresses that a trusted balancer names, followed by its own.
+/// Returns a trusted load balancer's `X-Forwarded-For` list, with its own address appended.
 fn appended(headers: &HeaderMap, client: &HeaderValue) -> HeaderValue {
     let before = headers.get_all(X_FORWARDED_FOR).iter();
     let mut all: Vec<&[u8]> = before.map(|line| line.as_bytes()).collect();
@@ -166,7 +166,7 @@ fn appended(headers: &HeaderMap, client: &HeaderValue) -> HeaderValue {
     HeaderValue::from_bytes(&all.join(&b", "[..])).unwrap_or_else(|_| client.clone())
 }
 
-/// Turns the headers of an HTTP/2 request into the equivalent ones of HTTP/1.1.
+/// Converts the headers of an HTTP/2 request to their HTTP/1.1 equivalents.
 pub(super) fn from_http2(headers: &mut HeaderMap, has_body: bool) {
     if has_body && !headers.contains_key(CONTENT_LENGTH) {
         headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
@@ -184,23 +184,22 @@ pub(super) fn from_http2(headers: &mut HeaderMap, has_body: bool) {
     }
 }
 
-/// Turns an upstream's headers into those for the client.
+/// Rewrites an upstream's headers for the client.
 pub(super) fn to_client(headers: &mut HeaderMap) {
     remove_hop_by_hop(headers);
     if headers.remove(TRANSFER_ENCODING).is_some() {
-        // The coding takes precedence over a length (RFC 9112, 6.3), which the client would
-        // believe.
+        // The transfer coding overrides the length (RFC 9112, 6.3), so the client must not see it.
         headers.remove(CONTENT_LENGTH);
     }
 }
 
-/// Asks the other side to switch to `protocol`, or confirms that.
+/// Sets the headers that request or confirm a switch to `protocol`.
 pub(super) fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, protocol);
 }
 
-/// Makes a response the last of its connection. One that switches the protocol already is.
+/// Marks a response as the last on its connection. A protocol switch is already the last.
 pub(super) fn end_connection<B>(response: &mut Response<B>) {
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         let close = HeaderValue::from_static("close");
@@ -221,7 +220,7 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
             }
         }
     }
-    // One pass over the few headers that there are is cheaper than six searches.
+    // One pass over the few headers is cheaper than six lookups.
     if headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
         for name in &HOP_BY_HOP {
             headers.remove(name);
@@ -229,7 +228,7 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
     }
 }
 
-fn names(line: &HeaderValue, token: &str) -> bool {
+fn has_token(line: &HeaderValue, token: &str) -> bool {
     tokens(line).any(|name| name.eq_ignore_ascii_case(token))
 }
 
@@ -241,12 +240,12 @@ fn tokens(line: &HeaderValue) -> impl Iterator<Item = &str> {
         .filter(|name| !name.is_empty())
 }
 
-/// A request id of 32 hexadecimal digits.
+/// Formats a request ID of 32 hexadecimal digits.
 pub(super) fn request_id(high: u64, low: u64) -> HeaderValue {
     value(format_args!("{high:016x}{low:016x}"), 32)
 }
 
-/// A header value of `length` visible ASCII characters at most.
+/// Formats a header value. `length` is the expected maximum number of characters.
 pub(super) fn value(text: std::fmt::Arguments<'_>, length: usize) -> HeaderValue {
     let mut buffer = BytesMut::with_capacity(length);
     let _ = buffer.write_fmt(text);

@@ -1,8 +1,8 @@
-//! One request: finds its route, forwards it to a replica, and returns the response.
+//! Handles one request: finds its route, forwards it to a replica and returns the response.
 
 pub(super) mod activity;
 mod attempts;
-pub(super) mod client;
+pub(super) mod connection;
 mod error;
 mod headers;
 mod response_body;
@@ -31,14 +31,14 @@ use super::telemetry::RequestRecord;
 use super::upstream::pool::{Lease, UpstreamConnection};
 use super::upstream::request_body::Upload;
 use attempts::{RequestAttempts, RequestHead, UpstreamResponse};
-use client::{ClientConnection, RequestInProgress};
+use connection::{ClientConnection, RequestInProgress};
 use error::ProxyError;
 use headers::Forwarded;
 use response_body::IdleLimit;
 pub(super) use response_body::ResponseBody;
 use upgrade::UpgradeTunnel;
 
-/// Answers a request with a replica's response, or with one that says what went wrong.
+/// Returns a replica's response to a request, or an error response.
 pub(super) async fn handle(
     context: Rc<WorkerContext>,
     client: Rc<ClientConnection>,
@@ -62,7 +62,7 @@ pub(super) async fn handle(
             responses::error(error)
         }
     });
-    // hyper closes a connection on which the rest of a request stands before the next one.
+    // hyper closes the connection if the request body was not fully read, so announce that.
     let is_unread = upload.is_some_and(|upload| !upload.has_ended());
     if !kind.http2 && (is_unread || context.in_flight.is_shutting_down()) {
         headers::end_connection(&mut response);
@@ -86,7 +86,7 @@ fn kind(head: &Parts) -> RequestKind {
     }
 }
 
-/// The body of a request, if it has one.
+/// Wraps the body of a request, if it has one.
 fn upload(head: &Parts, body: Incoming) -> Option<Rc<Upload>> {
     let expects_continue = head.version == Version::HTTP_11 && head.headers.contains_key(EXPECT);
     (!body.is_end_stream()).then(|| Rc::new(Upload::new(body, expects_continue)))
@@ -111,7 +111,7 @@ async fn forward(
     if let Some(record) = &mut record {
         record.route = table.counts(route).cloned();
     }
-    // TLS may end at a load balancer.
+    // TLS may have been terminated by a load balancer.
     let was_tls = client.is_tls || client.is_trusted && headers::is_forwarded_https(&head.headers);
     if !was_tls && let Some(redirect) = tls_redirect(context, &table, route, host, &head.uri) {
         return Ok(redirect);
@@ -174,12 +174,12 @@ fn find_route<'a>(
     is_tls: bool,
 ) -> Result<&'a Route, ProxyError> {
     let route = table.routes.find(host, path);
-    // A domain without TLS is not served over TLS.
+    // A route without TLS is not served over TLS.
     let route = route.filter(|route| route.tls || !is_tls);
     route.ok_or(ProxyError::NoRoute)
 }
 
-/// The redirect to the same URL with TLS, unless the route is served without it.
+/// Returns a redirect to HTTPS if the route uses TLS and has a certificate.
 fn tls_redirect(
     context: &WorkerContext,
     table: &Table,
@@ -191,8 +191,8 @@ fn tls_redirect(
     is_served.then(|| responses::redirect(target::with_tls(host, context.https_port, uri)))
 }
 
-/// What the upstream learns about the client. `head` must still have the target that the client
-/// sent, which may name the host.
+/// Collects the client information for the upstream. `head` must still have the original target,
+/// which may contain the host.
 fn describe_client<'a>(
     context: &WorkerContext,
     client: &'a ClientConnection,
@@ -216,8 +216,8 @@ fn describe_client<'a>(
     }
 }
 
-/// Turns a client's headers into those for the upstream. Returns the protocol that the client asks
-/// to switch to.
+/// Rewrites a client's headers for the upstream. Returns the protocol that the client asks to
+/// switch to.
 fn convert_headers(
     head: &mut Parts,
     forwarded: Forwarded<'_>,
@@ -234,7 +234,7 @@ fn convert_headers(
     Ok(upgrade)
 }
 
-/// The response for the client. Its body holds the upstream's connection until it has ended.
+/// Builds the response for the client. Its body holds the upstream connection until it ends.
 fn respond(
     context: &WorkerContext,
     answered: UpstreamResponse,
@@ -256,7 +256,7 @@ fn respond(
     response
 }
 
-/// The answer for a certificate authority that checks a challenge.
+/// Returns the response to an ACME challenge at `path`, if there is one.
 fn challenge<'a>(table: &'a Table, path: &str) -> Option<&'a str> {
     let challenges = &table.routes.challenges;
     if challenges.is_empty() {
@@ -266,7 +266,7 @@ fn challenge<'a>(table: &'a Table, path: &str) -> Option<&'a str> {
     challenges.get(token).map(String::as_str)
 }
 
-/// Leaves the upstream's stream with the client's connection, and has the client switch protocols.
+/// Stores the upstream's stream as the client's tunnel and returns the `101` response.
 async fn switch(
     client: &ClientConnection,
     answered: UpstreamResponse,
@@ -288,7 +288,7 @@ async fn switch(
         headers::set_upgrade(response.headers_mut(), protocol);
     }
     let (upstream, early) = connection.into_stream().await?;
-    upstream_use.turn_into(UseKind::Lasting);
+    upstream_use.change_kind(UseKind::Lasting);
     client.tunnel.replace(Some(UpgradeTunnel {
         upstream,
         early,

@@ -1,4 +1,4 @@
-//! Responses of the ingress itself.
+//! Responses that the ingress generates itself.
 
 use bytes::Bytes;
 use hyper::header::{
@@ -21,7 +21,7 @@ fn text(status: StatusCode, text: Bytes) -> Response<ResponseBody> {
     response
 }
 
-/// What a certificate authority finds at the path of a challenge.
+/// Builds the response to an ACME challenge.
 pub(super) fn challenge(answer: &str) -> Response<ResponseBody> {
     text(StatusCode::OK, Bytes::copy_from_slice(answer.as_bytes()))
 }
@@ -34,7 +34,7 @@ pub(super) fn redirect(location: HeaderValue) -> Response<ResponseBody> {
     response
 }
 
-/// Says in a line of text what went wrong.
+/// Builds an error response with a one-line explanation.
 pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
     let body = Bytes::from_static(error.text().as_bytes());
     let mut response = text(error.status(), body);
@@ -43,7 +43,7 @@ pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
         ProxyError::NoUpstream | ProxyError::Unreachable => {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        ProxyError::BadRequest(_) | ProxyError::NoTunnels => {
+        ProxyError::BadRequest(_) | ProxyError::ConnectMethod => {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         ProxyError::NoRoute | ProxyError::Timeout => {}
@@ -51,7 +51,7 @@ pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
     response
 }
 
-/// The same for a gRPC client, which reads only the headers.
+/// Builds an error response for a gRPC client, which reads only the headers.
 pub(super) fn grpc_error(error: ProxyError) -> Response<ResponseBody> {
     let mut response = self::error(error).map(|_| ResponseBody::empty());
     let headers = response.headers_mut();

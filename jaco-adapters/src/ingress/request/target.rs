@@ -1,4 +1,4 @@
-//! The host that a request is for, and its target for the upstream.
+//! Determines a request's host and its target for the upstream.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -13,18 +13,20 @@ use super::error::ProxyError;
 use super::headers;
 
 const NO_HOST: ProxyError = ProxyError::BadRequest("the request has no Host header\n");
-const HOSTS: ProxyError = ProxyError::BadRequest("the request has more than one Host header\n");
+const MULTIPLE_HOSTS: ProxyError =
+    ProxyError::BadRequest("the request has more than one Host header\n");
 const BAD_TARGET: ProxyError = ProxyError::BadRequest("the request target is not a path\n");
-const BAD_HOST: ProxyError = ProxyError::BadRequest("the Host header is not a host name\n");
-const ABOVE_ROOT: ProxyError = ProxyError::BadRequest("the path leads above the root\n");
+const BAD_HOST: ProxyError = ProxyError::BadRequest("the Host header is not a valid host name\n");
+const ABOVE_ROOT: ProxyError = ProxyError::BadRequest("the path escapes the root\n");
 
-/// The host that a request is for, without the port. An absolute URI wins over the header
-/// (RFC 9112, 3.2.2).
+/// Returns the request's host without the port. An absolute URI takes precedence over the `Host`
+/// header (RFC 9112, 3.2.2).
 pub(super) fn host(head: &Parts) -> Result<&str, ProxyError> {
     if head.method == Method::CONNECT {
-        return Err(ProxyError::NoTunnels);
+        return Err(ProxyError::ConnectMethod);
     }
-    // A target that is neither a path nor a URL parses as an authority, which only CONNECT has.
+    // A target that is neither a path nor a URL parses as an authority, which is valid only for
+    // CONNECT.
     if head.uri.authority().is_some() && head.uri.scheme().is_none() {
         return Err(BAD_TARGET);
     }
@@ -34,7 +36,7 @@ pub(super) fn host(head: &Parts) -> Result<&str, ProxyError> {
     let mut named = head.headers.get_all(HOST).iter();
     let header = match (named.next(), named.next()) {
         (Some(only), None) => Some(only.to_str().map_err(|_| BAD_HOST)?),
-        (Some(_), Some(_)) => return Err(HOSTS),
+        (Some(_), Some(_)) => return Err(MULTIPLE_HOSTS),
         (None, _) => None,
     };
     match (head.uri.authority(), header) {
@@ -45,7 +47,7 @@ pub(super) fn host(head: &Parts) -> Result<&str, ProxyError> {
     }
 }
 
-/// `host` of `host[:port]`; an IPv6 address keeps its brackets.
+/// Strips the port from `host[:port]`. An IPv6 address keeps its brackets.
 fn without_port(authority: &str) -> Result<&str, ProxyError> {
     let (host, port) = match authority.rfind(':') {
         Some(colon) if !authority.ends_with(']') => (&authority[..colon], &authority[colon + 1..]),
@@ -54,7 +56,7 @@ fn without_port(authority: &str) -> Result<&str, ProxyError> {
     let is_allowed =
         |byte: u8| byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=[]:".contains(&byte);
     let is_name = host.starts_with('[') || !host.contains(':');
-    // A final dot marks a fully qualified name, which every name here is.
+    // Ignore a trailing dot, since all names are treated as fully qualified.
     let host = host.strip_suffix('.').unwrap_or(host);
     let valid = !host.is_empty() && is_name && host.bytes().all(is_allowed);
     if valid && port.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -64,13 +66,13 @@ fn without_port(authority: &str) -> Result<&str, ProxyError> {
     }
 }
 
-/// The path that routes are matched on: with its dot segments resolved.
+/// Returns the path used for route matching, with dot segments resolved.
 pub(super) fn matched_path(uri: &Uri) -> Result<Cow<'_, str>, ProxyError> {
     ingress::matched_path(uri.path()).ok_or(ABOVE_ROOT)
 }
 
-/// The target for the upstream, without the route's prefix if the route strips it. `path` is the
-/// [`matched_path`] of `uri`.
+/// Returns the target for the upstream, without the route's prefix if the route strips it. `path`
+/// is the [`matched_path`] of `uri`.
 pub(super) fn for_upstream(
     uri: &Uri,
     path: Cow<'_, str>,
@@ -85,20 +87,20 @@ pub(super) fn for_upstream(
         && let Cow::Owned(path) = path
         && !stays_below(uri.path(), &route.path)
     {
-        // Without its prefix, the path as it was sent would lead elsewhere.
+        // Stripping the prefix from the raw path would change its meaning, so resolve it first.
         let resolved = with_path(uri, &path).ok_or(ABOVE_ROOT)?;
         return Ok(without_prefix(&resolved, strip));
     }
     Ok(without_prefix(uri, strip))
 }
 
-/// Whether a path begins with a prefix, and the rest does not lead out of it.
+/// Returns true if `path` starts with `prefix` and the remainder does not escape it.
 fn stays_below(path: &str, prefix: &str) -> bool {
     let rest = path.strip_prefix(prefix).filter(|_| covers(prefix, path));
     rest.is_some_and(|rest| ingress::matched_path(rest).is_some())
 }
 
-/// The same target with another path.
+/// Replaces the path of a target, keeping its query.
 fn with_path(uri: &Uri, path: &str) -> Option<Uri> {
     let query = uri
         .query()
@@ -107,24 +109,24 @@ fn with_path(uri: &Uri, path: &str) -> Option<Uri> {
     format!("{path}{query}").parse().ok()
 }
 
-/// The target in origin form, without the first `strip` bytes of the path. The rest, including the
-/// query, is not changed.
+/// Returns the target in origin form, without the first `strip` bytes of the path. The rest,
+/// including the query, is unchanged.
 pub(super) fn without_prefix(uri: &Uri, strip: usize) -> Uri {
     if strip == 0 && uri.authority().is_none() {
         return uri.clone();
     }
-    let whole = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let rest = whole.get(strip..).unwrap_or_default();
+    let full = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let rest = full.get(strip..).unwrap_or_default();
     let target = if rest.starts_with('/') {
         rest.parse()
     } else {
         format!("/{rest}").parse()
     };
-    // The tail of a valid target is valid; if it were not, the whole would do no harm.
+    // A suffix of a valid target is always valid, and falling back to the full target is harmless.
     target.unwrap_or_else(|_| uri.clone())
 }
 
-/// The same URL with TLS.
+/// Returns the HTTPS URL for the same host and target.
 pub(super) fn with_tls(host: &str, port: u16, uri: &Uri) -> HeaderValue {
     let rest = uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let port: &dyn Display = if port == 443 {

@@ -1,4 +1,4 @@
-//! Tunnels: what a connection becomes when client and upstream switch to another protocol.
+//! Tunnels for connections on which the client and the upstream have switched protocols.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -15,17 +15,17 @@ use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::io::Io;
 use crate::ingress::table::UpstreamUse;
 
-/// The upstream's side of a tunnel, which begins when the client has received `101`.
+/// The upstream's side of a tunnel, which starts once the client has received `101`.
 pub(crate) struct UpgradeTunnel {
     pub(super) upstream: TcpStream,
-    /// What the upstream has sent already in the new protocol.
+    /// Bytes that the upstream has already sent in the new protocol.
     pub(super) early: Bytes,
     pub(super) upstream_use: UpstreamUse,
 }
 
 impl UpgradeTunnel {
-    /// Copies bytes both ways until both sides have ended, or there were none for `idle_timeout`.
-    /// `early` is what the client has sent already.
+    /// Copies bytes in both directions until both sides have closed, or nothing was transferred for
+    /// `idle_timeout`. `early` holds the bytes that the client has already sent.
     pub(crate) async fn run(
         self,
         mut client: impl Io,
@@ -44,7 +44,8 @@ impl UpgradeTunnel {
         });
         let mut timer = DeadlineTimer::new(idle_timeout);
         poll_fn(|cx| {
-            // On an error one side is gone; dropping both closes the other.
+            // An error means that one side has disconnected; dropping both streams closes the
+            // other.
             if copied.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }

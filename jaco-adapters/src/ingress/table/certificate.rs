@@ -1,4 +1,4 @@
-//! Certificates with their private keys, ready for handshakes.
+//! Loads certificates and their private keys for TLS handshakes.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(super) struct ServedCertificate {
 /// The reason why a certificate cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UnusableCertificate {
-    #[error("the sealed key is not hexadecimal")]
+    #[error("the encrypted key is not valid hex")]
     NotHex,
     #[error(transparent)]
     Seal(#[from] SealError),
@@ -32,7 +32,7 @@ pub(super) enum UnusableCertificate {
     Key(#[from] rustls::Error),
 }
 
-/// Opens the sealed key of a certificate.
+/// Decrypts a certificate's key and checks that it matches the certificate.
 pub(super) fn open(
     domain: &Domain,
     issued: &Issued,

@@ -1,4 +1,4 @@
-//! The published routes, with what this node knows about each upstream.
+//! The published routes, with this node's state for each upstream.
 
 mod certificate;
 mod upstream;
@@ -20,7 +20,7 @@ use certificate::ServedCertificate;
 use upstream::UpstreamState;
 pub(super) use upstream::{UpstreamUse, UseKind};
 
-/// One published table. It is replaced as a whole; a request keeps the one that it began with.
+/// An immutable snapshot of the routes. A request keeps the table that it started with.
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) routes: Arc<RouteTable>,
@@ -28,15 +28,15 @@ pub(super) struct Table {
     upstreams: HashMap<SocketAddrV4, Arc<UpstreamState>>,
     /// Upstreams of earlier tables that may still be in use.
     withdrawn: Vec<Arc<UpstreamState>>,
-    /// By the address of the route in memory, which is fixed for the life of the table.
+    /// Counters keyed by the route's memory address, which is stable for the life of the table.
     counts: HashMap<usize, Arc<RouteCounts>>,
-    /// How many UDP ports are published.
+    /// Number of published UDP ports.
     pub(super) udp_ports: usize,
 }
 
 impl Table {
-    /// Joins the routes with what was known under the previous table. Requests are counted if
-    /// there are `counts`.
+    /// Builds a table, carrying over upstream state and certificates from `previous`. Requests are
+    /// counted only if `counts` is set.
     pub(super) fn new(
         routes: Arc<RouteTable>,
         previous: &Table,
@@ -62,7 +62,7 @@ impl Table {
                         subsystem = "ingress",
                         %domain,
                         %reason,
-                        "certificate not served"
+                        "failed to load certificate"
                     );
                 };
                 opened.inspect_err(log).ok().map(Arc::new)
@@ -85,12 +85,13 @@ impl Table {
         }
     }
 
-    /// The upstreams that the next table lacks, and those that left earlier and are still in use.
+    /// Returns the upstreams that are missing from the next table, plus those removed earlier that
+    /// are still in use.
     fn withdrawn(
         &self,
         next: &HashMap<SocketAddrV4, Arc<UpstreamState>>,
     ) -> Vec<Arc<UpstreamState>> {
-        // Uses hold the state, and so does the table that a request began with.
+        // Active uses and older tables both hold a reference to the state.
         let in_use = |state: &&Arc<UpstreamState>| Arc::strong_count(state) > 1;
         let earlier = self.withdrawn.iter().filter(in_use);
         let left = self.upstreams.iter().filter(|(address, state)| {
@@ -103,7 +104,7 @@ impl Table {
             .collect()
     }
 
-    /// The requests and connections in progress to a replica that left the table.
+    /// Counts the in-flight requests and connections to a replica that was removed from the table.
     pub(super) fn in_flight(&self, replica: &ReplicaId) -> InFlight {
         let left = self.withdrawn.iter().filter(|it| it.replica == *replica);
         let in_flight = left.map(|state| state.in_flight());
@@ -113,13 +114,13 @@ impl Table {
         })
     }
 
-    /// A certificate that this table has opened already.
+    /// Returns the certificate if this table has already decrypted it.
     fn opened(&self, domain: &Domain, issued: &Issued) -> Option<Arc<ServedCertificate>> {
         let certificate = self.certificates.get(domain)?;
         (certificate.serial == issued.serial).then(|| Arc::clone(certificate))
     }
 
-    /// The certificate for a host name.
+    /// Returns the certificate for a host name.
     pub(super) fn certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
         let certificate = match self.certificates.get(host) {
             Some(certificate) => certificate,
@@ -135,7 +136,7 @@ impl Table {
         !self.certificates.is_empty()
     }
 
-    /// The counts of a route of this table; none if requests are not counted.
+    /// Returns the counters of a route in this table, or `None` if requests are not counted.
     pub(super) fn counts(&self, route: &Route) -> Option<&Arc<RouteCounts>> {
         if self.counts.is_empty() {
             None
@@ -153,7 +154,7 @@ impl Table {
         state.map(|state| state.load()).unwrap_or_default()
     }
 
-    /// Counts a request or connection to an upstream of this table.
+    /// Starts counting a request or connection to an upstream in this table.
     pub(super) fn begin(&self, upstream: &Upstream, kind: UseKind) -> UpstreamUse {
         let state = self.upstreams.get(&upstream.address).map(Arc::clone);
         let state = state.unwrap_or_else(|| Arc::new(UpstreamState::of(upstream)));

@@ -1,4 +1,4 @@
-//! What this node knows about one upstream address: its load, and the protocol that it speaks.
+//! This node's state for one upstream address: its load and its protocol.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,37 +9,38 @@ use jaco_core::node::balance::UpstreamLoad;
 use jaco_core::node::ingress::{InFlight, Upstream};
 use jaco_core::node::protocol::{HTTP2_RETRY_AFTER, KnownProtocol};
 
-/// Shared by the workers, and kept from one table to the next.
+/// The state of an upstream, shared by the workers and carried over between tables.
 pub(super) struct UpstreamState {
     pub(super) replica: ReplicaId,
-    /// The uses of each [`UseKind`], in [`COUNT_BITS`] each: one atomic operation counts a request.
+    /// One counter of [`COUNT_BITS`] bits per [`UseKind`], packed so that a single atomic operation
+    /// counts a request.
     uses: AtomicU64,
-    /// Milliseconds after `created`; zero while the replica is not ejected.
+    /// End of the ejection, in milliseconds since `created`. Zero if the replica was never ejected.
     ejected_until: AtomicU64,
-    /// [`H2C`] if the replica speaks HTTP/2, zero while that is unknown, otherwise the
-    /// milliseconds after `created` until which it counts as one that does not.
+    /// [`H2C`] if the replica supports HTTP/2, and zero if that is unknown. Otherwise, the time
+    /// until which it is treated as HTTP/1.1 only, in milliseconds since `created`.
     http1_until: AtomicU64,
     created: Instant,
 }
 
 const H2C: u64 = u64::MAX;
 
-/// Enough for more connections than a process can have open.
+/// Width of each counter, enough for more connections than a process can have open.
 const COUNT_BITS: u32 = 21;
 
-/// The kinds of uses of an upstream.
+/// The ways in which an upstream can be in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UseKind {
-    /// An HTTP request until its response has ended.
+    /// An HTTP request whose response has not ended.
     Request = 0,
     /// A forwarded TCP connection.
     Connection = 1,
-    /// A UDP flow or an upgraded connection, which lasts for as long as the replica.
+    /// A UDP flow or an upgraded connection, which can last as long as the replica.
     Lasting = 2,
 }
 
 impl UseKind {
-    /// One use in [`UpstreamState::uses`].
+    /// Returns the increment for one use in [`UpstreamState::uses`].
     fn one(self) -> u64 {
         1 << (self as u32 * COUNT_BITS)
     }
@@ -49,7 +50,7 @@ impl UseKind {
     }
 }
 
-/// One request or connection to an upstream; it ends when this is dropped.
+/// A guard that counts one request or connection to an upstream until it is dropped.
 pub(crate) struct UpstreamUse {
     state: Arc<UpstreamState>,
     kind: UseKind,
@@ -102,14 +103,14 @@ impl UpstreamUse {
         Self { state, kind }
     }
 
-    /// Goes on as a use of another kind.
-    pub(crate) fn turn_into(&mut self, kind: UseKind) {
+    /// Changes the kind under which this use is counted.
+    pub(crate) fn change_kind(&mut self, kind: UseKind) {
         let change = kind.one().wrapping_sub(self.kind.one());
         self.state.uses.fetch_add(change, Ordering::Relaxed);
         self.kind = kind;
     }
 
-    /// Sends no requests to the replica for a while, because it could not be reached.
+    /// Excludes an unreachable replica from load balancing for `time`.
     pub(crate) fn eject(&self, time: Duration) {
         let until = self.state.after(time);
         self.state.ejected_until.store(until, Ordering::Relaxed);
@@ -124,14 +125,14 @@ impl UpstreamUse {
         }
     }
 
-    /// Remembers whether the replica answered HTTP/2.
-    pub(crate) fn set_http2(&self, is_spoken: bool) {
-        let known = if is_spoken {
+    /// Records whether the replica supports HTTP/2.
+    pub(crate) fn set_http2(&self, is_supported: bool) {
+        let known = if is_supported {
             H2C
         } else {
             self.state.after(HTTP2_RETRY_AFTER)
         };
-        // Mostly it is known already, and a store would take the cache line from other workers.
+        // Skip redundant stores, which would invalidate the cache line for other workers.
         if self.state.http1_until.load(Ordering::Relaxed) != known {
             self.state.http1_until.store(known, Ordering::Relaxed);
         }

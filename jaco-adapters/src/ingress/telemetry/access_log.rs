@@ -1,8 +1,8 @@
-//! The access log: one line per request (spec 08, spec 11).
+//! The access log, with one line per request.
 //!
-//! A worker only appends to its own buffer; a thread empties the buffers from time to time and
-//! writes the lines. A slow writer therefore delays no request. A full buffer drops lines, which
-//! are counted and reported.
+//! A worker only appends to its own buffer. A separate thread periodically drains the buffers and
+//! writes the lines, so a slow writer delays no request. A full buffer drops lines, which are
+//! counted and reported.
 
 use std::net::SocketAddrV4;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,30 +17,30 @@ use parking_lot::Mutex;
 
 use super::counts::IngressCounts;
 
-/// How often the buffers are emptied.
+/// Interval between drains of the buffers.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
-/// Lines in a buffer, and bytes of their texts.
+/// Maximum number of lines in a buffer, and maximum size of their text in bytes.
 const MAX_LINES: usize = 16 * 1024;
 const MAX_TEXT: usize = 4 * 1024 * 1024;
-/// Hosts and paths are cut off after this many bytes.
+/// Hosts and paths are truncated to this many bytes.
 const MAX_FIELD: usize = 1024;
 
 pub(super) fn is_on() -> bool {
     tracing::enabled!(tracing::Level::INFO)
 }
 
-/// The lines of one worker that have not been written.
+/// The unwritten lines of one worker.
 #[derive(Default)]
 pub(crate) struct Buffer(Mutex<AccessLogLines>);
 
 #[derive(Default)]
 struct AccessLogLines {
     lines: Vec<Line>,
-    /// The texts of all lines, one after the other.
+    /// The text fields of all lines, concatenated.
     text: String,
 }
 
-/// One line. Its texts are host, path, client and request id.
+/// A log line. `lengths` holds the lengths of its host, path, client and request ID.
 struct Line {
     method: Method,
     status: StatusCode,
@@ -51,7 +51,7 @@ struct Line {
     lengths: [usize; 4],
 }
 
-/// What is logged about a request before its response is known.
+/// The log fields of a request that are known before its response.
 pub(crate) struct AccessLogEntry {
     method: Method,
     uri: Uri,
@@ -78,7 +78,7 @@ impl AccessLogEntry {
 }
 
 impl Buffer {
-    /// False if there is no room.
+    /// Appends a line. Returns false if the buffer is full.
     pub(super) fn add(
         &self,
         entry: &AccessLogEntry,
@@ -115,17 +115,18 @@ impl Buffer {
         true
     }
 
-    /// Takes all lines, and leaves the empty buffer that was given.
+    /// Swaps the buffered lines with the empty buffer `other`.
     fn swap(&self, other: &mut AccessLogLines) {
         let mut buffer = self.0.lock();
         std::mem::swap(&mut *buffer, other);
     }
 }
 
-/// Writes the lines of these buffers for as long as there is a worker.
+/// Spawns the thread that writes the lines of `buffers` until all workers have exited.
 ///
 /// # Errors
-/// When the thread cannot be started.
+///
+/// Fails if the thread cannot be spawned.
 pub(crate) fn start(buffers: Vec<Weak<Buffer>>, counts: Arc<IngressCounts>) -> std::io::Result<()> {
     let name = "ingress-log".to_owned();
     let mut dropped = 0;
@@ -141,7 +142,7 @@ pub(crate) fn start(buffers: Vec<Weak<Buffer>>, counts: Arc<IngressCounts>) -> s
                 buffer.swap(&mut lines);
                 lines.write();
             }
-            report_dropped(&counts.unlogged, &mut dropped);
+            report_dropped(&counts.dropped_log_lines, &mut dropped);
         }
     })?;
     Ok(())
@@ -154,14 +155,14 @@ fn report_dropped(count: &AtomicU64, reported: &mut u64) {
         tracing::warn!(
             subsystem = "ingress",
             requests,
-            "access log too slow, requests not logged"
+            "access log is too slow; dropped lines"
         );
         *reported = now;
     }
 }
 
 impl AccessLogLines {
-    /// Writes all lines and removes them.
+    /// Writes and clears all lines.
     fn write(&mut self) {
         let mut rest = self.text.as_str();
         for line in self.lines.drain(..) {

@@ -1,7 +1,7 @@
-//! Counts per route (spec 11, Telemetry): responses by status, and their durations.
+//! Per-route counters of responses by status, and of their durations.
 //!
-//! The counts of a route are looked up when a table is published, so that a request adds to them
-//! without a search or a lock.
+//! A route's counters are looked up when a table is published, so a request updates them without a
+//! search or a lock.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -20,19 +20,19 @@ use prometheus_client::metrics::MetricType;
 
 use crate::transport::histogram::{Histogram, encode_counters};
 
-/// Statuses of one class.
+/// The counters for the statuses of one class, such as 4xx.
 type StatusClassCounts = [AtomicU64; 100];
 
-/// The counts of one route.
+/// The counters of one route.
 #[derive(Debug, Default)]
 pub(crate) struct RouteCounts {
-    /// From 1xx to 5xx. A class that never occurs takes no room.
+    /// Classes 1xx to 5xx, each allocated on first use.
     classes: [OnceLock<Box<StatusClassCounts>>; 5],
     durations: Histogram,
 }
 
 impl RouteCounts {
-    /// Counts one response.
+    /// Records the status and duration of one response.
     pub(super) fn add(&self, status: StatusCode, duration: Duration) {
         let (class, rest) = (status.as_u16() / 100, status.as_u16() % 100);
         if let Some(class) = self.classes.get(usize::from(class).wrapping_sub(1)) {
@@ -51,7 +51,7 @@ impl RouteCounts {
         }
     }
 
-    /// Each status that occurred, with its count.
+    /// Returns each status that has occurred, with its count.
     fn codes(&self) -> Vec<(u16, u64)> {
         let classes = (1_u16..).zip(&self.classes);
         let codes = classes.filter_map(|(class, codes)| Some((class * 100, codes.get()?)));
@@ -61,23 +61,23 @@ impl RouteCounts {
     }
 }
 
-/// The counts of all workers.
+/// The counters shared by all workers.
 #[derive(Default)]
 pub(crate) struct IngressCounts {
-    /// By name, for as long as a table has the route.
+    /// Counters by route name, kept for as long as some table has the route.
     routes: Mutex<HashMap<String, Weak<RouteCounts>>>,
     /// Requests that match no route.
     pub(crate) unrouted: Arc<RouteCounts>,
     /// Connections with an invalid PROXY header.
     pub(crate) invalid_proxy_headers: AtomicU64,
-    /// Requests that the access log had no room for.
-    pub(super) unlogged: AtomicU64,
-    /// Attempts after the first one of a request.
+    /// Requests that were dropped from the access log because its buffer was full.
+    pub(super) dropped_log_lines: AtomicU64,
+    /// Number of retried attempts.
     pub(crate) retries: AtomicU64,
 }
 
 impl IngressCounts {
-    /// The counts of a route, which go on from one table to the next.
+    /// Returns the counters of a route, which persist from one table to the next.
     pub(crate) fn of(&self, domain: &Domain, route: &Route) -> Arc<RouteCounts> {
         let name = format!("{domain}{}", route.path);
         let mut routes = self.routes.lock();
@@ -89,13 +89,13 @@ impl IngressCounts {
         counts
     }
 
-    /// Removes routes that are in no table any more.
+    /// Removes routes that are no longer in any table.
     pub(crate) fn remove_unused(&self) {
         let mut routes = self.routes.lock();
         routes.retain(|_, counts| counts.strong_count() > 0);
     }
 
-    /// The responses of each route.
+    /// Returns the response statistics of each route.
     pub(crate) fn responses(&self) -> BTreeMap<String, Responses> {
         let mut all = self.all();
         all.retain(|(name, _)| !name.is_empty());
@@ -104,7 +104,8 @@ impl IngressCounts {
             .collect()
     }
 
-    /// Sorted by name. The requests that match no route come first, without a name.
+    /// Returns all counters sorted by route name. Those for unrouted requests come first, with an
+    /// empty name.
     fn all(&self) -> Vec<(String, Arc<RouteCounts>)> {
         let routes = self.routes.lock();
         let known = routes.iter();
@@ -125,7 +126,7 @@ impl fmt::Debug for IngressCounts {
 impl Collector for IngressCounts {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let all = self.all();
-        let help = "Responses to visitors";
+        let help = "Responses sent to clients";
         let kind = MetricType::Counter;
         let mut family = encoder.encode_descriptor("jaco_ingress_requests", help, None, kind)?;
         for (name, counts) in &all {
@@ -135,7 +136,7 @@ impl Collector for IngressCounts {
                 one.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
             }
         }
-        let help = "From the request to the end of its response";
+        let help = "Time from a request to the end of its response";
         let kind = MetricType::Histogram;
         let name = "jaco_ingress_duration_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, kind)?;
@@ -148,17 +149,17 @@ impl Collector for IngressCounts {
             [
                 (
                     "jaco_ingress_wrong_proxy_headers",
-                    "Connections closed for an invalid PROXY header",
+                    "Connections closed because of an invalid PROXY header",
                     &self.invalid_proxy_headers,
                 ),
                 (
                     "jaco_ingress_unlogged_requests",
-                    "Requests that the access log had no room for",
-                    &self.unlogged,
+                    "Requests dropped from the access log because its buffer was full",
+                    &self.dropped_log_lines,
                 ),
                 (
                     "jaco_ingress_retries",
-                    "Attempts after the first one of a request",
+                    "Retried attempts of requests",
                     &self.retries,
                 ),
             ],

@@ -1,5 +1,5 @@
-//! What operators learn about requests: counts and durations per route, and the access log
-//! (spec 08, spec 11).
+//! Request telemetry: counts and durations per route, and the access log. See
+//! `docs/operations/monitoring.md`.
 
 pub(super) mod access_log;
 pub(super) mod counts;
@@ -16,13 +16,13 @@ use hyper::http::request::Parts;
 use access_log::{AccessLogEntry, Buffer};
 use counts::{IngressCounts, RouteCounts};
 
-/// The status of a request whose client disconnected before it was answered, as in nginx.
+/// Status recorded when the client disconnects before the response, as in nginx.
 const CLIENT_CLOSED_REQUEST: StatusCode = match StatusCode::from_u16(499) {
     Ok(status) => status,
     Err(_) => StatusCode::BAD_REQUEST,
 };
 
-/// Where one worker records its requests.
+/// The counters and log buffer of one worker.
 pub(super) struct Telemetry {
     pub(super) counts: Arc<IngressCounts>,
     pub(super) is_counting: bool,
@@ -30,7 +30,7 @@ pub(super) struct Telemetry {
 }
 
 impl Telemetry {
-    /// Begins the record of a request, if requests are counted or logged.
+    /// Starts the record of a request, if requests are counted or logged.
     pub(super) fn record(
         self: &Rc<Self>,
         head: &Parts,
@@ -50,16 +50,16 @@ impl Telemetry {
     }
 }
 
-/// One request. It is counted and logged when its response ends, which drops this.
+/// The record of one request. It is counted and logged on drop, when the response ends.
 pub(super) struct RequestRecord {
     telemetry: Rc<Telemetry>,
     began: Instant,
     pub(super) status: StatusCode,
-    /// Of the response's body.
+    /// Size of the response body, in bytes.
     pub(super) bytes: u64,
-    /// None until the route is known.
+    /// The route's counters, or `None` until the route is known.
     pub(super) route: Option<Arc<RouteCounts>>,
-    /// None if requests are not logged.
+    /// The access log entry, or `None` if requests are not logged.
     pub(super) entry: Option<AccessLogEntry>,
 }
 
@@ -72,7 +72,7 @@ impl Drop for RequestRecord {
         if let Some(entry) = &self.entry {
             let buffer = &self.telemetry.log;
             if !buffer.add(entry, self.status, self.bytes, duration) {
-                counts.unlogged.fetch_add(1, Ordering::Relaxed);
+                counts.dropped_log_lines.fetch_add(1, Ordering::Relaxed);
             }
         }
     }

@@ -1,8 +1,8 @@
-//! HTTP/2 to upstreams, in the clear and with prior knowledge: a few connections per upstream,
-//! each with many requests at once.
+//! Cleartext HTTP/2 to upstreams with prior knowledge, using a few multiplexed connections per
+//! upstream.
 //!
-//! An upstream that speaks HTTP/2 sends its settings before it has read anything. No request is
-//! sent on a new connection until they have come.
+//! An HTTP/2 server sends its settings before it reads anything. No request is sent on a new
+//! connection until they have arrived.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -30,7 +30,7 @@ use crate::ingress::http2::{
 use crate::ingress::limits::IngressLimits;
 use crate::ingress::table::Table;
 
-/// Requests at once on one connection, if the upstream allows as many.
+/// Maximum number of concurrent requests on one connection, unless the upstream allows fewer.
 const MAX_STREAMS: usize = 250;
 
 type H2cDriver = Connection<PrefaceCheck, RequestBody, LocalExecutor>;
@@ -44,34 +44,35 @@ pub(crate) struct H2cConnections {
 #[derive(Default)]
 struct H2cUpstream {
     connections: RefCell<Vec<Rc<H2c>>>,
-    /// Held while a connection is opened: whoever waits for it may find room on it.
+    /// Held while a connection is being opened, so that waiting tasks can share it.
     connecting: Mutex<()>,
-    /// When and why connecting last failed. Whoever waited meanwhile need not try as well.
+    /// The time and cause of the last failed connect. Tasks that were waiting for it fail without
+    /// trying again.
     failed: Cell<Option<(Instant, ConnectError)>>,
 }
 
-/// One connection, which a task of the worker drives.
+/// An HTTP/2 connection, driven by a task of the worker.
 struct H2c {
     sender: RefCell<SendRequest<RequestBody>>,
     streams: Cell<usize>,
-    /// How many streams the upstream allows at this moment.
+    /// The upstream's current limit on concurrent streams.
     max_streams: Rc<Cell<usize>>,
     last_used: Cell<Instant>,
 }
 
-/// The place of one request on a connection.
+/// A slot for one request on a connection.
 pub(crate) struct H2cStream(Rc<H2c>);
 
-/// Why there is no connection.
+/// The reason why no HTTP/2 connection could be established.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ConnectError {
     Unreachable(io::ErrorKind),
-    /// The upstream speaks another protocol.
+    /// The upstream uses a different protocol.
     NotHttp2,
 }
 
 impl H2cConnections {
-    /// A stream to an upstream, on a new connection if no open one has room.
+    /// Reserves a stream to an upstream, opening a new connection if all existing ones are full.
     pub(crate) async fn take(
         &self,
         address: SocketAddrV4,
@@ -103,23 +104,23 @@ impl H2cConnections {
         Ok(stream)
     }
 
-    /// Closes connections that were idle for longer than `timeout`, and those to upstreams that
-    /// are no longer in the table. Requests on them continue.
-    pub(crate) fn sweep(&self, table: &Table, timeout: Duration) {
+    /// Closes connections that have been idle for longer than `timeout`, and those to upstreams
+    /// that are no longer in the table. Requests in progress on them continue.
+    pub(crate) fn close_idle(&self, table: &Table, timeout: Duration) {
         self.upstreams.borrow_mut().retain(|address, upstream| {
             upstream.connections.borrow_mut().retain(|it| {
                 let is_used = it.streams.get() > 0 || it.last_used.get().elapsed() < timeout;
                 table.has_upstream(address) && is_used && !it.sender.borrow().is_closed()
             });
-            // A task that is connecting holds the upstream as well.
+            // Keep the entry while a task that is connecting holds a reference.
             Rc::strong_count(upstream) > 1 || !upstream.connections.borrow().is_empty()
         });
     }
 }
 
 impl H2cUpstream {
-    /// A stream on the first connection with room, so that the later ones become idle when few
-    /// are needed.
+    /// Reserves a stream on the first connection with capacity, so that later connections become
+    /// idle under low load.
     fn free_stream(&self) -> Option<H2cStream> {
         let mut connections = self.connections.borrow_mut();
         connections.retain(|connection| !connection.sender.borrow().is_closed());
@@ -128,7 +129,7 @@ impl H2cUpstream {
     }
 }
 
-/// Connects, and waits until the upstream has shown which protocol it speaks.
+/// Connects, and waits until the upstream confirms that it supports HTTP/2.
 async fn connect(address: SocketAddrV4, limits: &IngressLimits) -> Result<H2c, ConnectError> {
     let stream = dial(address, limits.connect).await;
     let stream = stream.map_err(|error| ConnectError::Unreachable(error.kind()))?;
@@ -154,7 +155,7 @@ async fn connect(address: SocketAddrV4, limits: &IngressLimits) -> Result<H2c, C
             max_streams,
             last_used: Cell::new(Instant::now()),
         }),
-        // Dropping the sender ends the connection.
+        // Dropping the sender closes the connection.
         _ => Err(ConnectError::NotHttp2),
     }
 }
@@ -166,7 +167,7 @@ async fn drive(mut driver: H2cDriver, max_streams: Rc<Cell<usize>>, address: Soc
         ended
     });
     if let Err(error) = ended.await {
-        tracing::debug!(%address, %error, "HTTP/2 connection to an upstream ended");
+        tracing::debug!(%address, %error, "HTTP/2 connection to upstream closed");
     }
 }
 
@@ -176,8 +177,8 @@ impl H2cStream {
         Self(Rc::clone(connection))
     }
 
-    /// Sends a request and waits for the head of the response. None if `is_overdue` is ready
-    /// first.
+    /// Sends a request and waits for the head of the response. Returns `None` if `is_overdue`
+    /// becomes ready first.
     pub(crate) async fn send(
         &self,
         request: Request<RequestBody>,

@@ -1,7 +1,7 @@
-//! One HTTP/1.1 connection to an upstream.
+//! An HTTP/1.1 connection to an upstream.
 //!
-//! It has no task of its own: whoever uses it drives it, together with the request, so that a
-//! request wakes one task and not two.
+//! The connection has no task of its own. The request that uses it also drives it, so that a
+//! request wakes one task instead of two.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -28,12 +28,12 @@ pub(crate) struct Http1 {
     waker: ConnectionWaker,
 }
 
-/// hyper's future that reads and writes.
+/// The state of hyper's connection future, which performs the reads and writes.
 enum Http1Driver {
     Running(Connection<UpstreamStream, RequestBody>),
-    /// Finished. The stream is left, for a tunnel.
+    /// The future has finished. Its stream is kept for a possible tunnel.
     Ended(Connection<UpstreamStream, RequestBody>),
-    Gone,
+    Dropped,
 }
 
 impl Http1 {
@@ -45,7 +45,7 @@ impl Http1 {
         let handshake = Builder::new()
             .max_header_size(limits.header_size)
             .max_headers(MAX_HEADERS)
-            // A proxy removes them (RFC 9112, 5.1).
+            // A proxy must remove such spaces instead of rejecting the response (RFC 9112, 5.1).
             .allow_spaces_after_header_name_in_responses(true)
             .handshake(stream)
             .await;
@@ -57,38 +57,43 @@ impl Http1 {
         }))
     }
 
-    /// Reads and writes. Errors are reported to whoever waits for the response or its body.
+    /// Performs pending reads and writes. Errors surface through the response or its body.
     fn drive(&mut self, cx: &Context<'_>) {
         self.driver.poll(self.waker.context_for(cx));
     }
 
-    /// True if another request may be sent, as far as is known.
+    /// Returns true if the connection appears ready for another request.
     pub(super) fn is_idle(&mut self) -> bool {
         let cx = self.waker.detached_context();
         if !self.sender.is_ready() {
-            // The last frame was read; now the connection can notice that the exchange is over.
+            // Poll again after the last frame, so that the connection notices that the exchange has
+            // ended.
             self.driver.poll(cx);
         }
         matches!(self.driver, Http1Driver::Running(_)) && self.sender.is_ready()
     }
 
-    /// Sends a request and waits for the head of the response. None if `is_overdue` is ready
-    /// first.
+    /// Sends a request and waits for the head of the response. Returns `None` if `is_overdue`
+    /// becomes ready first.
     pub(crate) async fn send(
         &mut self,
         request: Request<RequestBody>,
         mut is_overdue: impl FnMut(&mut Context<'_>) -> Poll<()>,
     ) -> Option<Result<Response<Incoming>, TrySendError<Request<RequestBody>>>> {
         let sender = &mut self.sender;
-        let mut response = pin!(self.waker.muted(|| sender.try_send_request(request)));
+        let mut response = pin!(
+            self.waker
+                .without_waking(|| sender.try_send_request(request))
+        );
         poll_fn(|cx| {
             self.drive(cx);
-            // The response comes while the connection is driven, so it need not wake the task.
+            // The response arrives only while the connection is driven, so it needs no waker.
             let mut noop = Context::from_waker(Waker::noop());
             let mut polled = response.as_mut().poll(&mut noop);
             if polled.is_pending() && matches!(self.driver, Http1Driver::Ended(_)) {
-                // Closed before it took the request, which comes back when the driver is gone.
-                self.driver = Http1Driver::Gone;
+                // The connection closed before it accepted the request. Dropping the driver returns
+                // the request.
+                self.driver = Http1Driver::Dropped;
                 polled = response.as_mut().poll(&mut noop);
             }
             match polled {
@@ -99,22 +104,25 @@ impl Http1 {
         .await
     }
 
-    /// The next frame of a response's body.
+    /// Polls the next frame of a response body.
     pub(super) fn poll_frame(
         &mut self,
         body: &mut Incoming,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        // The first poll tells the connection that there is room for a frame.
-        let ready = self.waker.muted(|| Pin::new(&mut *body).poll_frame(cx));
+        // The first poll signals to the connection that the body can accept a frame.
+        let ready = self
+            .waker
+            .without_waking(|| Pin::new(&mut *body).poll_frame(cx));
         if ready.is_ready() {
             return ready;
         }
         self.drive(cx);
-        self.waker.muted(|| Pin::new(body).poll_frame(cx))
+        self.waker.without_waking(|| Pin::new(body).poll_frame(cx))
     }
 
-    /// Takes the stream back after `101 Switching Protocols`, with what was read beyond.
+    /// Recovers the stream after `101 Switching Protocols`, along with any bytes read past the
+    /// head.
     pub(crate) async fn into_stream(mut self: Box<Self>) -> Option<(TcpStream, Bytes)> {
         poll_fn(|cx| {
             self.drive(cx);
@@ -138,7 +146,7 @@ impl Http1Driver {
             return;
         };
         if Pin::new(connection).poll(&mut cx).is_ready()
-            && let Self::Running(connection) = std::mem::replace(self, Self::Gone)
+            && let Self::Running(connection) = std::mem::replace(self, Self::Dropped)
         {
             *self = Self::Ended(connection);
         }

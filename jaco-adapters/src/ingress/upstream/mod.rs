@@ -1,4 +1,4 @@
-//! Connections to replicas: HTTP/1.1 from a pool, and HTTP/2 with many requests on each.
+//! Connections to replicas: pooled HTTP/1.1 and multiplexed HTTP/2.
 
 pub(super) mod h2c;
 pub(super) mod http1;

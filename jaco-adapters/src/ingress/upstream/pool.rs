@@ -1,6 +1,6 @@
-//! The idle HTTP/1.1 connections of one worker, and the use of a connection by one request.
+//! A worker's pool of idle HTTP/1.1 connections, and the lease of a connection to one request.
 //!
-//! Nobody drives an idle connection; whether the upstream has closed it shows when it is used.
+//! Idle connections are not driven, so a close by the upstream is detected only on the next use.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -17,10 +17,10 @@ use super::h2c;
 use super::http1::Http1;
 use crate::ingress::table::{Table, UpstreamUse};
 
-/// Idle connections kept per upstream and worker.
+/// Maximum number of idle connections per upstream and worker.
 const MAX_IDLE_PER_UPSTREAM: usize = 1024;
 
-/// Idle connections by upstream, the latest used last.
+/// Idle connections by upstream, with the most recently used last.
 #[derive(Default)]
 pub(crate) struct ConnectionPool {
     idle: RefCell<HashMap<SocketAddrV4, Vec<Idle>>>,
@@ -31,17 +31,17 @@ struct Idle {
     since: Instant,
 }
 
-/// What a request and its response are carried by.
+/// The connection that carries a request and its response.
 pub(crate) enum UpstreamConnection {
     Http1(Box<Http1>),
-    /// One stream of a connection; held here only to keep its place.
+    /// A stream of an HTTP/2 connection, held only to keep its slot reserved.
     H2c {
         _stream: h2c::H2cStream,
     },
 }
 
-/// The use of a connection for one request. Dropped after a complete exchange, it returns the
-/// connection to the pool; dropped before, it closes it.
+/// The use of a connection by one request. On drop, the connection returns to the pool if the
+/// exchange was complete, and is closed otherwise.
 pub(crate) struct Lease {
     connection: Option<UpstreamConnection>,
     pool: Rc<ConnectionPool>,
@@ -50,7 +50,7 @@ pub(crate) struct Lease {
 }
 
 impl ConnectionPool {
-    /// Takes the latest used connection. If the upstream has closed it meanwhile, that shows
+    /// Takes the most recently used connection. If the upstream has closed it, that is detected
     /// before anything is sent.
     pub(crate) fn take(&self, address: SocketAddrV4) -> Option<Box<Http1>> {
         let mut idle = self.idle.borrow_mut();
@@ -66,9 +66,9 @@ impl ConnectionPool {
         }
     }
 
-    /// Closes connections that were idle for longer than `timeout`, and those to upstreams that
-    /// are no longer in the table.
-    pub(crate) fn sweep(&self, table: &Table, timeout: Duration) {
+    /// Closes connections that have been idle for longer than `timeout`, and those to upstreams
+    /// that are no longer in the table.
+    pub(crate) fn close_idle(&self, table: &Table, timeout: Duration) {
         self.idle.borrow_mut().retain(|address, waiting| {
             waiting.retain(|idle| table.has_upstream(address) && idle.since.elapsed() < timeout);
             !waiting.is_empty()
@@ -91,7 +91,7 @@ impl Lease {
         }
     }
 
-    /// The next frame of the response's body.
+    /// Polls the next frame of the response body.
     pub(crate) fn poll_frame(
         &mut self,
         body: &mut Incoming,

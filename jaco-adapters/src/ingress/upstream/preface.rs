@@ -1,4 +1,4 @@
-//! A stream to an upstream that reports whether the upstream speaks HTTP/2.
+//! A stream to an upstream that detects whether the upstream supports HTTP/2.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,14 +11,14 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-/// Bytes of a frame's head.
+/// Size of an HTTP/2 frame header, in bytes.
 const FRAME_HEAD: usize = 9;
 
-/// Fails if the first bytes are not a SETTINGS frame, and reports if they are.
+/// A stream that signals success if its first bytes are a SETTINGS frame, and fails otherwise.
 pub(super) struct PrefaceCheck {
     stream: TokioIo<TcpStream>,
     head: [u8; FRAME_HEAD],
-    /// How much of the head was read.
+    /// Number of header bytes read so far.
     read: usize,
     confirmed: Option<oneshot::Sender<()>>,
 }
@@ -33,17 +33,17 @@ impl PrefaceCheck {
         }
     }
 
-    /// Reads some of the head.
+    /// Reads more of the first frame header, and checks it once it is complete.
     fn check(
         &mut self,
         cx: &mut Context<'_>,
-        room: &mut ReadBufCursor<'_>,
+        buffer: &mut ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        let end = FRAME_HEAD.min(self.read + room.remaining());
+        let end = FRAME_HEAD.min(self.read + buffer.remaining());
         let mut bytes = ReadBuf::new(&mut self.head[self.read..end]);
         ready!(Pin::new(self.stream.inner_mut()).poll_read(cx, &mut bytes))?;
         let new = bytes.filled().len();
-        room.put_slice(&self.head[self.read..self.read + new]);
+        buffer.put_slice(&self.head[self.read..self.read + new]);
         self.read += new;
         if self.read == FRAME_HEAD
             && let Some(confirmed) = self.confirmed.take()
@@ -62,12 +62,12 @@ impl Read for PrefaceCheck {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        mut room: ReadBufCursor<'_>,
+        mut buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         if self.confirmed.is_some() {
-            return self.check(cx, &mut room);
+            return self.check(cx, &mut buffer);
         }
-        Pin::new(&mut self.stream).poll_read(cx, room)
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
     }
 }
 

@@ -1,5 +1,5 @@
-//! The body of a request on its way to an upstream. Nothing is buffered: a frame is read from the
-//! client when the upstream can receive it.
+//! Streams a request body to an upstream. Nothing is buffered: a frame is read from the client only
+//! when the upstream can accept it.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -16,36 +16,36 @@ use hyper::ext::on_informational;
 use hyper::{Request, StatusCode};
 use tokio::time::Sleep;
 
-/// How long an upstream may take to answer `Expect: 100-continue`. RFC 9110 (10.1.1) forbids
-/// waiting for ever.
+/// Maximum time to wait for an upstream's `100 Continue`. RFC 9110 (10.1.1) forbids waiting
+/// indefinitely.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The body of a request, kept apart from the message so that a failed attempt leaves it whole.
+/// The body of a request, stored separately from the message so that it survives a failed attempt.
 pub(crate) struct Upload {
     body: RefCell<Incoming>,
     begun: Cell<bool>,
     ended: Cell<bool>,
-    /// When the client last sent some of it.
+    /// The time at which the client last sent body data.
     last_read: Cell<Instant>,
     gate: Option<ContinueGate>,
 }
 
-/// Holds back a body that the client sends only after `100 Continue`. Reading it makes hyper send
-/// that, so nothing is read until the upstream has sent the same, or the timeout has passed: an
-/// upstream need not send it.
+/// Delays reading a body that the client sends only after `100 Continue`. The first read makes
+/// hyper send that response, so it waits until the upstream has sent `100 Continue` too. The
+/// upstream need not send it, so the wait has a timeout.
 struct ContinueGate {
     is_open: Arc<AtomicBool>,
     timeout: RefCell<Pin<Box<Sleep>>>,
 }
 
-/// What hyper reads a request's body from.
+/// The request body type that is passed to hyper.
 pub(crate) enum RequestBody {
     Empty,
     Upload(Rc<Upload>),
 }
 
 impl Upload {
-    /// `expects_continue` if the client sent `Expect: 100-continue`.
+    /// Wraps a body. `expects_continue` is true if the client sent `Expect: 100-continue`.
     pub(crate) fn new(body: Incoming, expects_continue: bool) -> Self {
         Self {
             body: RefCell::new(body),
@@ -56,7 +56,7 @@ impl Upload {
         }
     }
 
-    /// Has the upstream's `100 Continue` open the gate.
+    /// Opens the gate when the upstream responds to `request` with `100 Continue`.
     pub(crate) fn watch_for_continue(&self, request: &mut Request<RequestBody>) {
         if let Some(gate) = &self.gate {
             let is_open = Arc::clone(&gate.is_open);
@@ -68,17 +68,17 @@ impl Upload {
         }
     }
 
-    /// True once some of the body may have been read: it cannot be sent again.
+    /// Returns true once part of the body may have been read, after which it cannot be resent.
     pub(crate) fn has_begun(&self) -> bool {
         self.begun.get()
     }
 
-    /// True once all of the body has been read.
+    /// Returns true once the entire body has been read.
     pub(crate) fn has_ended(&self) -> bool {
         self.ended.get() || self.body.borrow().is_end_stream()
     }
 
-    /// When the client last sent some of the body.
+    /// Returns the time at which the client last sent body data.
     pub(crate) fn last_read(&self) -> Instant {
         self.last_read.get()
     }
@@ -92,7 +92,8 @@ impl ContinueGate {
         }
     }
 
-    /// The upstream's connection reads and writes in one poll, so opening needs no waker.
+    /// Polls until the gate is open. Opening needs no waker, because the upstream connection reads
+    /// and writes in the same poll.
     fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.is_open.load(Ordering::Relaxed) {
             return Poll::Ready(());

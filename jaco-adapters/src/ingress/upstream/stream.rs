@@ -1,4 +1,4 @@
-//! An upstream's byte stream as hyper reads and writes it.
+//! Adapts an upstream's TCP stream to hyper's I/O traits.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -27,9 +27,9 @@ impl Read for UpstreamStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        room: ReadBufCursor<'_>,
+        buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, room)
+        Pin::new(&mut self.0).poll_read(cx, buffer)
     }
 }
 

@@ -1,8 +1,8 @@
 //! A waker between an upstream connection and the task that drives it.
 //!
-//! hyper's connection and its body communicate through channels that wake the other side. Here
-//! both sides are the same task in the same poll, so such a wake would only poll the task once
-//! more for nothing: with a small response that is every second poll.
+//! hyper's connection and its body communicate through channels that wake the other side. Here both
+//! sides run in the same poll of the same task, so such wake-ups only cause redundant polls. With
+//! small responses, that would be half of all polls.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,7 @@ use std::task::{Context, Wake, Waker};
 
 use futures::task::AtomicWaker;
 
-/// Forwards wakes to the task that drives the connection at the time.
+/// Forwards wake-ups to the task that is currently driving the connection.
 pub(super) struct ConnectionWaker {
     shared: Arc<WakerState>,
     waker: Waker,
@@ -29,20 +29,20 @@ impl ConnectionWaker {
         Self { shared, waker }
     }
 
-    /// Wakes the polling task from now on.
+    /// Returns a context that wakes the task of `cx` from now on.
     pub(super) fn context_for(&self, cx: &Context<'_>) -> Context<'_> {
         self.shared.task.register(cx.waker());
         Context::from_waker(&self.waker)
     }
 
-    /// Wakes nobody from now on.
+    /// Returns a context that wakes no task from now on.
     pub(super) fn detached_context(&self) -> Context<'_> {
         self.shared.task.take();
         Context::from_waker(&self.waker)
     }
 
-    /// Runs `act` without waking. The caller must drive the connection afterwards.
-    pub(super) fn muted<T>(&self, act: impl FnOnce() -> T) -> T {
+    /// Runs `act` with wake-ups suppressed. The caller must drive the connection afterwards.
+    pub(super) fn without_waking<T>(&self, act: impl FnOnce() -> T) -> T {
         self.shared.muted.store(true, Ordering::Relaxed);
         let result = act();
         self.shared.muted.store(false, Ordering::Relaxed);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_task_is_woken_and_not_while_muted() {
+    fn only_latest_task_is_woken_unless_suppressed() {
         let counts = [Arc::new(Count::default()), Arc::new(Count::default())];
         let woken = || {
             counts
@@ -91,7 +91,7 @@ mod tests {
             let task = Waker::from(Arc::clone(count));
             inner.clone_from(waker.context_for(&Context::from_waker(&task)).waker());
         }
-        waker.muted(|| inner.wake_by_ref());
+        waker.without_waking(|| inner.wake_by_ref());
         assert_eq!(woken(), [0, 0]);
         inner.wake_by_ref();
         assert_eq!(woken(), [0, 1]);

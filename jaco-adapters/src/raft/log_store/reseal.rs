@@ -1,7 +1,7 @@
-//! Sealing what lies on a member's disk with another state key (spec 10, At rest).
+//! Re-encrypts a member's log with a new state key.
 //!
-//! The log is copied into another file, since a database keeps the pages of replaced records.
-//! Members continue meanwhile: writes wait only while the last entries are copied.
+//! The log is copied to a new file, because redb keeps the pages of replaced records. The member
+//! stays available: writes block only while the last entries are copied.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,19 +14,20 @@ use super::{LOG, LogStore, META, record_name};
 
 const PARTIAL: &str = "log.partial";
 
-/// How records are told apart without opening them: each is sealed with random bytes of its own.
+/// Length of the random nonce prefix, which identifies a record without decrypting it.
 const PREFIX: usize = 12;
 
 impl LogStore {
-    /// Writes the log anew, sealed with the newest key.
+    /// Rewrites the log, encrypted with the newest key.
     ///
     /// # Errors
-    /// When the disk fails or a record does not open; the old file is then still the log.
+    ///
+    /// Fails on a disk error or if a record cannot be decrypted. The old file then remains in use.
     pub fn reseal(&self, file: &Path) -> io::Result<()> {
         let partial = file.with_file_name(PARTIAL);
         let done = self.rewrite(file, &partial);
         if done.is_err() {
-            // It would keep the room that the log needs.
+            // Free the disk space, which the log may need.
             let _ = std::fs::remove_file(&partial);
         }
         done
@@ -43,7 +44,7 @@ impl LogStore {
         let mut db = self.db.write();
         copy(&db, &fresh, &*self.sealer, &mut written).map_err(io::Error::other)?;
         std::fs::rename(partial, file)?;
-        // From here on this is the log, whatever else fails.
+        // Switch to the new file now, even if the directory sync fails.
         *db = fresh;
         match file.parent() {
             Some(dir) => std::fs::File::open(dir)?.sync_all(),
@@ -52,7 +53,7 @@ impl LogStore {
     }
 }
 
-/// Makes `to` hold what `from` holds; `written` says what it has already.
+/// Updates `to` to match `from`. `written` tracks the records that were already copied.
 fn copy(
     from: &Database,
     to: &Database,

@@ -1,4 +1,4 @@
-//! A responder on loopback, containers that ask it, and upstreams that do as they are told.
+//! Test support: a responder on loopback, simulated containers and scripted upstreams.
 
 pub(crate) mod upstream;
 
@@ -21,18 +21,18 @@ use jaco_testkit::builders::{Cluster, deployment, service};
 
 pub(crate) use upstream::Upstream;
 
-/// Generous: a slow machine fails no test.
+/// A generous deadline, so that a slow machine does not fail tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-/// How long nothing is waited for, where nothing is expected.
+/// Time to wait for a reply that is not expected.
 const SILENCE: Duration = Duration::from_millis(500);
 
-/// Loopback has all of it.
+/// Returns an address pool within the loopback range.
 pub(crate) fn pool() -> Pool {
     Pool::parse("127.77.0.0/16").unwrap()
 }
 
-/// A port that is free on every gateway, most likely.
+/// Returns a port that is probably free on every gateway.
 pub(crate) fn free_port() -> u16 {
     let any = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
     any.local_addr().unwrap().port()
@@ -47,7 +47,7 @@ pub(crate) fn settings(port: u16, upstreams: &[SocketAddr]) -> DnsSettings {
     }
 }
 
-/// A node `n1` whose replicas all run, and its responder.
+/// A node `n1` with all replicas running, and its responder.
 pub(crate) struct Rig {
     pub(crate) cluster: Cluster,
     pub(crate) dns: HickoryDns,
@@ -55,7 +55,7 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// One deployment `shop` of two `web`.
+    /// Creates a rig with a deployment `shop` that has two `web` replicas.
     pub(crate) fn new(upstreams: &[SocketAddr]) -> Self {
         Self::of([deployment("shop", [("web", service(2, "a"))])], upstreams)
     }
@@ -67,7 +67,7 @@ impl Rig {
         Self::at(free_port(), specs, upstreams)
     }
 
-    /// A responder on this port of every gateway.
+    /// Creates a rig whose responder listens on `port` of every gateway.
     pub(crate) fn at(
         port: u16,
         specs: impl IntoIterator<Item = DeploymentSpec>,
@@ -96,7 +96,8 @@ impl Rig {
         all.filter(|r| r.service.as_str() == service).collect()
     }
 
-    /// The first replica of a service asks the gateway of its first network.
+    /// Returns a client for the service's first replica, which queries the gateway of its first
+    /// network.
     pub(crate) fn client(&self, service: &str) -> Client {
         let address = self.replicas(service)[0].address().unwrap();
         let [a, b, c, _] = address.octets();
@@ -104,7 +105,7 @@ impl Rig {
     }
 }
 
-/// Asks from one address.
+/// A DNS client with a fixed source address.
 pub(crate) struct Client {
     socket: UdpSocket,
     server: SocketAddr,
@@ -122,7 +123,7 @@ impl Client {
         self.server
     }
 
-    /// Asks over UDP.
+    /// Sends a query over UDP and returns the reply.
     pub(crate) fn ask(&self, name: &str, kind: RecordType) -> Message {
         self.exchange(&question(name, kind))
     }
@@ -136,7 +137,7 @@ impl Client {
         self.socket.send(bytes).unwrap();
     }
 
-    /// Waits for the reply of this id.
+    /// Waits for the reply with this ID.
     pub(crate) fn receive(&self, id: u16) -> Message {
         let start = Instant::now();
         loop {
@@ -149,7 +150,7 @@ impl Client {
         }
     }
 
-    /// Waits for the next reply, whatever it is to.
+    /// Waits for the next reply with any ID.
     pub(crate) fn receive_any(&self) -> Message {
         self.next(DEADLINE).expect("a reply").1
     }
@@ -161,14 +162,14 @@ impl Client {
         Some((length, Message::from_vec(&buffer[..length]).unwrap()))
     }
 
-    /// A reply, if one comes soon.
+    /// Sends a query and returns the reply if it arrives promptly.
     pub(crate) fn try_ask(&self, name: &str, kind: RecordType) -> Option<Message> {
         let question = question(name, kind);
         self.socket.send(&question.to_vec().unwrap()).ok()?;
         self.next(SILENCE).map(|(_, reply)| reply)
     }
 
-    /// Asks over TCP.
+    /// Sends a query over TCP and returns the reply.
     pub(crate) fn tcp(&self, name: &str, kind: RecordType) -> Message {
         self.try_tcp(name, kind).expect("a reply over TCP")
     }
@@ -185,7 +186,7 @@ impl Client {
         Some(reply)
     }
 
-    /// The addresses of a name, in order of value.
+    /// Resolves a name and returns its addresses, sorted.
     pub(crate) fn addresses(&self, name: &str) -> Vec<Ipv4Addr> {
         addresses(&self.ask(name, RecordType::A))
     }
@@ -215,7 +216,7 @@ pub(crate) fn question(name: &str, kind: RecordType) -> Message {
     question
 }
 
-/// With EDNS and room for so many bytes.
+/// Adds EDNS to a query, advertising a payload size of `room` bytes.
 pub(crate) fn with_edns(mut question: Message, room: u16) -> Message {
     let mut edns = Edns::new();
     edns.set_max_payload(room);

@@ -1,4 +1,4 @@
-//! An upstream on loopback, UDP and TCP on one port, that a test tells what to say.
+//! A scripted upstream on loopback, with UDP and TCP on the same port.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -11,10 +11,10 @@ use hickory_proto::rr::{Name, RData, Record};
 
 use super::{framed, read_framed};
 
-/// What came, whether over TCP, and what to send for it.
+/// A script that maps a query, and whether it came over TCP, to the replies to send.
 type Answers = dyn Fn(&Message, bool) -> Vec<Message> + Send + Sync;
 
-/// Counts what it is asked. Its threads end with the test.
+/// An upstream that counts its queries. Its threads end with the test.
 pub(crate) struct Upstream {
     pub(crate) address: SocketAddr,
     asked: Arc<AtomicUsize>,
@@ -55,21 +55,21 @@ impl Upstream {
         Self { address, asked }
     }
 
-    /// Knows one address for every name.
-    pub(crate) fn knowing(address: [u8; 4], ttl: u32) -> Self {
+    /// Creates an upstream that returns the same address for every name.
+    pub(crate) fn with_address(address: [u8; 4], ttl: u32) -> Self {
         Self::answering(move |question, _| vec![found(question, address, ttl)])
     }
 
-    pub(crate) fn saying(code: ResponseCode) -> Self {
+    pub(crate) fn with_code(code: ResponseCode) -> Self {
         Self::answering(move |question, _| vec![empty(question, code)])
     }
 
-    /// Takes questions and says nothing.
+    /// Creates an upstream that never replies.
     pub(crate) fn dead() -> Self {
         Self::answering(|_, _| Vec::new())
     }
 
-    /// Where nobody listens.
+    /// Returns an address on which nothing listens.
     pub(crate) fn closed() -> SocketAddr {
         let (datagrams, _) = sockets();
         datagrams.local_addr().unwrap()
@@ -89,7 +89,7 @@ fn sockets() -> (UdpSocket, TcpListener) {
     }
 }
 
-/// An answer without records.
+/// Builds an answer without records.
 pub(crate) fn empty(question: &Message, code: ResponseCode) -> Message {
     let mut answer = Message::response(question.id, question.op_code);
     answer.metadata.response_code = code;
@@ -105,7 +105,7 @@ pub(crate) fn found(question: &Message, address: [u8; 4], ttl: u32) -> Message {
     answer
 }
 
-/// An answer that says no, and for how long.
+/// Builds a negative answer with a TTL.
 pub(crate) fn absent(question: &Message, code: ResponseCode, ttl: u32) -> Message {
     let mut answer = empty(question, code);
     let soa = SOA::new(Name::root(), Name::root(), 1, 1, 1, 1, ttl);

@@ -1,4 +1,4 @@
-//! Upstreams that speak HTTP/2 only, and visitors who do.
+//! HTTP/2 clients and HTTP/2-only upstreams for tests.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -21,17 +21,18 @@ use tokio_rustls::TlsConnector;
 
 use super::{Authority, DEADLINE, Rig};
 
-/// A body of either side.
+/// A request or response body.
 pub(crate) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// A server of HTTP/2 in the clear. Its thread ends with the test's process.
+/// A cleartext HTTP/2 server. Its thread runs until the test process exits.
 pub(crate) struct Http2Upstream {
     pub(crate) address: SocketAddr,
     connections: Arc<AtomicUsize>,
 }
 
 impl Http2Upstream {
-    /// Answers every request with what a function makes of it, so many at once.
+    /// Creates an upstream that handles every request with a function, up to a limit of concurrent
+    /// streams.
     pub(crate) fn answering<F, B>(
         streams: u32,
         answer: impl Fn(Request<Incoming>) -> F + Clone + Send + 'static,
@@ -68,13 +69,13 @@ impl Http2Upstream {
         upstream
     }
 
-    /// Connections accepted until now.
+    /// Returns the number of connections accepted so far.
     pub(crate) fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
 }
 
-/// Speaks HTTP/2 with the ingress, as a visitor of `a.test`.
+/// Runs an HTTP/2 session with the ingress, as a client of `a.test`.
 pub(crate) fn speak<B, F>(
     rig: &Rig,
     authority: &Authority,
@@ -88,7 +89,7 @@ where
     speak_with_window(rig, authority, 2 << 20, talk)
 }
 
-/// The same, with so much room for each response.
+/// Runs an HTTP/2 session like [`speak`], with a specific flow-control window for each response.
 pub(crate) fn speak_with_window<B, F>(
     rig: &Rig,
     authority: &Authority,

@@ -1,4 +1,4 @@
-//! An ingress on loopback, upstreams that follow a script, and raw HTTP on either side.
+//! Test support: an ingress on loopback, scripted upstreams and raw HTTP on both sides.
 
 mod http2;
 mod tls;
@@ -17,14 +17,14 @@ use jaco_core::node::ingress::{PortRoute, Route, RouteTable, Upstream as Replica
 use jaco_core::ports::ingress_proxy::IngressProxy;
 
 pub(crate) use http2::{Body, Http2Upstream, speak, speak_with_window};
-pub(crate) use tls::{Authority, Visitor};
+pub(crate) use tls::{Authority, TlsClient};
 pub(crate) use upstream::{Upstream, ok};
 pub(crate) use wire::{Message, Wire};
 
-/// Generous: a slow machine is no defect.
+/// A generous deadline, so that a slow machine does not fail tests.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-/// An ingress with the table that a test builds up.
+/// An ingress and the route table that a test builds.
 pub(crate) struct Rig {
     pub(crate) ingress: HyperIngress,
     table: Mutex<RouteTable>,
@@ -68,7 +68,7 @@ impl Rig {
         }
     }
 
-    /// One upstream behind `a.test`.
+    /// Creates a rig with one upstream behind `a.test`.
     pub(crate) fn single(upstream: &Upstream) -> Self {
         let rig = Self::new();
         rig.route("a.test", "", &[upstream]);
@@ -98,41 +98,41 @@ impl Rig {
         self.ingress.publish(Arc::new(table.clone()));
     }
 
-    /// A new connection of a client.
+    /// Opens a new client connection.
     pub(crate) fn client(&self) -> Wire {
         Wire::connect(self.ingress.http_address().unwrap())
     }
 
-    /// Sends a request on a connection of its own and reads the response.
+    /// Sends a request on a new connection and reads the response.
     pub(crate) fn ask(&self, request: &str) -> Message {
         let mut client = self.client();
         client.send(request);
         client.response()
     }
 
-    /// Asks for a path of `a.test`.
+    /// Sends a GET request for `path` on `a.test`.
     pub(crate) fn get(&self, path: &str) -> Message {
         self.ask(&get("a.test", path))
     }
 }
 
-/// Seals as a node of the cluster does.
+/// Returns a sealer like the one that a cluster node has.
 pub(crate) fn sealer() -> AesSealer {
     AesSealer::new(&[7; 32])
 }
 
-/// A plain request.
+/// Formats a GET request without a body.
 pub(crate) fn get(host: &str, path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n")
 }
 
-/// A request with a body.
+/// Formats a POST request with a body.
 pub(crate) fn post(body: &str) -> String {
     let length = body.len();
     format!("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: {length}\r\n\r\n{body}")
 }
 
-/// A route to these addresses.
+/// Builds a route to `addresses`.
 pub(crate) fn route(path: &str, strip_path: bool, addresses: &[SocketAddr]) -> Route {
     Route {
         path: path.to_owned(),
@@ -145,7 +145,7 @@ pub(crate) fn route(path: &str, strip_path: bool, addresses: &[SocketAddr]) -> R
     }
 }
 
-/// The same with `tls: auto`.
+/// Builds a route with `tls: auto` to one upstream.
 pub(crate) fn secure(upstream: &Upstream) -> Route {
     Route {
         tls: true,
@@ -153,7 +153,7 @@ pub(crate) fn secure(upstream: &Upstream) -> Route {
     }
 }
 
-/// An upstream that takes a body of this size and gives one as large.
+/// Creates an upstream that expects a body of `size` bytes and responds with one of the same size.
 pub(crate) fn large(size: usize) -> Upstream {
     Upstream::answering(move |request| {
         assert_eq!(request.body.len(), size);
@@ -161,7 +161,7 @@ pub(crate) fn large(size: usize) -> Upstream {
     })
 }
 
-/// A published port that leads to these addresses.
+/// Builds a published port that forwards to `addresses`.
 pub(crate) fn port(addresses: &[SocketAddr]) -> PortRoute {
     PortRoute {
         deployment: DeploymentName::from("shop"),
@@ -172,7 +172,7 @@ pub(crate) fn port(addresses: &[SocketAddr]) -> PortRoute {
     }
 }
 
-/// The key of a published TCP port.
+/// Returns the table key of a published TCP port.
 pub(crate) fn tcp(port: u16) -> (u16, Protocol) {
     (port, Protocol::Tcp)
 }
@@ -195,24 +195,24 @@ pub(crate) fn addresses(upstreams: &[&Upstream]) -> Vec<SocketAddr> {
     upstreams.iter().map(|upstream| upstream.address).collect()
 }
 
-/// An address where nobody listens.
-pub(crate) fn nowhere() -> SocketAddr {
+/// Returns an address on which nothing listens.
+pub(crate) fn closed_address() -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     listener.local_addr().unwrap()
 }
 
-/// A port that is free on every address, for now.
+/// Returns a port that is currently free on every address.
 pub(crate) fn free_port() -> u16 {
     let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let listener = TcpListener::bind((any, 0)).unwrap();
     listener.local_addr().unwrap().port()
 }
 
-/// Asks again until it is so.
+/// Polls `probe` until it returns true, and panics after the deadline.
 pub(crate) fn until(what: &str, mut probe: impl FnMut() -> bool) {
     let start = Instant::now();
     while !probe() {
-        assert!(start.elapsed() < DEADLINE, "waited in vain: {what}");
+        assert!(start.elapsed() < DEADLINE, "timed out waiting until {what}");
         std::thread::yield_now();
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates of an authority of the test's own, and visitors who trust it.
+//! A test CA, its certificates and clients that trust it.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -17,7 +17,7 @@ use rustls::{
 
 use super::{DEADLINE, Wire, sealer};
 
-/// Signs certificates.
+/// A CA that issues certificates for tests.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     root: CertificateDer<'static>,
@@ -35,7 +35,7 @@ impl Authority {
         }
     }
 
-    /// A certificate as the state has it.
+    /// Issues a certificate in the form that the cluster state stores.
     pub(crate) fn issue(&self, domain: &str, serial: u8) -> Issued {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![domain.to_owned()]).unwrap();
@@ -56,12 +56,12 @@ impl Authority {
         }
     }
 
-    /// What a visitor's program is set up with.
+    /// Returns a client configuration that trusts this CA.
     pub(crate) fn client(&self, alpn: &[&str]) -> ClientConfig {
         self.client_of(rustls::ALL_VERSIONS, alpn)
     }
 
-    /// The same with some versions only.
+    /// Returns a client configuration that is restricted to specific TLS versions.
     pub(crate) fn client_of(
         &self,
         versions: &[&'static SupportedProtocolVersion],
@@ -80,23 +80,23 @@ impl Authority {
     }
 }
 
-/// A visitor within TLS.
-pub(crate) struct Visitor {
+/// A client connection over TLS.
+pub(crate) struct TlsClient {
     pub(crate) stream: StreamOwned<ClientConnection, TcpStream>,
 }
 
-impl Visitor {
-    /// Shakes hands; fails as the handshake fails.
+impl TlsClient {
+    /// Connects and performs the handshake. Returns its error if it fails.
     pub(crate) fn connect(
         address: SocketAddr,
         host: &str,
         config: ClientConfig,
     ) -> std::io::Result<Self> {
-        Self::introduced(address, host, config, &[])
+        Self::connect_after(address, host, config, &[])
     }
 
-    /// The same behind something that is said before.
-    pub(crate) fn introduced(
+    /// Sends some bytes, such as a PROXY header, and then performs the handshake.
+    pub(crate) fn connect_after(
         address: SocketAddr,
         host: &str,
         config: ClientConfig,
@@ -115,13 +115,13 @@ impl Visitor {
         Ok(Self { stream })
     }
 
-    /// The serial of the certificate that was shown.
+    /// Returns the serial number of the server's certificate.
     pub(crate) fn serial(&self) -> String {
         let chain = self.stream.conn.peer_certificates().unwrap();
         jaco_adapters::transport::pki::serial(&chain[0]).unwrap()
     }
 
-    /// Speaks HTTP/1.1 from here on.
+    /// Converts the connection for use with HTTP/1.1.
     pub(crate) fn wire(self) -> Wire {
         let tcp = self.stream.sock.try_clone().unwrap();
         Wire::over(Box::new(self.stream), tcp)

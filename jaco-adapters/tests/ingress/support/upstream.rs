@@ -1,4 +1,4 @@
-//! Servers that a test scripts.
+//! Scripted upstream servers for tests.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,7 +7,7 @@ use std::thread;
 
 use super::wire::{Message, Wire};
 
-/// One upstream on a port of its own. Its thread ends with the test's process.
+/// An upstream on its own port. Its thread runs until the test process exits.
 pub(crate) struct Upstream {
     pub(crate) address: SocketAddr,
     connections: Arc<AtomicUsize>,
@@ -15,19 +15,20 @@ pub(crate) struct Upstream {
 }
 
 impl Upstream {
-    /// Runs a script on every connection.
+    /// Creates an upstream that runs a script on every connection.
     pub(crate) fn raw(script: impl Fn(Wire) + Send + Sync + 'static) -> Self {
         Self::scripted(listener(), move |wire, _| script(wire))
     }
 
-    /// Answers every request with what a function makes of it, until that is nothing.
+    /// Creates an upstream that responds with the result of a function, and closes the connection
+    /// on `None`.
     pub(crate) fn answering(
         answer: impl Fn(&Message) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
         Self::on(listener(), answer)
     }
 
-    /// Answers everything with this text, at an address that was nobody's.
+    /// Creates an upstream at a specific address that always responds with `text`.
     pub(crate) fn at(address: SocketAddr, text: &'static str) -> Self {
         Self::on(TcpListener::bind(address).unwrap(), move |_| Some(ok(text)))
     }
@@ -47,7 +48,7 @@ impl Upstream {
         })
     }
 
-    /// Answers everything with this text.
+    /// Creates an upstream that always responds with `text`.
     pub(crate) fn text(text: &'static str) -> Self {
         Self::answering(move |_| Some(ok(text)))
     }
@@ -76,17 +77,17 @@ impl Upstream {
         upstream
     }
 
-    /// Connections accepted until now.
+    /// Returns the number of connections accepted so far.
     pub(crate) fn connections(&self) -> usize {
         self.connections.load(Ordering::SeqCst)
     }
 
-    /// The requests read until now.
+    /// Returns the requests received so far.
     pub(crate) fn requests(&self) -> Vec<Message> {
         self.requests.lock().unwrap().clone()
     }
 
-    /// The only request read until now.
+    /// Returns the only request received so far.
     pub(crate) fn request(&self) -> Message {
         let requests = self.requests();
         assert_eq!(requests.len(), 1, "{requests:?}");
@@ -98,7 +99,7 @@ fn listener() -> TcpListener {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap()
 }
 
-/// A response with this text.
+/// Formats a 200 response with `text` as its body.
 pub(crate) fn ok(text: &str) -> String {
     format!(
         "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{text}",

@@ -1,28 +1,28 @@
-//! One side of a connection, speaking HTTP/1.1 by hand.
+//! One side of a connection that reads and writes raw HTTP/1.1.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use super::DEADLINE;
 
-/// A connection that is read with a deadline.
+/// A connection whose reads have a deadline.
 pub(crate) struct Wire {
     reader: BufReader<Box<dyn Duplex>>,
     tcp: TcpStream,
 }
 
-/// What bytes go over: TCP, or TLS over it.
+/// A byte stream: plain TCP or TLS.
 pub(crate) trait Duplex: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Duplex for T {}
 
-/// A request or a response as it came.
+/// A request or response, as it was received.
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
-    /// The head, without the empty line.
+    /// The head, without the terminating empty line.
     pub(crate) head: String,
     pub(crate) body: Vec<u8>,
-    /// Trailer lines.
+    /// The trailer lines after a chunked body.
     pub(crate) trailers: String,
 }
 
@@ -39,13 +39,13 @@ impl Wire {
         Self::over(Box::new(stream), tcp)
     }
 
-    /// Over something that runs over a connection.
+    /// Wraps a stream, such as TLS, that runs over `tcp`.
     pub(crate) fn over(duplex: Box<dyn Duplex>, tcp: TcpStream) -> Self {
         let reader = BufReader::new(duplex);
         Self { reader, tcp }
     }
 
-    /// Sends text. A peer that has gone already shows when reading.
+    /// Sends text and ignores errors. A closed peer is detected on the next read.
     pub(crate) fn send(&mut self, text: &str) {
         let _ = self.write(text.as_bytes());
     }
@@ -54,7 +54,7 @@ impl Wire {
         self.reader.get_mut().write_all(bytes)
     }
 
-    /// Ends the own direction. A peer that has gone already shows when reading.
+    /// Shuts down the write half and ignores errors. A closed peer is detected on the next read.
     pub(crate) fn finish(&self) {
         let _ = self.tcp.shutdown(Shutdown::Write);
     }
@@ -63,23 +63,23 @@ impl Wire {
         &self.tcp
     }
 
-    /// So many bytes.
+    /// Reads exactly enough bytes to fill `bytes`.
     pub(crate) fn read_exact(&mut self, bytes: &mut [u8]) {
         self.reader.read_exact(bytes).unwrap();
     }
 
-    /// One line without its end; none at the end of the stream.
+    /// Reads one line without its line ending. Returns `None` at the end of the stream.
     pub(crate) fn line(&mut self) -> Option<String> {
         let mut line = Vec::new();
         match self.reader.read_until(b'\n', &mut line) {
             Ok(0) => None,
             Ok(_) => Some(String::from_utf8_lossy(&line).trim_end().to_owned()),
             Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
-            Err(error) => panic!("no line came: {error}"),
+            Err(error) => panic!("failed to read a line: {error}"),
         }
     }
 
-    /// A head up to its empty line; none at the end of the stream.
+    /// Reads a head up to its empty line. Returns `None` at the end of the stream.
     pub(crate) fn head(&mut self) -> Option<String> {
         let mut head = self.line()?;
         loop {
@@ -90,44 +90,46 @@ impl Wire {
         }
     }
 
-    /// Exactly so many bytes.
+    /// Reads and returns exactly `count` bytes.
     pub(crate) fn take(&mut self, count: usize) -> Vec<u8> {
         let mut bytes = vec![0; count];
         self.reader.read_exact(&mut bytes).unwrap();
         bytes
     }
 
-    /// True when the peer has ended or reset the connection, and said nothing before.
+    /// Returns true if the peer closes or resets the connection without sending more data.
     pub(crate) fn ended(&mut self) -> bool {
         match self.reader.read(&mut [0; 1]) {
             Ok(count) => count == 0,
             Err(error) if error.kind() == ErrorKind::ConnectionReset => true,
-            Err(error) => panic!("neither a byte nor an end: {error}"),
+            Err(error) => panic!("expected a byte or the end of the stream: {error}"),
         }
     }
 
-    /// Everything until the end.
+    /// Reads everything up to the end of the stream.
     pub(crate) fn rest(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         match self.reader.read_to_end(&mut bytes) {
-            Err(error) if error.kind() != ErrorKind::ConnectionReset => panic!("no end: {error}"),
+            Err(error) if error.kind() != ErrorKind::ConnectionReset => {
+                panic!("the stream did not end: {error}")
+            }
             _ => bytes,
         }
     }
 
-    /// A whole request; none at the end of the stream.
+    /// Reads a complete request. Returns `None` at the end of the stream.
     pub(crate) fn request(&mut self) -> Option<Message> {
         let head = self.head()?;
         Some(self.message(head, false))
     }
 
-    /// A whole response, to something else than HEAD.
+    /// Reads a complete response to any method other than HEAD.
     pub(crate) fn response(&mut self) -> Message {
         let head = self.head().expect("a response");
         self.message(head, true)
     }
 
-    /// A response to HEAD, or one that has no body for its status.
+    /// Reads a response that has no body because of its method or status.
     pub(crate) fn bodiless(&mut self) -> Message {
         let head = self.head().expect("a response");
         Message {
@@ -156,7 +158,7 @@ impl Wire {
         message
     }
 
-    /// One chunk; none for the last.
+    /// Reads one chunk. Returns `None` for the terminating chunk.
     pub(crate) fn chunk(&mut self) -> Option<Vec<u8>> {
         let size = self.line().expect("a chunk");
         let size = usize::from_str_radix(size.split(';').next().unwrap(), 16).unwrap();
@@ -177,17 +179,17 @@ impl Wire {
 }
 
 impl Message {
-    /// The status of a response.
+    /// Returns the status code of a response.
     pub(crate) fn status(&self) -> u16 {
         self.head.split(' ').nth(1).unwrap().parse().unwrap()
     }
 
-    /// The first line.
+    /// Returns the request line or status line.
     pub(crate) fn first(&self) -> &str {
         self.head.lines().next().unwrap()
     }
 
-    /// The values of all lines with a name, in lower case.
+    /// Returns the values of all headers called `name`, which must be in lower case.
     pub(crate) fn header(&self, name: &str) -> Vec<&str> {
         let lines = self.head.lines().skip(1);
         lines

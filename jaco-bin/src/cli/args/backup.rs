@@ -1,4 +1,4 @@
-//! What `backup` and `restore` accept.
+//! Arguments of `jaco backup` and `jaco restore`.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use super::values::seconds;
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(in crate::cli) struct BackupArgs {
-    /// File for the archive, encrypted with the state key (- for standard output)
+    /// File to write the archive to, encrypted with the state key (- for standard output)
     #[arg(long, value_name = "FILE", required = true)]
     pub(in crate::cli) output: Option<PathBuf>,
     #[command(subcommand)]
@@ -18,17 +18,17 @@ pub(in crate::cli) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BackupCommand {
-    /// Have the cluster back itself up regularly, or show its latest backups
+    /// Schedule regular backups, or show the schedule and the latest backups
     Schedule(BackupScheduleArgs),
 }
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(in crate::cli) struct BackupScheduleArgs {
-    /// Directory in which every node keeps its backups, or s3://<bucket>/<folder> for one copy in
+    /// Directory where each node stores its backups, or s3://<bucket>/<folder> for a single copy in
     /// an S3-compatible store (default: show the schedule)
     pub(in crate::cli) destination: Option<String>,
-    /// Time from one backup to the next, such as 12h or 7d
+    /// Interval between backups, such as 12h or 7d
     #[arg(
         long,
         value_name = "TIME",
@@ -37,7 +37,7 @@ pub(in crate::cli) struct BackupScheduleArgs {
         requires = "destination"
     )]
     pub(in crate::cli) every: u64,
-    /// Times for the backups instead, as a cron expression in UTC such as "30 3 * * *"
+    /// Cron expression in UTC to use instead of an interval, such as "30 3 * * *"
     #[arg(
         long,
         value_name = "CRON",
@@ -45,7 +45,7 @@ pub(in crate::cli) struct BackupScheduleArgs {
         requires = "destination"
     )]
     pub(in crate::cli) cron: Option<String>,
-    /// Number of backups that are kept, by each node or in the store
+    /// Number of backups to keep on each node or in the store
     #[arg(
         long,
         value_name = "NUMBER",
@@ -53,16 +53,16 @@ pub(in crate::cli) struct BackupScheduleArgs {
         requires = "destination"
     )]
     pub(in crate::cli) keep: u32,
-    /// Access key ID of the store's user; the secret key is read from standard input or asked for
+    /// Access key ID for the store; the secret key is prompted for or read from standard input
     #[arg(long, value_name = "ID", requires = "destination")]
     pub(in crate::cli) access_key: Option<String>,
-    /// URL of the store, if it is not Amazon's
+    /// URL of the store (default: Amazon S3)
     #[arg(long, value_name = "URL", requires = "destination")]
     pub(in crate::cli) endpoint: Option<String>,
     /// Region of the store
     #[arg(long, default_value = "us-east-1", requires = "destination")]
     pub(in crate::cli) region: String,
-    /// Put the bucket's name in the host of URLs, as Amazon's store always wants it
+    /// Put the bucket name in the URL's hostname, as is always done for Amazon S3
     #[arg(long, requires = "endpoint")]
     pub(in crate::cli) virtual_host: bool,
     #[command(subcommand)]
@@ -71,22 +71,23 @@ pub(in crate::cli) struct BackupScheduleArgs {
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BackupScheduleCommand {
-    /// Take no more scheduled backups, and leave those that exist
+    /// Remove the backup schedule; existing backups are kept
     Remove,
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RestoreArgs {
-    /// Archive that `jaco backup` made
+    /// Archive created by `jaco backup`
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) input: PathBuf,
-    /// Copy of the cluster's state key (default: the daemon's own, /etc/jaco/state.key)
+    /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) state_key: Option<PathBuf>,
-    /// Refuse unless this host has this name
+    /// Fail unless this host has the specified hostname
     #[arg(long, value_name = "HOSTNAME")]
     pub(in crate::cli) name: Option<String>,
-    /// Revoke all tokens in the backup; otherwise those revoked since then work again
+    /// Revoke all tokens in the backup; otherwise, tokens revoked after the backup become valid
+    /// again
     #[arg(long)]
     pub(in crate::cli) revoke_tokens: bool,
     /// Configuration file of jacod

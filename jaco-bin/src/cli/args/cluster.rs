@@ -1,11 +1,11 @@
-//! `jaco cluster`, `jaco node`, `jaco state`.
+//! Arguments of `jaco cluster`, `jaco node` and `jaco state`.
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
 
 use super::upgrade::ClusterUpgrade;
-use super::values::{LabelChange, labelling, seconds};
+use super::values::{LabelChange, label_change, seconds};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum ClusterCommand {
@@ -20,13 +20,13 @@ pub(in crate::cli) enum ClusterCommand {
     },
     /// Show the members and the leader
     Status,
-    /// Upgrade every node to a signed release, one after the other, over SSH
+    /// Upgrade all nodes to a signed release over SSH, one at a time
     Upgrade(ClusterUpgrade),
     /// Replace the CA that signs the nodes' certificates
     RotateCa,
-    /// Last resort: continue with this node alone after the others are lost for good
+    /// Continue with only this node after permanently losing the others (last resort)
     Recover {
-        /// Confirm that the other members are lost for good
+        /// Confirm that the other members are permanently lost
         #[arg(long, required = true)]
         force_new_cluster: bool,
         /// Configuration file of jacod
@@ -45,10 +45,10 @@ pub(in crate::cli) enum NodeCommand {
         /// Name or address for the node's certificate (default: the address it joins from)
         #[arg(long = "san")]
         sans: Vec<String>,
-        /// How long the token is valid, such as 30m or 24h
+        /// Lifetime of the token, such as 30m or 24h
         #[arg(long, default_value = "24h", value_parser = seconds)]
         ttl: u64,
-        /// Print the certificate of the cluster's CA too
+        /// Also print the cluster's CA certificate
         #[arg(long)]
         show_ca: bool,
     },
@@ -66,35 +66,35 @@ pub(in crate::cli) enum NodeCommand {
     },
     /// List the nodes
     List,
-    /// Move a node's replicas elsewhere and stop placing new ones on it
+    /// Move a node's replicas to other nodes and stop placing new ones on it
     Drain {
-        /// Hostname
+        /// Hostname of the node
         hostname: String,
-        /// Return at once instead of waiting until the replicas have moved
+        /// Return immediately instead of waiting for the replicas to move
         #[arg(long)]
         no_wait: bool,
     },
-    /// Let a drained node take replicas again
+    /// Make a drained node schedulable again
     Undrain {
-        /// Hostname
+        /// Hostname of the node
         hostname: String,
     },
     /// Set or remove node labels, which placement constraints can use
     Label {
-        /// Hostname
+        /// Hostname of the node
         hostname: String,
         /// <key>=<value> to set, <key>- to remove
-        #[arg(required = true, value_parser = labelling)]
+        #[arg(required = true, value_parser = label_change)]
         labels: Vec<LabelChange>,
     },
     /// Drain a node and remove it from the cluster
     Remove {
-        /// Hostname
+        /// Hostname of the node
         hostname: String,
-        /// Skip the drain, and remove the node even if replicas with data are lost
+        /// Skip the drain and remove the node even if replicas with data are lost
         #[arg(long)]
         force: bool,
-        /// Treat the node as compromised: skip the drain and replace every key it had
+        /// Treat the node as compromised: skip the drain and replace every key that it held
         #[arg(long)]
         compromised: bool,
     },

@@ -1,4 +1,4 @@
-//! `jaco exec`, `jaco run` and `jaco forward`.
+//! Arguments of `jaco exec`, `jaco run` and `jaco forward`.
 
 use clap::Args;
 
@@ -8,7 +8,7 @@ use super::values::ports;
 pub(in crate::cli) struct Exec {
     /// Replica ID, or <deployment>/<service> for one of its replicas
     pub(in crate::cli) target: String,
-    /// Pass standard input on, even if it is not a terminal
+    /// Forward standard input even if it is not a terminal
     #[arg(short = 'i', long)]
     pub(in crate::cli) stdin: bool,
     /// User to run the command as
@@ -23,16 +23,16 @@ pub(in crate::cli) struct Exec {
 pub(in crate::cli) struct RunArgs {
     /// <deployment>/<service>
     pub(in crate::cli) target: String,
-    /// Begin a run of a service that has a schedule, and return at once
+    /// Start a run of a scheduled service now and return immediately
     #[arg(long, conflicts_with_all = ["stdin", "user", "command"])]
     pub(in crate::cli) now: bool,
-    /// Pass standard input on, even if it is not a terminal
+    /// Forward standard input even if it is not a terminal
     #[arg(short = 'i', long)]
     pub(in crate::cli) stdin: bool,
     /// User to run the command as
     #[arg(short, long)]
     pub(in crate::cli) user: Option<String>,
-    /// Command and its arguments (default: those of the service)
+    /// Command and its arguments (default: the service's command)
     #[arg(last = true)]
     pub(in crate::cli) command: Vec<String>,
 }
@@ -41,7 +41,7 @@ pub(in crate::cli) struct RunArgs {
 pub(in crate::cli) struct Forward {
     /// Replica ID, or <deployment>/<service> for one of its replicas
     pub(in crate::cli) target: String,
-    /// Port of the container, or <local port>:<port> if another one is to be used on this machine
+    /// Container port, or <local port>:<port> to use a different local port
     #[arg(value_name = "PORT", value_parser = ports)]
     pub(in crate::cli) ports: (u16, u16),
 }

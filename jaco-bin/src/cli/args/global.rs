@@ -1,4 +1,4 @@
-//! What every command takes.
+//! Arguments shared by all commands.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 
 use super::values::absolute;
 
-/// Flags that every command takes.
+/// Flags that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct Global {
     /// Output format
@@ -25,15 +25,15 @@ pub(in crate::cli) struct Global {
     /// Use this context instead of the local daemon [env: JACO_CONTEXT]
     #[arg(long, global = true, value_name = "NAME", conflicts_with_all = ["server", "socket"])]
     pub(in crate::cli) context: Option<String>,
-    /// Connect to this node's API (host:port) instead of the local daemon; several with commas are
-    /// tried in turn [env: JACO_SERVER]
+    /// Connect to this node's API (host:port) instead of the local daemon; comma-separated
+    /// addresses are tried in order [env: JACO_SERVER]
     #[arg(long, global = true)]
     pub(in crate::cli) server: Option<String>,
     /// Operator token for --server; not needed on a node of that cluster
     #[arg(long, global = true, env = "JACO_TOKEN", hide_env_values = true)]
     pub(in crate::cli) token: Option<String>,
     /// Path to the cluster's CA certificate, for --server and `node join` (default:
-    /// /var/lib/jaco/node/ca.crt, or else the CAs that this machine trusts)
+    /// /var/lib/jaco/node/ca.crt, or the system's trusted CAs)
     #[arg(long, global = true, env = "JACO_CA_CERT", value_parser = absolute)]
     pub(in crate::cli) ca_cert: Option<PathBuf>,
     /// Unix socket of this host's daemon [env: JACO_SOCKET] [default: /var/run/jaco/jaco.sock]
@@ -42,18 +42,18 @@ pub(in crate::cli) struct Global {
     /// Disable colors
     #[arg(long, global = true)]
     pub(in crate::cli) no_color: bool,
-    /// Read the latest committed state, not this node's possibly outdated copy
+    /// Read the latest committed state instead of this node's possibly stale copy
     #[arg(long, global = true)]
     pub(in crate::cli) consistent: bool,
-    /// The context that the command has used.
+    /// Name of the context that the command connected through, if any.
     #[arg(skip)]
     pub(in crate::cli) used_context: OnceLock<String>,
-    /// The CA of --server, PEM, from this host's daemon.
+    /// PEM-encoded CA certificate for `--server`, obtained from the local daemon.
     #[arg(skip)]
     pub(in crate::cli) known_ca: Option<String>,
 }
 
-/// How data is printed.
+/// The output format for data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli) enum Format {
     Table,

@@ -1,4 +1,4 @@
-//! `jaco up`, `jaco down`.
+//! Arguments of `jaco up` and `jaco down`.
 
 use std::path::PathBuf;
 
@@ -9,14 +9,14 @@ use super::values::InvalidArgument;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Up {
-    /// Hosts as `ssh` takes them: [user@]host or ssh://[user@]host[:port]
+    /// SSH destinations: [user@]host or ssh://[user@]host[:port]
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     pub(in crate::cli) hosts: Vec<String>,
-    /// Package to install: a .deb or .tar.gz of JACO (default: what is installed on this
-    /// machine, or else each host's package of the release that this program came from)
+    /// JACO package to install, a .deb or .tar.gz (default: the programs installed on this machine,
+    /// or else the package for each host from this program's release)
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) package: Option<PathBuf>,
-    /// URL of a directory with the signed release of this version, such as a mirror
+    /// URL of a directory that contains the signed release of this version, such as a mirror
     #[arg(
         long,
         env = "JACO_RELEASE_URL",
@@ -24,11 +24,11 @@ pub(in crate::cli) struct Up {
         value_name = "URL"
     )]
     pub(in crate::cli) release_url: Option<String>,
-    /// Create a cluster of this name (default: add the hosts to the cluster that one of them, or
-    /// the current context, belongs to; without any, create "jaco")
+    /// Create a cluster with this name (default: add the hosts to the cluster of one of the hosts
+    /// or of the current context; if there is none, create "jaco")
     #[arg(long)]
     pub(in crate::cli) name: Option<String>,
-    /// Let nodes without a private address reach each other over their public ones
+    /// Allow nodes without a private address to communicate over their public addresses
     #[arg(long)]
     pub(in crate::cli) public: bool,
     /// Do not ask for confirmation
@@ -38,10 +38,10 @@ pub(in crate::cli) struct Up {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Down {
-    /// Hosts as `ssh` takes them: [user@]host or ssh://[user@]host[:port]
+    /// SSH destinations: [user@]host or ssh://[user@]host[:port]
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     pub(in crate::cli) hosts: Vec<String>,
-    /// Skip the drain, and remove nodes even if replicas with data are lost
+    /// Skip the drain and remove nodes even if replicas with data are lost
     #[arg(long)]
     pub(in crate::cli) force: bool,
     /// Do not ask for confirmation
@@ -49,7 +49,7 @@ pub(in crate::cli) struct Down {
     pub(in crate::cli) yes: bool,
 }
 
-/// Nothing that `ssh` could take for an option. Returns the URL.
+/// Parses an SSH destination into a URL. Rejects text that `ssh` could interpret as an option.
 pub(super) fn host(text: &str) -> Result<String, InvalidArgument> {
     let url = if text.contains("://") {
         text.to_owned()

@@ -1,4 +1,4 @@
-//! `jaco self-upgrade`, `jaco cluster upgrade`.
+//! Arguments of `jaco self-upgrade` and `jaco cluster upgrade`.
 
 use std::path::PathBuf;
 
@@ -8,20 +8,20 @@ use super::up::host;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SelfUpgrade {
-    /// URL of the release, as in https://example.com/jaco-v1.2.3-linux-amd64.tar.gz
+    /// URL of the release, such as https://example.com/jaco-v1.2.3-linux-amd64.tar.gz
     #[arg(long)]
     pub(in crate::cli) url: String,
-    /// Refuse unless the programs are in this directory
+    /// Fail unless JACO is installed in this directory
     #[arg(long, value_name = "DIRECTORY")]
     pub(in crate::cli) prefix: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ClusterUpgrade {
-    /// Every node as `ssh` takes it: [user@]host or ssh://[user@]host[:port]
+    /// SSH destinations of all nodes: [user@]host or ssh://[user@]host[:port]
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     pub(in crate::cli) hosts: Vec<String>,
-    /// URL of the release, as in https://example.com/jaco-v1.2.3-linux-amd64.tar.gz
+    /// URL of the release, such as https://example.com/jaco-v1.2.3-linux-amd64.tar.gz
     #[arg(long)]
     pub(in crate::cli) url: String,
     /// Do not ask for confirmation

@@ -1,4 +1,4 @@
-//! Arguments that are more than a word.
+//! Parsers for structured argument values.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -22,14 +22,14 @@ pub(in crate::cli) enum InvalidArgument {
     Volume(String),
 }
 
-/// `<key>=<value>`, or `<key>-` without a value.
+/// A label to set (`<key>=<value>`) or to remove (`<key>-`).
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct LabelChange {
     pub(in crate::cli) key: String,
     pub(in crate::cli) value: Option<String>,
 }
 
-pub(super) fn labelling(text: &str) -> Result<LabelChange, InvalidArgument> {
+pub(super) fn label_change(text: &str) -> Result<LabelChange, InvalidArgument> {
     let (key, value) = match text.split_once('=') {
         Some((key, value)) => (key, Some(value.to_owned())),
         None => (text.strip_suffix('-').unwrap_or_default(), None),
@@ -41,7 +41,7 @@ pub(super) fn labelling(text: &str) -> Result<LabelChange, InvalidArgument> {
     Ok(LabelChange { key, value })
 }
 
-/// `<deployment>/<service>=<replicas>`.
+/// A parsed `<deployment>/<service>=<replicas>` argument.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Scaling {
     pub(in crate::cli) deployment: String,
@@ -61,7 +61,7 @@ pub(super) fn scaling(text: &str) -> Result<Scaling, InvalidArgument> {
     })
 }
 
-/// A length of time like `90s`, `10m`, `24h` or `7d`, in seconds.
+/// Parses a duration such as `90s`, `10m`, `24h` or `7d` into seconds.
 pub(in crate::cli) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
     let shape = || InvalidArgument::Duration(text.to_owned());
     let unit = text.chars().last().ok_or_else(shape)?;
@@ -76,7 +76,7 @@ pub(in crate::cli) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
     number.checked_mul(factor).ok_or_else(shape)
 }
 
-/// A domain that a route can have.
+/// Checks that `text` is a valid domain for a route.
 pub(in crate::cli) fn domain(text: &str) -> Result<String, InvalidArgument> {
     let wrong = || InvalidArgument::Domain(text.to_owned());
     jaco_core::manifest::is_domain(text)
@@ -84,12 +84,12 @@ pub(in crate::cli) fn domain(text: &str) -> Result<String, InvalidArgument> {
         .ok_or_else(wrong)
 }
 
-/// A path that leads to the same file wherever a command goes.
+/// Converts a path to an absolute path, so that it survives a change of working directory.
 pub(super) fn absolute(path: &str) -> Result<PathBuf, Infallible> {
     Ok(std::path::absolute(path).unwrap_or_else(|_| path.into()))
 }
 
-/// `<port>`, or `<local port>:<port>`. Returns both.
+/// Parses `<port>` or `<local port>:<port>` into the local port and the container port.
 pub(super) fn ports(text: &str) -> Result<(u16, u16), InvalidArgument> {
     let (local, port) = text.split_once(':').unwrap_or((text, text));
     let parsed = local.parse().ok().zip(port.parse().ok());

@@ -1,4 +1,4 @@
-//! `jaco volume`.
+//! Arguments of `jaco volume`.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use super::values::InvalidArgument;
 pub(in crate::cli) enum VolumeCommand {
     /// List the volumes on every node
     List {
-        /// Only those of this deployment
+        /// Show only volumes of this deployment
         deployment: Option<String>,
     },
     /// Save a volume to a compressed tar archive
@@ -26,21 +26,21 @@ pub(in crate::cli) enum VolumeCommand {
         #[arg(long)]
         sealed: bool,
     },
-    /// Fill a new or empty volume from an archive
+    /// Restore an archive into a new or empty volume
     Restore {
         #[command(flatten)]
         volume: VolumeName,
         /// Tar archive, or - for standard input
         file: PathBuf,
-        /// File with the state key that the archive was sealed with, if it is not the present one
+        /// File with the state key that encrypted the archive, if it differs from the current key
         #[arg(long, value_name = "FILE")]
         state_key: Option<PathBuf>,
     },
-    /// Fill a new or empty volume with the files of a local directory
+    /// Copy a local directory into a new or empty volume
     Import {
         #[command(flatten)]
         volume: VolumeName,
-        /// Directory
+        /// Directory to copy
         directory: PathBuf,
     },
     /// Delete a volume and its data
@@ -50,13 +50,13 @@ pub(in crate::cli) enum VolumeCommand {
     },
 }
 
-/// A volume, and its node where that is not clear.
+/// A volume name, with a node if the name is ambiguous.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct VolumeName {
     /// <deployment>/<volume>, or <deployment>/<path> for a relative bind mount
     #[arg(value_name = "VOLUME", value_parser = named)]
     pub(in crate::cli) name: (String, String),
-    /// Node, if several nodes have a volume of this name
+    /// Node that holds the volume, if several nodes have a volume with this name
     #[arg(long)]
     pub(in crate::cli) node: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! `apply`: resolve, show what changes, commit, and wait until it runs.
+//! `jaco apply`: resolves the manifests, shows the changes, commits them and waits for the rollout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -12,7 +12,7 @@ use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
 use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::{Status, WaitOutcome, first_obstacle, verdict};
+use jaco_core::view::status::{Status, WaitOutcome, first_failure_reason, wait_outcome};
 
 use crate::cli::args::{Apply, ComposeFiles};
 use crate::cli::printer::Printer;
@@ -26,7 +26,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &Apply) -> Result<(), F
     apply(context, args).await.map(drop)
 }
 
-/// Shows what it does, and returns what the cluster has done.
+/// Applies the deployment, printing its progress, and returns the resulting revision.
 pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
     let images = if args.build {
         build::images(context, args).await?
@@ -51,7 +51,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     for change in &planned.changes {
         context.printer.note(&describe(change));
     }
-    tell(context, &planned.notices);
+    print_notices(context, &planned.notices);
     if args.dry_run {
         context.printer.document(&planned, |planned| {
             if planned.changed {
@@ -63,7 +63,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
         return Ok(planned);
     }
     let name = planned.deployment.as_str();
-    // Together: the node that is asked next lacks what was sent to the last one.
+    // Retry both calls together: a retry may go to a node that does not have the blobs.
     let mut applied: AppliedRevision = with_retries(|| async {
         client.send_contents(name, &contents).await?;
         client.apply(request(false)).await
@@ -80,7 +80,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
         None
     };
     if let Some(Ok(status)) = &converged {
-        tell_volumes(context, &planned.changes, status);
+        print_implicit_volumes(context, &planned.changes, status);
     }
     if let Some(Err(_)) = converged {
         logs::show_failed(context, &applied.deployment, applied.revision).await;
@@ -103,7 +103,7 @@ fn revision_line(applied: &AppliedRevision) -> String {
     }
 }
 
-/// The manifests as they are sent; tells what is wrong with them.
+/// Resolves the manifests into the bundle to send, and prints notices and violations.
 pub(super) fn resolve(
     context: &Context,
     jaco: &Path,
@@ -122,14 +122,14 @@ pub(super) fn resolve(
     }
 }
 
-/// What the cluster has to say of an apply.
-pub(super) fn tell(context: &Context, notices: &[String]) {
+/// Prints the notices that the cluster returned for an apply.
+pub(super) fn print_notices(context: &Context, notices: &[String]) {
     for notice in notices {
         context.printer.note(&format!("notice: {notice}"));
     }
 }
 
-/// A change in a line.
+/// Formats a change as one line.
 pub(super) fn describe(change: &Change) -> String {
     let sign = match change.action {
         ChangeAction::Added => '+',
@@ -149,7 +149,7 @@ pub(super) fn describe(change: &Change) -> String {
     format!("{sign} {} {}{keys}", change.kind, change.name)
 }
 
-/// The reason why a revision did not become steady.
+/// The reason why a revision did not converge.
 #[derive(Debug, thiserror::Error)]
 enum NotConverged {
     #[error("timed out after {timeout} s")]
@@ -162,8 +162,8 @@ enum NotConverged {
     Stuck(String),
 }
 
-/// Follows the deployment until it is steady, stuck, or the time is over. The inner error is
-/// the reason why it did not converge.
+/// Watches the deployment until it converges, gets stuck or times out. The inner error is the
+/// reason why it did not converge.
 async fn converge(
     context: &Context,
     applied: &AppliedRevision,
@@ -173,14 +173,14 @@ async fn converge(
     let follow = follow(context, applied, &mut last);
     match tokio::time::timeout(Duration::from_secs(timeout), follow).await {
         Ok(outcome) => outcome,
-        Err(_) => Ok(Err(match first_obstacle(&last) {
+        Err(_) => Ok(Err(match first_failure_reason(&last) {
             Some(obstacle) => NotConverged::Blocked { timeout, obstacle },
             None => NotConverged::TimedOut { timeout },
         })),
     }
 }
 
-/// Keeps the last status that it saw in `last`.
+/// Watches the rollout, storing the most recent status in `last`.
 async fn follow(
     context: &Context,
     applied: &AppliedRevision,
@@ -203,24 +203,24 @@ async fn follow(
             }
             shown.update(&status);
             if seen > Some(applied.revision) {
-                return Ok(Err(NotConverged::Superseded(overtaken(&status))));
+                return Ok(Err(NotConverged::Superseded(superseded_reason(&status))));
             }
-            match verdict(&status) {
+            match wait_outcome(&status) {
                 WaitOutcome::Steady => {
-                    tell_notices(context.printer, &status);
+                    print_replica_notices(context.printer, &status);
                     return Ok(Ok(status));
                 }
                 WaitOutcome::Stuck(reason) => return Ok(Err(NotConverged::Stuck(reason))),
                 WaitOutcome::Moving => *last = status,
             }
         }
-        // The daemon went away or lost its stream; ask again.
+        // The daemon stopped or the stream was interrupted, so reconnect.
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
-/// What runs, and has something to say all the same.
-fn tell_notices(printer: Printer, status: &Status) {
+/// Prints warnings about running replicas.
+fn print_replica_notices(printer: Printer, status: &Status) {
     for row in &status.replicas {
         if let Some((code, message)) = row.code.as_ref().zip(row.message.as_ref()) {
             printer.note(&format!("notice: {}: {code}: {}", row.id, brief(message)));
@@ -228,19 +228,19 @@ fn tell_notices(printer: Printer, status: &Status) {
     }
 }
 
-/// Names the volumes that new services have without their manifests saying so.
-fn tell_volumes(context: &Context, changes: &[Change], status: &Status) {
+/// Prints a notice for each volume of a new service that its manifests do not declare.
+fn print_implicit_volumes(context: &Context, changes: &[Change], status: &Status) {
     let is_new = |row: &&ReplicaRow| {
         let mut added = changes.iter().filter(|it| it.action == ChangeAction::Added);
         added.any(|it| it.kind == "service" && it.name == row.service.as_str())
     };
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for row in status.replicas.iter().filter(is_new) {
         for path in &row.volumes {
-            if told.insert((&row.service, path)) {
+            if reported.insert((&row.service, path)) {
                 context.printer.note(&format!(
-                    "notice: service \"{}\" keeps {path} in a volume on {}; if that is not worth \
-                     keeping, list it under `disposable` in jaco.yaml",
+                    "notice: service \"{}\" stores {path} in a volume on {}; if you do not need \
+                     that data, list it under `disposable` in jaco.yaml",
                     row.service, row.host
                 ));
             }
@@ -248,18 +248,19 @@ fn tell_volumes(context: &Context, changes: &[Change], status: &Status) {
     }
 }
 
-/// Why another revision came in the place of the one that is waited for.
-fn overtaken(status: &Status) -> String {
-    let words = status.deployments.first().and_then(|row| {
+/// Returns the reason why the awaited revision was superseded.
+fn superseded_reason(status: &Status) -> String {
+    let reason = status.deployments.first().and_then(|row| {
         let details = row.status_details.iter();
-        // Of a service that was taken back, if there is one.
+        // Prefer a service that was rolled back.
         let first = details.min_by_key(|(service, _)| !row.rollouts.contains_key(service.as_str()));
         first.map(|(service, why)| format!("{service}: {why}"))
     });
-    words.unwrap_or_else(|| "another revision was applied meanwhile".to_owned())
+    reason.unwrap_or_else(|| "superseded by a newer revision".to_owned())
 }
 
-/// A line per service: redrawn in place on a terminal, appended when it changes elsewhere.
+/// A display with one line per service. A terminal redraws the lines in place; other output gets a
+/// new line for each change.
 struct ProgressDisplay {
     printer: Printer,
     in_place: bool,

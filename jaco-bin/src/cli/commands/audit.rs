@@ -1,4 +1,4 @@
-//! `audit`: who changed what, once or as it happens.
+//! `jaco audit`: prints or follows the audit log.
 
 use std::time::Duration;
 

@@ -1,15 +1,15 @@
-//! `backup` and `backup schedule`: copies of the state of the cluster.
+//! `jaco backup` and `jaco backup schedule`: back up the cluster state.
 
 use std::path::Path;
 use std::time::Duration;
 
 use futures::StreamExt;
-use jaco_core::time::{Timestamp, in_words};
+use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::view::backup::{ScheduledBackups, cleartext_warning};
 use serde_json::json;
 
 use super::file;
-use crate::cli::archive::{Saved, size};
+use crate::cli::archive::{ArchiveWriter, size};
 use crate::cli::args::{self, BackupCommand, BackupScheduleArgs, BackupScheduleCommand};
 use crate::cli::printer::{plain, row, table};
 use crate::cli::wiring::{client, messages, with_retries};
@@ -18,7 +18,7 @@ use crate::cli::{Context, Failure, go_output};
 pub(in crate::cli) async fn run(context: &Context, args: args::BackupArgs) -> Result<(), Failure> {
     match (args.command, args.output) {
         (Some(BackupCommand::Schedule(args)), _) => schedule(context, args).await,
-        // Without a command, the file is required.
+        // clap requires `--output` when there is no subcommand.
         (None, output) => backup(context, &output.unwrap_or_default()).await,
     }
 }
@@ -27,7 +27,7 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
     let client = client(&context.global)?;
     if let Some(BackupScheduleCommand::Remove) = args.command {
         let done = with_retries(|| client.end_backup_schedule(messages::Empty::default())).await?;
-        let line = "No more backups are taken; those that exist stay where they are\n";
+        let line = "Removed the backup schedule; existing backups are kept\n";
         return context.printer.document(&done, |_| line.to_owned());
     }
     let Some(destination) = args.destination else {
@@ -40,8 +40,8 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
         context.printer.note(&warning);
     }
     let secret_key = if destination.starts_with("s3://") {
-        // Never an argument: others could read it there.
-        file::typed("Secret access key (not shown): ")?
+        // Never accept the key as an argument, which other users could read.
+        file::read_secret("Secret access key (not shown): ")?
     } else {
         Vec::new()
     };
@@ -64,11 +64,11 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
         } else {
             "Every node"
         };
-        format!("{who} backs up the cluster to {destination}, for the first time now\n")
+        format!("{who} will back up the cluster to {destination}, starting now\n")
     })?;
     context.printer.note(
-        "`jaco backup schedule` shows how that went. The backups open only with the state key: \
-         keep a copy of that on another machine.",
+        "Run `jaco backup schedule` to see the result. Backups can be read only with the state \
+         key: keep a copy of it on another machine.",
     );
     Ok(())
 }
@@ -77,15 +77,15 @@ fn render(shown: &ScheduledBackups) -> String {
     let Some(schedule) = &shown.schedule else {
         return "No backups are scheduled: run `jaco backup schedule <directory>`\n".to_owned();
     };
-    let rhythm = match (&schedule.cron, schedule.every_seconds) {
+    let recurrence = match (&schedule.cron, schedule.every_seconds) {
         (Some(cron), _) => format!("at \"{cron}\" (UTC)"),
         (None, seconds) => {
             let interval = Duration::from_secs(seconds.unwrap_or_default());
-            format!("every {}", in_words(interval))
+            format!("every {}", format_duration(interval))
         }
     };
     let head = format!(
-        "{} {rhythm}, the last {} are kept; set by {} at {}\n\n",
+        "{} {recurrence}, keeping the last {}; set by {} at {}\n\n",
         schedule.destination, schedule.keep, schedule.by, schedule.updated_at
     );
     let time = |at: Option<Timestamp>| at.map(|at| at.to_string()).unwrap_or_default();
@@ -101,14 +101,14 @@ fn render(shown: &ScheduledBackups) -> String {
 
 async fn backup(context: &Context, output: &Path) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    // Sealed bytes do not get smaller.
-    let mut saved = Saved::new(output, true)?;
-    let mut pieces = Box::pin(client.back_up().await?);
+    // Encrypted data does not compress.
+    let mut saved = ArchiveWriter::new(output, true)?;
+    let mut chunks = Box::pin(client.back_up().await?);
     let mut bytes = 0;
-    while let Some(piece) = pieces.next().await {
-        let piece = piece?;
-        saved.add(&piece)?;
-        bytes += piece.len();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk?;
+        saved.add(&chunk)?;
+        bytes += chunk.len();
     }
     saved.finish()?;
     let text = format!("Saved the state of the cluster: {}", size(bytes));
@@ -123,8 +123,8 @@ async fn backup(context: &Context, output: &Path) -> Result<(), Failure> {
     let document = json!({"file": output, "bytes": bytes});
     context.printer.document(&document, |_| line)?;
     context.printer.note(
-        "It opens only with the state key: keep a copy of that on another machine too. Volumes are \
-         not in it: `jaco volume backup`.",
+        "The backup can be read only with the state key: keep a copy of the key on another \
+         machine. Volumes are not included: use `jaco volume backup`.",
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `apply --build`: builds images, and puts them where nodes find them.
+//! `jaco apply --build`: builds images and makes them available to the nodes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,7 +14,8 @@ use crate::cli::args::Apply;
 use crate::cli::wiring::client;
 use crate::cli::{Context, Failure, diagnostics, docker, files};
 
-/// Builds all; returns the images by service. Only files without a mistake are built.
+/// Builds all images and returns their names by service. Builds nothing if the manifests are
+/// invalid.
 pub(super) async fn images(
     context: &Context,
     args: &Apply,
@@ -36,7 +37,7 @@ pub(super) async fn images(
         let id = docker::inspect(&latest)?.id;
         let name = match registry(&build) {
             Some(repository) => {
-                // By its content, so that an unchanged image changes nothing.
+                // Tag by content, so that an unchanged image causes no rollout.
                 let name = format!("{repository}:{}", short(&id));
                 docker::tag(&latest, &name)?;
                 docker::publish(&name)?;
@@ -58,7 +59,8 @@ fn registry(build: &Build) -> Option<String> {
     repository_with_registry(build.image.as_deref()?)
 }
 
-/// Shows on a terminal what is sent, and what the node had from an earlier push.
+/// Returns a callback that shows, on a terminal, how much was sent and how much the node had cached
+/// from an earlier push.
 fn progress(context: &Context, name: &str) -> impl Fn(usize, bool) + Send + use<> {
     let is_shown = context.printer.is_live();
     let line = format!("Pushing {name}");
@@ -70,12 +72,12 @@ fn progress(context: &Context, name: &str) -> impl Fn(usize, bool) + Send + use<
         let (sent, kept) = (megabytes(&sent), megabytes(&kept));
         if is_shown {
             let end = if bytes == 0 { "\n" } else { "" };
-            eprint!("\r{line}: {sent} MB sent, {kept} MB already there{end}");
+            eprint!("\r{line}: {sent} MB sent, {kept} MB cached{end}");
         }
     }
 }
 
-/// Gives an image of this machine to the nodes that lack it.
+/// Pushes a local image to the nodes that do not have it.
 pub(super) async fn push(
     context: &Context,
     name: &str,
@@ -98,15 +100,15 @@ pub(super) async fn push(
     let lacking: Vec<String> = lacking.collect();
     if !pushed.nodes.values().any(has_it) {
         let message = format!(
-            "no node took {name}, which is for {arch}: {}",
+            "no node accepted image {name}, built for {arch}: {}",
             lacking.join("; ")
         );
         return Err(Error::new(ErrorCode::DockerError, message).into());
     }
     for reason in lacking {
-        context
-            .printer
-            .note(&format!("notice: a node lacks {name}: {reason}"));
+        context.printer.note(&format!(
+            "notice: could not push {name} to a node: {reason}"
+        ));
     }
     Ok(pushed)
 }

@@ -1,4 +1,4 @@
-//! `cert list`, `renew`.
+//! `jaco cert`: lists and renews certificates.
 
 use jaco_core::view::cert::{CertList, CertRow};
 

@@ -1,8 +1,8 @@
-//! `cluster init`, `cluster status`, `cluster rotate-ca`.
+//! `jaco cluster`: creates and inspects the cluster, and dispatches the other subcommands.
 
 use std::time::Duration;
 
-use jaco_core::time::in_words;
+use jaco_core::time::format_duration;
 use jaco_core::view::cluster::{ClusterStatus, Suffrage};
 use jaco_core::view::keys::RotatedKey;
 use serde_json::json;
@@ -27,7 +27,7 @@ pub(in crate::cli) async fn run(context: &Context, command: ClusterCommand) -> R
         ClusterCommand::Status => status(context).await,
         ClusterCommand::Upgrade(args) => upgrade::run(context, args).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
-        // The flag is the operator's word; it has no other value.
+        // `--force-new-cluster` is a required confirmation, so it is always true here.
         #[cfg(target_os = "linux")]
         ClusterCommand::Recover { config, .. } => {
             super::offline::recover(context, config.as_deref()).await
@@ -54,8 +54,8 @@ async fn init(context: &Context, name: String) -> Result<(), Failure> {
         )
     })?;
     context.printer.note(&format!(
-        "Save the token: it is not shown again. `jaco token issue` creates more.\n\
-         Keep a copy of {} on another machine: without it, backups cannot be read.",
+        "Save the token: it will not be shown again. Run `jaco token issue` to create more.\nKeep \
+         a copy of {} on another machine: backups cannot be read without it.",
         formed.state_key_path
     ));
     Ok(())
@@ -96,12 +96,12 @@ pub(super) fn render(status: &ClusterStatus) -> String {
         + &rotations.collect::<String>()
 }
 
-/// How old the last backup is. A cluster that is too new for one is told nothing.
+/// Formats the age of the last backup, or a warning. Empty if the cluster is too new to need one.
 fn backup(status: &ClusterStatus) -> String {
     let age = status.last_backup_age_seconds.map(Duration::from_secs);
     match (&status.backup_warning, age) {
         (Some(warning), _) => format!("\nWarning: {warning}\n"),
-        (None, Some(age)) => format!("\nlast backup {} ago\n", in_words(age)),
+        (None, Some(age)) => format!("\nlast backup {} ago\n", format_duration(age)),
         (None, None) => String::new(),
     }
 }

@@ -1,5 +1,5 @@
-//! `console`: the cluster in a browser. The page is served on this machine only, and everything on
-//! it is asked for and done with the rights of whoever runs the command (spec 09).
+//! `jaco console`: a web UI for the cluster. It listens on localhost only, and all reads and
+//! actions use the rights of the user who runs the command.
 
 mod actions;
 mod answers;
@@ -31,15 +31,16 @@ use gate::ConsoleGate;
 use page::PageBody;
 use usage::Recorder;
 
-/// A browser sends its request at once.
+/// Maximum time to wait for request headers. Browsers send them immediately.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// After `accept` failed, most likely for want of file descriptors.
+/// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// What every request is answered from.
+/// State shared by all requests.
 struct Console {
     global: Global,
-    /// For reads. Each action has its own: equal calls of one client are one write.
+    /// Client for reads. Each action creates its own client, because identical calls on one client
+    /// are deduplicated into a single write.
     client: Client,
     gate: ConsoleGate,
     usage: Mutex<Recorder>,
@@ -47,7 +48,7 @@ struct Console {
 
 pub(in crate::cli) async fn run(context: &Context, port: Option<u16>) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    // Whoever reaches no cluster, or has no right, is told now and not by an empty page.
+    // Report connection and permission errors now instead of showing an empty page.
     let own: OwnRights = with_retries(|| client.own_rights(messages::Empty {})).await?;
     let port = port.unwrap_or_default();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
@@ -69,8 +70,8 @@ pub(in crate::cli) async fn run(context: &Context, port: Option<u16>) -> Result<
         .printer
         .document(&document, |_| format!("{url}\n"))?;
     context.printer.note(
-        "Open this address in a browser on this machine. Whoever has it acts with your rights, \
-         until you press Ctrl-C.",
+        "Open this URL in a browser on this machine. It grants your rights until you press \
+         Ctrl-C; do not share it.",
     );
     tokio::spawn(record(Arc::clone(&console)));
     loop {
@@ -81,7 +82,7 @@ pub(in crate::cli) async fn run(context: &Context, port: Option<u16>) -> Result<
     }
 }
 
-/// Keeps what the plots show, whether a page is open or not.
+/// Samples usage for the plots, even while no page is open.
 async fn record(console: Arc<Console>) {
     let mut ticks = tokio::time::interval(usage::INTERVAL);
     loop {
@@ -90,8 +91,8 @@ async fn record(console: Arc<Console>) {
         let top = wiring::poll(|| console.client.top(request)).await;
         match top {
             Ok(top) => console.usage.lock().record(wiring::now(), &top),
-            // The plots have a gap then.
-            Err(failure) => tracing::debug!(%failure, "read usage"),
+            // A failed sample leaves a gap in the plots.
+            Err(failure) => tracing::debug!(%failure, "failed to read usage"),
         }
     }
 }
@@ -107,7 +108,7 @@ async fn serve(console: Arc<Console>, stream: TcpStream) {
         .serve_connection(TokioIo::new(stream), answer)
         .await;
     if let Err(error) = served {
-        tracing::debug!(%error, "a connection of the browser ended");
+        tracing::debug!(%error, "browser connection closed");
     }
 }
 
@@ -132,7 +133,7 @@ impl Console {
                 page::document(actions::act(&self.global, body).await)
             }
             (&Method::GET, [file]) => page::file(file),
-            _ => page::text(StatusCode::NOT_FOUND, "there is nothing here"),
+            _ => page::text(StatusCode::NOT_FOUND, "not found"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `context export`, `add`, `use`, `list`, `remove`.
+//! `jaco context`: exports, adds, selects, lists and removes contexts.
 
 use jaco_core::context::{ContextRow, Remote};
 use jaco_core::view::cluster::ClusterStatus;
@@ -11,8 +11,8 @@ use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, connect, exported, messages, renewed, with_retries};
 use crate::cli::{Context, Failure};
 
-const QUESTION: &str = "Line from `jaco context export` (not shown): ";
-/// The name of a context whose cluster has none.
+const PROMPT: &str = "Line from `jaco context export` (not shown): ";
+/// Default context name for a cluster without a name.
 const UNNAMED: &str = "jaco";
 
 pub(in crate::cli) async fn run(context: &Context, command: ContextCommand) -> Result<(), Failure> {
@@ -21,19 +21,19 @@ pub(in crate::cli) async fn run(context: &Context, command: ContextCommand) -> R
         ContextCommand::Export(args) => export(context, args).await,
         ContextCommand::Add { line, name } => {
             let added = add(&contexts, line, name).await?;
-            let words = |row: &ContextRow| format!("Added context {}\n", row.name);
-            context.printer.document(&added, words)?;
+            let message = |row: &ContextRow| format!("Added context {}\n", row.name);
+            context.printer.document(&added, message)?;
             if !added.current {
                 let name = &added.name;
-                let hint = format!("`jaco context use {name}` makes it the current one.");
+                let hint = format!("Run `jaco context use {name}` to make it the current context.");
                 context.printer.note(&hint);
             }
             Ok(())
         }
         ContextCommand::Use { name } => {
             contexts.set_current(&name)?;
-            let words = |row: &ContextRow| format!("Using context {}\n", row.name);
-            context.printer.document(&contexts.row(name)?, words)
+            let message = |row: &ContextRow| format!("Using context {}\n", row.name);
+            context.printer.document(&contexts.row(name)?, message)
         }
         ContextCommand::List => context.printer.document(&contexts.list()?, |list| {
             let rows = list.contexts.iter().map(|it| {
@@ -44,12 +44,12 @@ pub(in crate::cli) async fn run(context: &Context, command: ContextCommand) -> R
         }),
         ContextCommand::Remove { name } => {
             let removed = contexts.remove(&name)?;
-            let words = format!("Removed context {name}\n");
+            let message = format!("Removed context {name}\n");
             context
                 .printer
-                .document(&json!({ "name": name }), |_| words)?;
+                .document(&json!({ "name": name }), |_| message)?;
             if matches!(removed, Remote::Api(_)) {
-                let hint = "Its token still works elsewhere: `jaco token revoke` ends it.";
+                let hint = "Its token is still valid: run `jaco token revoke` to revoke it.";
                 context.printer.note(hint);
             }
             Ok(())
@@ -71,13 +71,13 @@ async fn export(context: &Context, args: IssueToken) -> Result<(), Failure> {
         .printer
         .document(&document, |_| format!("{}\n", &*line))?;
     context.printer.note(
-        "Give it to `jaco context add` on another machine, or to a pipeline as JACO_CONTEXT_LINE. \
-         It contains a token and is shown once.",
+        "Pass this line to `jaco context add` on another machine, or set it as JACO_CONTEXT_LINE \
+         in a pipeline. It contains a token and is shown only once.",
     );
     Ok(())
 }
 
-/// Asks the cluster before anything is kept, so that what is kept works.
+/// Adds a context. Contacts the cluster first, so that only working contexts are saved.
 async fn add(
     contexts: &Contexts,
     line: Option<String>,
@@ -85,7 +85,7 @@ async fn add(
 ) -> Result<ContextRow, Failure> {
     let line = match line {
         Some(line) if line != "-" => line.into_bytes(),
-        _ => file::typed(QUESTION)?,
+        _ => file::read_secret(PROMPT)?,
     };
     let remote = Remote::parse(&String::from_utf8_lossy(&line))?;
     let client = connect(&remote)?;

@@ -1,4 +1,4 @@
-//! `deploy`: from a folder with a compose file to its URLs, in one command.
+//! `jaco deploy`: deploys a directory with a compose file in one command and prints its URLs.
 
 use std::path::{Path, PathBuf};
 
@@ -12,17 +12,17 @@ use crate::cli::files::{self, JACO};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, exit};
 
-/// How long the deployment may take to become ready, in seconds.
+/// Maximum time to wait for the deployment to become ready, in seconds.
 const READY_TIMEOUT: u64 = 600;
 
 pub(in crate::cli) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
     let directory = &args.directory;
     std::env::set_current_dir(directory).map_err(|error| exit::file("open", directory, &error))?;
     match (Path::new(JACO).exists(), args.domain) {
-        (false, domain) => begin(context, &args.profiles, domain.as_deref()).await?,
+        (false, domain) => create_jaco_yaml(context, &args.profiles, domain.as_deref()).await?,
         (true, None) => {}
         (true, Some(_)) => {
-            let message = format!("{JACO} exists already: change the domain in it");
+            let message = format!("{JACO} already exists: change the domain in that file");
             let error = Error::new(ErrorCode::ValidationFailed, message);
             return Err(error.with("field", "--domain").into());
         }
@@ -42,32 +42,32 @@ pub(in crate::cli) async fn run(context: &Context, args: DeployArgs) -> Result<(
         timeout: READY_TIMEOUT,
     };
     let applied = apply::apply(context, &apply).await?;
-    tell_next(context, &applied).await
+    print_next_steps(context, &applied).await
 }
 
-/// Writes the missing `jaco.yaml`, with a trial domain where there is no other.
-async fn begin(
+/// Creates the missing `jaco.yaml`, using a trial domain if no domain is specified.
+async fn create_jaco_yaml(
     context: &Context,
     profiles: &[String],
     domain: Option<&str>,
 ) -> Result<(), Failure> {
     let manifests = files::read_for_init(&[])?;
-    let mut starter = init::begin(context, &manifests, profiles, domain)?;
+    let mut starter = init::generate(context, &manifests, profiles, domain)?;
     if !starter.without_domain.is_empty() {
-        let domain = match init::ask(&starter, "use one for trying it out")? {
+        let domain = match init::prompt_domain(&starter, "use a temporary domain")? {
             Some(domain) => domain,
-            None => init::trial(context).await?,
+            None => init::choose_trial_domain(context).await?,
         };
-        starter = init::begin(context, &manifests, profiles, Some(&domain))?;
+        starter = init::generate(context, &manifests, profiles, Some(&domain))?;
     }
     init::write(context, &starter)?;
-    let note = format!("Wrote {JACO}: change it and run `jaco deploy` again at any time.");
+    let note = format!("Wrote {JACO}. You can edit it and run `jaco deploy` again at any time.");
     context.printer.note(&note);
     Ok(())
 }
 
-/// Where the deployment is, and what to type next.
-async fn tell_next(context: &Context, applied: &AppliedRevision) -> Result<(), Failure> {
+/// Prints the deployment's URLs and suggests the next commands.
+async fn print_next_steps(context: &Context, applied: &AppliedRevision) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let name = applied.deployment.as_str();
     let request = messages::StatusRequest {
@@ -82,7 +82,7 @@ async fn tell_next(context: &Context, applied: &AppliedRevision) -> Result<(), F
         let url = format!("{scheme}://{}{path}/", route.domain);
         let mut missing = status.certs.iter().filter(|cert| cert.not_after.is_none());
         let later = if missing.any(|cert| cert.domain == route.domain) {
-            " once it has a certificate, which `jaco cert list` shows"
+            " once its certificate is issued (see `jaco cert list`)"
         } else {
             ""
         };

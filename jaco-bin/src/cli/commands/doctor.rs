@@ -1,4 +1,4 @@
-//! `doctor`.
+//! `jaco doctor`: reports problems of the cluster and how to fix them.
 
 use jaco_core::view::doctor::Diagnosis;
 
@@ -6,8 +6,8 @@ use crate::cli::printer::plain;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-/// Something was found, which the output tells.
-pub(super) const FOUND: u8 = 1;
+/// Exit code when problems were found. The output lists them.
+pub(super) const EXIT_PROBLEMS_FOUND: u8 = 1;
 
 pub(in crate::cli) async fn run(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
@@ -18,7 +18,7 @@ pub(in crate::cli) async fn run(context: &Context) -> Result<(), Failure> {
     if diagnosis.findings.is_empty() {
         Ok(())
     } else {
-        Err(Failure::Silent(FOUND))
+        Err(Failure::Silent(EXIT_PROBLEMS_FOUND))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `exec` and `run`: a command in a container, with this terminal or without.
+//! `jaco exec` and `jaco run`: run a command in a container, with or without a terminal.
 
 use std::io::{self, IsTerminal, Read, Write};
 
@@ -14,20 +14,20 @@ use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 use crate::platform;
 
-/// Bytes that are read from standard input at once.
-const PIECE_BYTES: usize = 32 << 10;
+/// Maximum number of bytes per read from standard input.
+const CHUNK_BYTES: usize = 32 << 10;
 
-/// What is typed, and each new size of the terminal.
-struct Typed(mpsc::Receiver<ExecInput>);
+/// Keyboard input and terminal resize events.
+struct TerminalInput(mpsc::Receiver<ExecInput>);
 
 #[async_trait]
-impl ExecInputs for Typed {
+impl ExecInputs for TerminalInput {
     async fn next(&mut self) -> Option<ExecInput> {
         self.0.recv().await
     }
 }
 
-/// Gives every key to the command, until it is dropped.
+/// A guard that keeps the terminal in raw mode, so that every key reaches the command.
 struct RawMode;
 
 impl RawMode {
@@ -74,39 +74,39 @@ async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {
         deployment: deployment.to_owned(),
         service: service.to_owned(),
     };
-    let begun = with_retries(|| client.run_now(request.clone())).await?;
-    let id = &begun.replica;
+    let started = with_retries(|| client.run_now(request.clone())).await?;
+    let id = &started.replica;
     context
         .printer
-        .document(&begun, |_| format!("Started {id}\n"))
+        .document(&started, |_| format!("Started {id}\n"))
 }
 
-/// Starts a command and is its terminal until it ends. Ends with its exit code.
+/// Starts a command, attaches to it and exits with its exit code.
 async fn attach(
     context: &Context,
     mut start: messages::ExecStart,
     has_input: bool,
 ) -> Result<(), Failure> {
-    let is_typed = io::stdin().is_terminal();
-    let has_terminal = is_typed && io::stdout().is_terminal();
-    let (sender, typed) = mpsc::channel(1);
+    let is_interactive = io::stdin().is_terminal();
+    let has_terminal = is_interactive && io::stdout().is_terminal();
+    let (sender, inputs) = mpsc::channel(1);
     let size = has_terminal.then(size).flatten();
     start.terminal = size.map(|size| messages::TerminalSize {
         rows: size.rows.into(),
         columns: size.columns.into(),
     });
     let client = client(&context.global)?;
-    let mut output = Box::pin(client.exec(start, Box::new(Typed(typed))).await?);
+    let mut output = Box::pin(client.exec(start, Box::new(TerminalInput(inputs))).await?);
     let mut next = output.next().await;
-    // Only now that the command runs: what is typed before may be the passphrase that `ssh` asks
-    // for, or Ctrl-C during a long pull.
-    if is_typed || has_input {
+    // Read input only once the command is running. Earlier input may be a passphrase for `ssh`, or
+    // Ctrl-C during a long pull.
+    if is_interactive || has_input {
         read_input(sender.clone());
     }
     if has_terminal {
         follow_size(sender)?;
     } else {
-        // The input ends once nobody can send more.
+        // The input stream ends when the last sender is dropped.
         drop(sender);
     }
     let raw = has_terminal.then(RawMode::new).transpose()?;
@@ -128,7 +128,7 @@ async fn attach(
         written.map_err(|_| Failure::Silent(0))?;
         next = output.next().await;
     }
-    Err(Error::internal("the command ended without an exit code").into())
+    Err(Error::internal("the command finished without an exit code").into())
 }
 
 fn write(to: &mut impl Write, data: &[u8]) -> io::Result<()> {
@@ -136,12 +136,12 @@ fn write(to: &mut impl Write, data: &[u8]) -> io::Result<()> {
     to.flush()
 }
 
-/// On a thread of its own, which nobody waits for: a read of the keyboard cannot be ended.
+/// Reads standard input on a detached thread, because a blocking read cannot be cancelled.
 fn read_input(sender: mpsc::Sender<ExecInput>) {
     std::thread::spawn(move || {
-        let mut piece = vec![0; PIECE_BYTES];
-        while let Ok(count @ 1..) = io::stdin().read(&mut piece) {
-            let data = piece[..count].to_vec();
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while let Ok(count @ 1..) = io::stdin().read(&mut chunk) {
+            let data = chunk[..count].to_vec();
             if sender.blocking_send(ExecInput::Data(data)).is_err() {
                 return;
             }
@@ -152,7 +152,7 @@ fn read_input(sender: mpsc::Sender<ExecInput>) {
 fn follow_size(sender: mpsc::Sender<ExecInput>) -> Result<(), Failure> {
     let mut changes = platform::resizes().map_err(Error::internal)?;
     tokio::spawn(async move {
-        // It may have changed while an image was pulled.
+        // The size may have changed during the image pull.
         let mut has_changed = true;
         while has_changed {
             if let Some(size) = size()

@@ -1,9 +1,10 @@
-//! `secret` and `config`: the cluster's own, which compose files use as `external`.
+//! `jaco secret` and `jaco config`: manage the cluster-wide values that compose files declare as
+//! `external`.
 
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
-use jaco_core::cluster::files::word;
+use jaco_core::cluster::files::kind_name;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::file::{FileList, FileRow};
@@ -19,7 +20,7 @@ pub(in crate::cli) async fn run(
     command: FileCommand,
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let word = word(kind);
+    let word = kind_name(kind);
     let request = |name: &str| messages::FileRequest {
         kind: word.to_owned(),
         name: name.to_owned(),
@@ -34,8 +35,8 @@ pub(in crate::cli) async fn run(
             };
             if kind == FileKind::Secret && is_line(&request.data) {
                 context.printer.note(
-                    "notice: the value ends with a newline, which programs read as part of it; \
-                     `printf %s` writes none",
+                    "notice: the value ends with a newline, which programs will read as part of \
+                     it; use `printf %s` to omit it",
                 );
             }
             let set = with_retries(|| client.set_file(request.clone())).await?;
@@ -56,47 +57,48 @@ pub(in crate::cli) async fn run(
             context.printer.document(&file, history)
         }
         FileCommand::Remove { name } => {
-            let gone = with_retries(|| client.remove_file(request(&name))).await?;
+            let removed = with_retries(|| client.remove_file(request(&name))).await?;
             let line = format!("Removed {word} {name}\n");
-            context.printer.document(&gone, |_| line)
+            context.printer.document(&removed, |_| line)
         }
     }
 }
 
-/// Returns true for a single line with its newline, as `echo` writes it. Keys and certificates have
-/// several lines.
+/// Returns true if `value` is a single line with a trailing newline, as written by `echo`. Keys and
+/// certificates have several lines.
 fn is_line(value: &[u8]) -> bool {
     value.iter().position(|byte| *byte == b'\n') == value.len().checked_sub(1) && !value.is_empty()
 }
 
-/// The value, which is never an argument: others could read it there.
+/// Reads the value from a file, a prompt or standard input. It is never an argument, which other
+/// users could read.
 fn value(file: Option<&Path>, word: &str, name: &str) -> Result<Vec<u8>, Failure> {
     match file {
-        None => typed(&format!("Value of {word} {name} (not shown): ")),
+        None => read_secret(&format!("Value of {word} {name} (not shown): ")),
         Some(path) if path == Path::new("-") => standard_input(),
         Some(path) => std::fs::read(path).map_err(|error| exit::file("read", path, &error)),
     }
 }
 
-/// A secret that is typed on a terminal without being shown, or comes from standard input.
-pub(super) fn typed(question: &str) -> Result<Vec<u8>, Failure> {
+/// Prompts for a secret without echoing it, or reads standard input if that is not a terminal.
+pub(super) fn read_secret(prompt: &str) -> Result<Vec<u8>, Failure> {
     if !io::stdin().is_terminal() {
         return standard_input();
     }
-    let typed = rpassword::prompt_password(question);
-    typed
+    let secret = rpassword::prompt_password(prompt);
+    secret
         .map(String::into_bytes)
-        .map_err(|error| unread(&error))
+        .map_err(|error| stdin_error(&error))
 }
 
 fn standard_input() -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     let read = io::stdin().read_to_end(&mut value);
-    read.map_err(|error| unread(&error))?;
+    read.map_err(|error| stdin_error(&error))?;
     Ok(value)
 }
 
-fn unread(error: &io::Error) -> Failure {
+fn stdin_error(error: &io::Error) -> Failure {
     exit::file("read", Path::new("-"), error)
 }
 

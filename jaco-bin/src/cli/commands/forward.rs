@@ -1,4 +1,4 @@
-//! `forward`: a port of a container on this machine, through the cluster's API.
+//! `jaco forward`: forwards a local port to a container through the cluster API.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::cli::args::Forward;
 use crate::cli::wiring::{Client, client, messages};
 use crate::cli::{Context, Failure};
 
-/// Bytes that are read at once.
-const PIECE_BYTES: usize = 32 << 10;
+/// Maximum number of bytes per read from the local socket.
+const CHUNK_BYTES: usize = 32 << 10;
 
 pub(in crate::cli) async fn run(context: &Context, args: Forward) -> Result<(), Failure> {
     let (local, port) = args.ports;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, local)).await;
-    let listener = listener.map_err(|error| taken(local, port, &error))?;
+    let listener = listener.map_err(|error| listen_error(local, port, &error))?;
     let address = listener.local_addr().map_err(Error::internal)?;
     let client = Arc::new(client(&context.global)?);
     let start = messages::ExecStart {
@@ -30,30 +30,31 @@ pub(in crate::cli) async fn run(context: &Context, args: Forward) -> Result<(), 
         port: port.into(),
         ..messages::ExecStart::default()
     };
-    // Whoever has no right, or misspells a name, is told now and not by his program.
-    drop(client.exec(start.clone(), Box::new(Nothing)).await?);
+    // Report a missing right or a misspelled name now instead of on the first connection.
+    drop(client.exec(start.clone(), Box::new(NoInput)).await?);
     let document = json!({ "address": address, "target": start.target, "port": port });
     context.printer.document(&document, |_| {
-        format!("{address} leads to port {port} of {}\n", start.target)
+        format!("Forwarding {address} to port {port} of {}\n", start.target)
     })?;
     loop {
         let (stream, _) = listener.accept().await.map_err(Error::internal)?;
         let (client, start, printer) = (Arc::clone(&client), start.clone(), context.printer);
         tokio::spawn(async move {
-            if let Err(failure) = carry(&client, start, stream).await {
+            if let Err(failure) = forward_connection(&client, start, stream).await {
                 printer.note(&failure.to_string());
             }
         });
     }
 }
 
-fn taken(local: u16, port: u16, error: &std::io::Error) -> Error {
-    let message = format!("cannot listen on port {local}: {error}; choose another: <local>:{port}");
+fn listen_error(local: u16, port: u16, error: &std::io::Error) -> Error {
+    let message =
+        format!("cannot listen on port {local}: {error}; choose another with <local>:{port}");
     Error::new(ErrorCode::ValidationFailed, message).with("field", "port")
 }
 
-/// One connection, to a container that runs at that time.
-async fn carry(
+/// Forwards one connection to a container that is running when the connection is accepted.
+async fn forward_connection(
     client: &Client,
     start: messages::ExecStart,
     stream: TcpStream,
@@ -69,10 +70,10 @@ async fn carry(
     Ok(())
 }
 
-struct Nothing;
+struct NoInput;
 
 #[async_trait]
-impl ExecInputs for Nothing {
+impl ExecInputs for NoInput {
     async fn next(&mut self) -> Option<ExecInput> {
         None
     }
@@ -83,14 +84,14 @@ struct SocketInput(OwnedReadHalf);
 #[async_trait]
 impl ExecInputs for SocketInput {
     async fn next(&mut self) -> Option<ExecInput> {
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut chunk = vec![0; CHUNK_BYTES];
         let count = self
             .0
-            .read(&mut piece)
+            .read(&mut chunk)
             .await
             .ok()
             .filter(|count| *count > 0)?;
-        piece.truncate(count);
-        Some(ExecInput::Data(piece))
+        chunk.truncate(count);
+        Some(ExecInput::Data(chunk))
     }
 }

@@ -1,4 +1,4 @@
-//! `get`: stored things, as lists or in detail.
+//! `jaco get`: lists cluster resources or shows one in detail.
 
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::view::deployment::DeploymentDetail;

@@ -1,4 +1,4 @@
-//! `image`: the images on the nodes, and the removal of those that nothing needs.
+//! `jaco image`: lists, pushes and prunes images on the nodes.
 
 use jaco_core::images::short;
 use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};

@@ -1,4 +1,4 @@
-//! `init`: writes the first `jaco.yaml` of a compose file.
+//! `jaco init`: generates a `jaco.yaml` for a compose file.
 
 use std::fs::OpenOptions;
 use std::io::{self, IsTerminal, Write};
@@ -19,20 +19,20 @@ use crate::cli::{Context, Failure, diagnostics, exit};
 pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
     let path = Path::new(JACO);
     if path.exists() {
-        let message = format!("{JACO} exists already; `jaco init` never overwrites it");
+        let message = format!("{JACO} already exists; `jaco init` does not overwrite it");
         return Err(Error::new(ErrorCode::ValidationFailed, message).into());
     }
     let manifests = files::read_for_init(&args.files.compose)?;
     let profiles = &args.files.profiles;
-    let mut starter = begin(context, &manifests, profiles, args.domain.as_deref())?;
+    let mut starter = generate(context, &manifests, profiles, args.domain.as_deref())?;
     if !starter.without_domain.is_empty() {
         let domain = if args.is_trial {
-            Some(trial(context).await?)
+            Some(choose_trial_domain(context).await?)
         } else {
-            ask(&starter, "fill it in later")?
+            prompt_domain(&starter, "leave it empty for now")?
         };
         if domain.is_some() {
-            starter = begin(context, &manifests, profiles, domain.as_deref())?;
+            starter = generate(context, &manifests, profiles, domain.as_deref())?;
         }
     }
     write(context, &starter)?;
@@ -45,14 +45,14 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
         let next = if starter.without_domain.is_empty() {
             "Next: `jaco validate`, then `jaco apply jaco.yaml`."
         } else {
-            "Put your domain in it, then run `jaco validate`."
+            "Add your domain to it, then run `jaco validate`."
         };
         format!("Wrote {JACO}. {next}\n")
     })
 }
 
-/// The file with this domain where the compose file names none.
-pub(super) fn begin(
+/// Generates the content of `jaco.yaml`, using `domain` where the compose file specifies none.
+pub(super) fn generate(
     context: &Context,
     manifests: &Manifests,
     profiles: &[String],
@@ -62,13 +62,13 @@ pub(super) fn begin(
     starter.map_err(|report| diagnostics::refused(context, manifests, report))
 }
 
-/// Asks for the domain on a terminal; `otherwise` says what no answer means.
-pub(super) fn ask(starter: &Starter, otherwise: &str) -> Result<Option<String>, Failure> {
+/// Prompts for the domain on a terminal. `otherwise` describes the effect of an empty answer.
+pub(super) fn prompt_domain(starter: &Starter, otherwise: &str) -> Result<Option<String>, Failure> {
     if !io::stdin().is_terminal() {
         return Ok(None);
     }
     let services = starter.without_domain.join(", ");
-    eprint!("Domain for {services} (empty: {otherwise}): ");
+    eprint!("Domain for {services} (press Enter to {otherwise}): ");
     let mut domain = String::new();
     let read = io::stdin().read_line(&mut domain);
     read.map_err(|error| exit::file("read", Path::new("-"), &error))?;
@@ -77,8 +77,8 @@ pub(super) fn ask(starter: &Starter, otherwise: &str) -> Result<Option<String>, 
     Ok(checked.map_err(|error| Error::new(ErrorCode::ValidationFailed, error.to_string()))?)
 }
 
-/// A domain that leads to a node of the cluster without any DNS record.
-pub(super) async fn trial(context: &Context) -> Result<String, Failure> {
+/// Returns a trial domain, which resolves to a node of the cluster without DNS setup.
+pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Failure> {
     let client = client(&context.global)?;
     let read = messages::ReadRequest { consistent: false };
     let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
@@ -88,14 +88,16 @@ pub(super) async fn trial(context: &Context) -> Result<String, Failure> {
     let known: Vec<IpAddr> = known.collect();
     let public = known.iter().find(|address| !is_private(**address));
     let address = *public.or(known.first()).ok_or_else(|| {
-        let message = "no node is known by an IP address, which a trial domain needs: use --domain";
+        let message = "no node has an IP address that a trial domain could use: pass --domain";
         Error::new(ErrorCode::ValidationFailed, message).with("field", "--domain")
     })?;
     if is_private(address) {
-        let note = format!("{address} is private: only its own network can open the domain");
+        let note = format!(
+            "{address} is a private address: the domain is reachable only from that network"
+        );
         context.printer.note(&note);
     }
-    Ok(trial_domain(&files::name_of_folder(), address))
+    Ok(trial_domain(&files::default_deployment_name(), address))
 }
 
 pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure> {

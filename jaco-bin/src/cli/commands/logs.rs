@@ -1,4 +1,4 @@
-//! `logs`: the lines of replicas over all nodes, as they arrive.
+//! `jaco logs`: streams the logs of replicas from all nodes.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -15,11 +15,11 @@ use crate::cli::{Context, Failure, go_output};
 
 use super::target::{since_argument, target};
 
-/// The time that `apply` has to read the logs of failed replicas.
+/// Maximum time that `apply` spends reading the logs of failed replicas.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// Lines that `apply` shows of each replica that failed.
+/// Number of lines that `apply` shows for each failed replica.
 const SHOWN_LINES: u32 = 20;
-/// Replicas whose lines `apply` shows.
+/// Maximum number of failed replicas whose logs `apply` shows.
 const SHOWN_REPLICAS: usize = 3;
 
 pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
@@ -41,7 +41,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
         if line.is_missing {
             let (replica, host) = (&line.replica, &line.host);
             let text = format!(
-                "notice: the log of {replica}@{host} is missing: {}",
+                "notice: the log of {replica}@{host} is unavailable: {}",
                 line.text
             );
             context.printer.note(&text);
@@ -66,7 +66,8 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
     Ok(())
 }
 
-/// The replica and node of a line, and the revision if the container failed and was removed.
+/// Formats the replica and node of a log line, plus the revision if the container failed and was
+/// removed.
 fn origin(line: &messages::LogsLine) -> String {
     let failed = match line.failed_revision {
         0 => String::new(),
@@ -75,7 +76,7 @@ fn origin(line: &messages::LogsLine) -> String {
     format!("{}@{}{failed}", line.replica, line.host)
 }
 
-/// A line as JSON.
+/// Converts a log line to JSON.
 pub(super) fn document(line: &messages::LogsLine) -> Value {
     if line.is_missing {
         return json!({"replica": line.replica, "host": line.host, "missing": line.text});
@@ -91,7 +92,7 @@ pub(super) fn document(line: &messages::LogsLine) -> Value {
     document
 }
 
-/// Shows the last lines of the replicas that a revision failed with.
+/// Prints the last log lines of the replicas that failed in `revision`.
 pub(super) async fn show_failed(context: &Context, deployment: &DeploymentName, revision: u64) {
     let request = messages::LogsRequest {
         deployment: deployment.to_string(),
@@ -112,7 +113,7 @@ pub(super) async fn show_failed(context: &Context, deployment: &DeploymentName, 
         }
         Ok::<_, Failure>(())
     };
-    // The reason of the failure is shown in any case.
+    // Best effort: the reason for the failure is printed even without logs.
     let _ = tokio::time::timeout(READ_TIMEOUT, read).await;
     for (replica, lines) in replicas.iter().take(SHOWN_REPLICAS) {
         context.printer.note(&format!("last lines of {replica}:"));

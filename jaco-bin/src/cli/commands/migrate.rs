@@ -1,4 +1,4 @@
-//! `migrate check`: reads an installation of the Go version, and changes nothing.
+//! `jaco migrate check`: inspects an installation of the Go version without changing it.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use jaco_core::manifest::Builds;
 use jaco_core::migration::{GoHost, Migration};
 
-use super::doctor::FOUND;
+use super::doctor::EXIT_PROBLEMS_FOUND;
 use crate::cli::args::MigrateCommand;
 use crate::cli::files::{self, JACO};
 use crate::cli::printer::plain;
@@ -30,11 +30,11 @@ pub(in crate::cli) fn run(context: &Context, command: MigrateCommand) -> Result<
         host.unchecked.push("Docker".to_owned());
     }
     let mut migration = Migration::default();
-    migration.add_mistakes(&report);
+    migration.add_violations(&report);
     migration.add_host(&host);
     for path in &deployments {
         let resolved = files::read(path, &compose)?.resolve(&[], false, Builds::Assumed);
-        migration.add_mistakes(&resolved.report);
+        migration.add_violations(&resolved.report);
         if let (Some(spec), Some(document)) = (&resolved.spec, &resolved.document) {
             let file = path.display().to_string();
             migration.add_deployment(&file, spec, &document.printed(), &host);
@@ -42,12 +42,13 @@ pub(in crate::cli) fn run(context: &Context, command: MigrateCommand) -> Result<
     }
     context.printer.document(&migration, render)?;
     if !migration.is_ready() {
-        return Err(Failure::Silent(FOUND));
+        return Err(Failure::Silent(EXIT_PROBLEMS_FOUND));
     }
     Ok(())
 }
 
-/// Returns `None` if Docker does not answer.
+/// Adds the Go version's containers, networks and volumes to `host`. Returns `None` if Docker does
+/// not respond.
 fn observe_engine(host: &mut GoHost) -> Option<()> {
     host.containers = list("ps --all --filter label=jaco.raft_index", "{{.Names}}")?;
     host.networks = list("network ls --filter label=jaco.subnet", "{{.Name}}")?;
@@ -59,7 +60,7 @@ fn observe_engine(host: &mut GoHost) -> Option<()> {
     Some(())
 }
 
-/// Runs a listing command of Docker, and returns the words of its output.
+/// Runs a Docker list command and splits its output at whitespace.
 fn list(command: &str, format: &str) -> Option<Vec<String>> {
     let mut docker = Command::new("docker");
     docker.args(command.split(' ')).args(["--format", format]);
@@ -70,7 +71,7 @@ fn list(command: &str, format: &str) -> Option<Vec<String>> {
 
 fn render(migration: &Migration) -> String {
     if migration.changes.is_empty() {
-        return "Nothing changes\n".to_owned();
+        return "No changes\n".to_owned();
     }
     let changes = migration.changes.iter().map(|it| {
         let mark = if it.required { "to do" } else { "note" };

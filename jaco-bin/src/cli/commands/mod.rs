@@ -1,6 +1,5 @@
-//! The commands, one module per noun.
+//! Command implementations, one module per command or command group.
 
-pub(super) mod about;
 pub(super) mod apply;
 pub(super) mod audit;
 pub(super) mod backup;
@@ -14,6 +13,7 @@ pub(super) mod deploy;
 pub(super) mod dial_stdio;
 pub(super) mod doctor;
 pub(super) mod exec;
+pub(super) mod explain;
 pub(super) mod file;
 pub(super) mod forward;
 pub(super) mod get;

@@ -1,4 +1,4 @@
-//! `net check`.
+//! `jaco net check`: tests the network between nodes.
 
 use jaco_core::view::check::NetworkCheck;
 
@@ -7,7 +7,7 @@ use crate::cli::printer::{row, table, upper};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-/// A check that failed, told in the table.
+/// Exit code when a check failed. The table has the details.
 const FAILED: u8 = 1;
 
 pub(in crate::cli) async fn run(context: &Context, command: NetCommand) -> Result<(), Failure> {

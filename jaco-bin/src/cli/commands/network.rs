@@ -1,4 +1,4 @@
-//! `network`: the networks that deployments share.
+//! `jaco network`: manages the networks that deployments share.
 
 use jaco_core::view::network::SharedNetworks;
 
@@ -27,14 +27,14 @@ pub(in crate::cli) async fn run(context: &Context, command: NetworkCommand) -> R
         NetworkCommand::Create { name } => {
             let made = with_retries(|| client.create_network(request(&name))).await?;
             context.printer.document(&made, |_| {
-                format!("Created {name}. Compose files join it with `external: true`.\n")
+                format!("Created {name}. Join it from a compose file with `external: true`.\n")
             })
         }
         NetworkCommand::Remove { name } => {
-            let gone = with_retries(|| client.remove_network(request(&name))).await?;
+            let removed = with_retries(|| client.remove_network(request(&name))).await?;
             context
                 .printer
-                .document(&gone, |_| format!("Removed {name}\n"))
+                .document(&removed, |_| format!("Removed {name}\n"))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `node issue-join-token`, `join`, `list`, `drain`, `undrain`, `label`, `remove`.
+//! `jaco node`: adds, lists, drains, labels and removes nodes.
 
 mod drain;
 mod remove;
@@ -13,7 +13,7 @@ use crate::cli::printer::{row, table, upper};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output, systemd};
 
-/// How long a new member's first view of the cluster is waited for.
+/// Maximum time to wait for a new member to see itself in the cluster state.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Result<(), Failure> {
@@ -44,7 +44,7 @@ pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Resu
         NodeCommand::Drain { hostname, no_wait } => drain::run(context, hostname, !no_wait).await,
         NodeCommand::Undrain { hostname } => {
             let answer = drain::set(context, &hostname, false).await?;
-            let words = |_: &_| format!("{hostname} takes replicas again\n");
+            let words = |_: &_| format!("{hostname} is schedulable again\n");
             context.printer.document(&answer, words)
         }
         NodeCommand::Label { hostname, labels } => label(context, hostname, labels).await,
@@ -91,7 +91,7 @@ async fn issue(
         )
     })?;
     context.printer.note(&format!(
-        "Run it once on the new host before {}.",
+        "Run this command on the new host. It works once and expires at {}.",
         answer.expires_at
     ));
     Ok(())
@@ -183,14 +183,14 @@ async fn list(context: &Context) -> Result<(), Failure> {
     })
 }
 
-/// The larger share of CPU and memory that is in use.
+/// Formats the higher of the node's CPU and memory usage as a percentage.
 fn load(node: &NodeRow) -> String {
     let share = |usage: Usage| (usage.used? * 100).checked_div(usage.capacity);
     let share = share(node.cpu).max(share(node.memory));
     share.map_or_else(|| "-".to_owned(), |share| format!("{share}%"))
 }
 
-#[allow(clippy::cast_precision_loss)] // shown with one decimal
+#[allow(clippy::cast_precision_loss)] // rounded to one decimal
 fn cores(usage: Usage) -> String {
     format!(
         "{:.1}/{:.1}",
@@ -199,7 +199,7 @@ fn cores(usage: Usage) -> String {
     )
 }
 
-#[allow(clippy::cast_precision_loss)] // shown with one decimal
+#[allow(clippy::cast_precision_loss)] // rounded to one decimal
 fn gibibytes(usage: Usage) -> String {
     let gibi = |bytes: u64| bytes as f64 / f64::from(1 << 30);
     format!(

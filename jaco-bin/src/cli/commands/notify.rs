@@ -1,8 +1,8 @@
-//! `notify add`, `list`, `remove`, `test`.
+//! `jaco notify`: adds, lists, removes and tests notification receivers.
 
 use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
 
-use super::doctor::FOUND;
+use super::doctor::EXIT_PROBLEMS_FOUND;
 use super::file;
 use crate::cli::args::NotifyCommand;
 use crate::cli::printer::{plain, row, table};
@@ -15,16 +15,19 @@ pub(in crate::cli) async fn run(context: &Context, command: NotifyCommand) -> Re
     let named = |name: String| messages::NameRequest { name, consistent };
     match command {
         NotifyCommand::Add { kind, name } => {
-            // Never an argument: others could read it there.
-            let typed = file::typed("URL (not shown): ")?;
+            // Never accept the URL as an argument, which other users could read.
+            let url = file::read_secret("URL (not shown): ")?;
             let request = messages::ReceiverRequest {
                 kind,
-                address: String::from_utf8_lossy(&typed).trim().to_owned(),
+                address: String::from_utf8_lossy(&url).trim().to_owned(),
                 name,
             };
             let done = with_retries(|| client.add_receiver(request.clone())).await?;
             context.printer.document(&done, |done| {
-                format!("{} took a test message, and is notified now\n", done.name)
+                format!(
+                    "Sent a test message; {} will receive notifications\n",
+                    done.name
+                )
             })
         }
         NotifyCommand::List => {
@@ -45,7 +48,7 @@ pub(in crate::cli) async fn run(context: &Context, command: NotifyCommand) -> Re
                 with_retries(|| client.test_receivers(request.clone())).await?;
             context.printer.document(&tests, render_tests)?;
             if tests.receivers.iter().any(|test| test.error.is_some()) {
-                Err(Failure::Silent(FOUND))
+                Err(Failure::Silent(EXIT_PROBLEMS_FOUND))
             } else {
                 Ok(())
             }
@@ -73,12 +76,12 @@ fn render(list: &ReceiverList) -> String {
 
 fn render_tests(tests: &ReceiverTests) -> String {
     let lines = tests.receivers.iter().map(|test| match &test.error {
-        None => format!("{}: took the message\n", test.name),
+        None => format!("{}: delivered\n", test.name),
         Some(reason) => format!("{}: {reason}\n", test.name),
     });
     let text: String = lines.collect();
     if text.is_empty() {
-        "Nobody is notified: run `jaco notify add`\n".to_owned()
+        "No receivers configured: run `jaco notify add`\n".to_owned()
     } else {
         plain(&text)
     }

@@ -1,4 +1,4 @@
-//! `cluster recover` and `restore`: commands that change the data directory of a stopped daemon.
+//! `jaco cluster recover` and `jaco restore`, which modify the data directory of a stopped daemon.
 
 use std::path::Path;
 
@@ -19,10 +19,9 @@ pub(super) async fn recover(context: &Context, config: Option<&Path>) -> Result<
         .collect();
     let (node, cluster) = (&recovery.node, &recovery.cluster);
     eprint!(
-        "{node} has the state of cluster \"{cluster}\" up to index {}. Later changes are lost.\n\
-         These members will be removed, and the data of their replicas is lost: {}\n\
-         They can rejoin only as new hosts.\n\
-         To make {node} the only member, type the index: ",
+        "{node} has the state of cluster \"{cluster}\" up to index {}. Later changes will be \
+         lost.\nThese members will be removed, and the data of their replicas will be lost: \
+         {}\nThey can rejoin only as new hosts.\nTo make {node} the only member, type the index: ",
         recovery.last_index,
         lost.join(", "),
     );
@@ -30,7 +29,7 @@ pub(super) async fn recover(context: &Context, config: Option<&Path>) -> Result<
     let read = std::io::stdin().read_line(&mut answer);
     read.map_err(|error| exit::file("read the confirmation", Path::new("-"), &error))?;
     recovery.confirm(&answer)?;
-    let index = stopped.go_on_alone().await?;
+    let index = stopped.make_only_member().await?;
     let document = json!({
         "cluster": cluster,
         "node": node,
@@ -78,24 +77,25 @@ pub(in crate::cli) async fn restore(
     });
     context.printer.document(&document, |_| {
         format!(
-            "cluster {} is restored as of {} (index {}) with {deployments} deployments; its only \
+            "restored cluster {} as of {} (index {}) with {deployments} deployments; its only \
              member is {node}\n",
             backup.cluster, backup.taken_at, backup.index
         )
     })?;
     context.printer.note(&format!(
-        "1. Keep the former members off, with their containers: {}\n\
-         2. Start it here: systemctl enable --now jaco.socket jaco\n\
-         3. Restore volumes (jaco volume restore), then add hosts (jaco node issue-join-token)\n\
-         4. Schedule backups again (jaco backup schedule)",
+        "1. Keep the former members and their containers shut down: {}\n2. Start JACO on this \
+         host: systemctl enable --now jaco.socket jaco\n3. Restore volumes (jaco volume restore), \
+         then add hosts (jaco node issue-join-token)\n4. Schedule backups again (jaco backup \
+         schedule)",
         names.join(", ")
     ));
     context.printer.note(&if tokens.is_empty() {
-        "5. No token works: issue new ones on this host (jaco token issue)".to_owned()
+        "5. No tokens are valid: issue new ones on this host (jaco token issue)".to_owned()
     } else {
         format!(
-            "5. These tokens work, even if they were revoked after the backup: {}\n   \
-             Revoke those again (jaco token revoke); a restore with --revoke-tokens revokes all",
+            "5. These tokens are valid, even if they were revoked after the backup: {}\n   Revoke \
+             them again if needed (jaco token revoke), or restore with --revoke-tokens to revoke \
+             all",
             tokens.join(", ")
         )
     });

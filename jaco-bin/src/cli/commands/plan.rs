@@ -1,4 +1,5 @@
-//! `plan`: what an apply or the loss of a node would do. `why`: what holds one replica, and where.
+//! `jaco plan` previews an apply or the loss of a node. `jaco why` explains the state and placement
+//! of a replica.
 
 use std::path::Path;
 
@@ -33,11 +34,11 @@ pub(in crate::cli) async fn run(context: &Context, args: &PlanArgs) -> Result<()
         pull: args.pull,
     };
     let forecast: Forecast = with_retries(|| client.plan(request.clone())).await?;
-    apply::tell(context, &forecast.notices);
-    context.printer.document(&forecast, told)
+    apply::print_notices(context, &forecast.notices);
+    context.printer.document(&forecast, format_forecast)
 }
 
-fn told(forecast: &Forecast) -> String {
+fn format_forecast(forecast: &Forecast) -> String {
     let mut lines: Vec<String> = forecast.changes.iter().map(apply::describe).collect();
     let applied = forecast.deployment.iter().zip(forecast.revision);
     let applied = applied.map(|(name, revision)| format!("{name} at revision {revision}"));
@@ -51,7 +52,8 @@ fn told(forecast: &Forecast) -> String {
     lines.extend(removed.map(|id| format!("  - {id}")));
     let node = forecast.node.as_ref();
     let waiting = forecast.waiting.iter().zip(node.into_iter().cycle());
-    lines.extend(waiting.map(|(id, node)| format!("  = {id} waits for {node} with its data")));
+    lines
+        .extend(waiting.map(|(id, node)| format!("  = {id} waits for {node}, which has its data")));
     let short = forecast.short.iter();
     lines.extend(short.map(|s| format!("  ! {}/{}: {}", s.deployment, s.service, s.reason)));
     if lines.len() == heading {
@@ -86,9 +88,9 @@ fn reasons(detail: &ReplicaDetail) -> String {
     lines.extend(fled.map(|node| format!("  replaces a replica that failed only on {node}")));
     let gates = detail.depends_on.iter();
     lines.extend(gates.map(|gate| {
-        let word = if gate.satisfied { "met" } else { "waits" };
+        let word = if gate.satisfied { "met" } else { "waiting" };
         let (service, condition, state) = (&gate.service, &gate.condition, &gate.state);
-        format!("  depends on {service} ({condition}): {word}, it is {state}")
+        format!("  depends on {service} ({condition}): {word}, currently {state}")
     }));
     let nodes = detail.placement.iter();
     lines.extend(nodes.map(|node| format!("  {}: {}", node.node, node.reason)));

@@ -1,4 +1,4 @@
-//! `registry login`, `logout`, `list`.
+//! `jaco registry`: manages the logins for container registries.
 
 use std::io::{self, IsTerminal};
 
@@ -55,7 +55,7 @@ pub(in crate::cli) async fn run(
 
 fn ask_username(registry: &str) -> Result<String, Failure> {
     if !io::stdin().is_terminal() {
-        let message = "standard input is no terminal: give --username";
+        let message = "stdin is not a terminal: pass --username";
         return Err(Error::new(ErrorCode::ValidationFailed, message).into());
     }
     eprint!("Username for {registry}: ");
@@ -66,7 +66,8 @@ fn ask_username(registry: &str) -> Result<String, Failure> {
     Ok(line.trim().to_owned())
 }
 
-/// The password, which is never an argument: others could read it there.
+/// Reads the password from a prompt or standard input. It is never an argument, which other users
+/// could read.
 fn password(from_stdin: bool) -> Result<String, Failure> {
     if from_stdin || !io::stdin().is_terminal() {
         let password = io::read_to_string(io::stdin()).map_err(|error| unreadable(&error))?;

@@ -1,4 +1,5 @@
-//! What is done with revisions besides applying: delete, roll back, list, scale, restart.
+//! Commands that manage existing deployments: `delete`, `rollback`, `history`, `scale` and
+//! `restart`.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -11,7 +12,7 @@ use crate::cli::printer::{row, table};
 use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure, exit, go_output};
 
-/// The exit code when a question was answered with no.
+/// Exit code when the user declines a confirmation.
 const NOT_CONFIRMED: u8 = 1;
 
 pub(in crate::cli) async fn delete(context: &Context, deployment: String) -> Result<(), Failure> {
@@ -46,7 +47,7 @@ pub(in crate::cli) async fn rollback(
 pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let query = GetQuery::named(&target.deployment);
-    // A wrong target is reported by the change itself.
+    // Ignore errors: the scale request below reports an invalid target.
     let deployment: Option<DeploymentDetail> =
         with_retries(|| client.get_deployment(query.clone()))
             .await
@@ -61,7 +62,7 @@ pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<
         && service.data_per_replica
         && target.replicas as usize > service.wanted.max(1)
     {
-        may_split_data(context, &target)?;
+        confirm_data_split(context, &target)?;
     }
     let request = messages::ScaleRequest {
         deployment: target.deployment,
@@ -72,16 +73,16 @@ pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<
     context.printer.document(&applied, revision)
 }
 
-/// Notes that new replicas start without data, and asks for confirmation on a terminal.
-fn may_split_data(context: &Context, target: &Scaling) -> Result<(), Failure> {
+/// Warns that new replicas start without data, and asks for confirmation on a terminal.
+fn confirm_data_split(context: &Context, target: &Scaling) -> Result<(), Failure> {
     let Scaling {
         deployment,
         service,
         ..
     } = target;
     context.printer.note(&format!(
-        "notice: each replica of {deployment}/{service} has a volume of its own, and that of a new \
-         one starts empty; clients reach all of them under the same name"
+        "notice: each replica of {deployment}/{service} has its own volume, and new replicas \
+         start with an empty one; clients reach all replicas under the same name"
     ));
     if !io::stdin().is_terminal() {
         return Ok(());

@@ -1,4 +1,5 @@
-//! `cluster rotate-ca`, `state rotate-key`: has a key replaced, and waits until it is.
+//! `jaco cluster rotate-ca` and `jaco state rotate-key`: start a key rotation and wait for it to
+//! finish.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use serde_json::json;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-/// A member that is down holds up the end of a rotation for as long as it is.
+/// Maximum time to wait for a rotation, which cannot finish while a member is down.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -20,19 +21,19 @@ pub(in crate::cli) async fn run(context: &Context, key: RotatedKey) -> Result<()
         state_key: key == RotatedKey::StateKey,
     };
     with_retries(|| client.rotate_keys(request)).await?;
-    let begun = Instant::now();
+    let started = Instant::now();
     let left = loop {
         let request = messages::ReadRequest { consistent: true };
         let status: ClusterStatus = with_retries(|| client.cluster_status(request)).await?;
         let left = status.rotations.into_iter().find(|it| it.key == key);
-        if left.is_none() || begun.elapsed() > ROTATION_TIMEOUT {
+        if left.is_none() || started.elapsed() > ROTATION_TIMEOUT {
             break left;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     let document = json!({"key": key, "rotated": left.is_none(), "rotation": left});
     context.printer.document(&document, |_| match &left {
-        None => format!("the {} was replaced\n", name(key)),
+        None => format!("rotated the {}\n", name(key)),
         Some(left) => line(left),
     })?;
     if key == RotatedKey::StateKey {
@@ -41,12 +42,12 @@ pub(in crate::cli) async fn run(context: &Context, key: RotatedKey) -> Result<()
     Ok(())
 }
 
-/// What an operator has to do after the state key was replaced.
-pub(super) const NEW_STATE_KEY: &str = "New backups open only with the new state key, older ones \
-                                        with the old key: copy /etc/jaco/state.key to your safe \
-                                        place again, and keep the old copy.";
+/// Instructions for the operator after a state key rotation.
+pub(super) const NEW_STATE_KEY: &str = "New backups require the new state key and older backups \
+    require the old one: save a new copy of /etc/jaco/state.key in a safe place, and keep the old \
+    copy.";
 
-/// What a rotation waits for.
+/// Formats a rotation in progress and the nodes that it is waiting for.
 pub(super) fn line(rotation: &Rotation) -> String {
     let names: Vec<&str> = rotation
         .waits_for
@@ -55,12 +56,9 @@ pub(super) fn line(rotation: &Rotation) -> String {
         .collect();
     let key = name(rotation.key);
     if names.is_empty() {
-        format!("the {key} is being replaced\n")
+        format!("rotating the {key}\n")
     } else {
-        format!(
-            "the {key} is being replaced; waits for {}\n",
-            names.join(", ")
-        )
+        format!("rotating the {key}; waiting for {}\n", names.join(", "))
     }
 }
 

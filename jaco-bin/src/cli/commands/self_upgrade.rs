@@ -1,4 +1,5 @@
-//! `self-upgrade`: replaces the programs of this host by those of a signed release (spec 11).
+//! `jaco self-upgrade`: replaces this host's binaries with those of a signed release. See
+//! `docs/operations/upgrades.md`.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -15,16 +16,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use crate::cli::args::SelfUpgrade;
-use crate::cli::programs::{Programs, Unpacked, unpack};
+use crate::cli::installation::{Installation, Unpacked, unpack};
 use crate::cli::releases::{SignedRelease, unverified};
 use crate::cli::wiring::{local_client, now};
 use crate::cli::{Context, Failure, systemd};
 
-/// How long `jacod --version` may take.
+/// Maximum time to wait for `jacod --version`.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a daemon may take to answer its first call.
+/// Maximum time to wait for a restarted daemon to respond.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
-/// By then, the service manager has killed a daemon that does not stop.
+/// Maximum time to wait for the daemon to stop. The service manager kills it before this expires.
 const STOP_TIMEOUT: Duration = Duration::from_secs(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -34,13 +35,13 @@ pub(in crate::cli) async fn run(context: &Context, args: &SelfUpgrade) -> Result
     release.admit(installed, architecture(std::env::consts::ARCH))?;
     let version = release.version;
     if version == installed {
-        return tell(context, installed, version, false);
+        return print_result(context, installed, version, false);
     }
-    let programs = Programs::of_this_host(args.prefix.as_deref());
+    let programs = Installation::of_this_host(args.prefix.as_deref());
     let programs = programs.map_err(|error| not_replaceable(&error))?;
     let unpacked = download(context, &release).await?;
 
-    // Whoever goes away now finds it done later.
+    // Ignore these signals from here on, so that the upgrade finishes even if the user disconnects.
     let kinds = [
         SignalKind::interrupt(),
         SignalKind::hangup(),
@@ -54,45 +55,47 @@ pub(in crate::cli) async fn run(context: &Context, args: &SelfUpgrade) -> Result
         at: now(),
     });
     if let Err(error) = programs.note(failed.as_ref()) {
-        let note = format!("the audit log will not tell how this ended: {error}");
+        let note = format!("could not record the result for the audit log: {error}");
         context.printer.note(&note);
     }
-    tell(context, installed, version, replaced?)
+    print_result(context, installed, version, replaced?)
 }
 
-/// Puts new programs in the place of the installed ones, unless they do not run here. Returns
-/// whether a daemon was restarted.
+/// Replaces the installed binaries, and restores them if the new daemon does not work. Returns true
+/// if the daemon was restarted.
 async fn replace(
     context: &Context,
-    programs: &Programs,
+    programs: &Installation,
     unpacked: &Unpacked,
     [installed, version]: [Version; 2],
 ) -> Result<bool, Error> {
     let failed = |message: String| Error::new(ErrorCode::UpgradeFailed, message);
-    let kept = |reason| failed(format!("{reason}; {installed} was not replaced"));
-    let unwritten = |error| kept(format!("cannot write the new programs: {error}"));
-    let daemon = programs.stage(unpacked).map_err(unwritten)?;
-    starts(&daemon, version)
+    let not_replaced = |reason| failed(format!("{reason}; {installed} was not replaced"));
+    let write_error = |error| not_replaced(format!("cannot write the new binaries: {error}"));
+    let daemon = programs.stage(unpacked).map_err(write_error)?;
+    check_version(&daemon, version)
         .await
-        .map_err(|error| kept(error.to_string()))?;
+        .map_err(|error| not_replaced(error.to_string()))?;
     let was_started = systemd::is_started();
-    programs.swap().map_err(unwritten)?;
+    programs.swap().map_err(write_error)?;
     if was_started && !restart(context, programs).await {
-        let put_back = programs.put_back();
-        // It had its time, and visitors wait.
+        let restore_previous = programs.restore_previous();
+        // Do not wait for a graceful stop: the daemon is unresponsive and clients are waiting.
         systemd::kill();
-        let outcome = match put_back {
-            Err(error) => format!("cannot put {installed} back: {error}"),
-            Ok(()) if restart(context, programs).await => format!("{installed} runs again"),
-            Ok(()) => format!("neither does {installed}, which was put back"),
+        let outcome = match restore_previous {
+            Err(error) => format!("cannot restore {installed}: {error}"),
+            Ok(()) if restart(context, programs).await => {
+                format!("{installed} was restored and is running")
+            }
+            Ok(()) => format!("{installed} was restored, but does not respond either"),
         };
-        let message = format!("jacod {version} does not answer; {outcome}");
+        let message = format!("jacod {version} does not respond; {outcome}");
         return Err(failed(message));
     }
     Ok(was_started)
 }
 
-fn tell(
+fn print_result(
     context: &Context,
     previous: Version,
     version: Version,
@@ -104,67 +107,67 @@ fn tell(
         "restarted": restarted,
     });
     context.printer.document(&document, |_| match restarted {
-        _ if previous == version => format!("{version} is installed already\n"),
-        true => format!("{version} runs in the place of {previous}\n"),
-        false => format!("{version} is installed; it runs from the next start of jacod\n"),
+        _ if previous == version => format!("{version} is already installed\n"),
+        true => format!("upgraded {previous} to {version}\n"),
+        false => format!("{version} is installed; restart jacod to run it\n"),
     })
 }
 
 fn not_replaceable(error: &io::Error) -> Error {
     let message = match error.kind() {
-        ErrorKind::PermissionDenied => "only root can replace the programs".to_owned(),
-        ErrorKind::NotFound => "there is no jacod next to this program".to_owned(),
-        ErrorKind::WouldBlock => "another upgrade is under way".to_owned(),
-        _ => format!("cannot replace the programs: {error}"),
+        ErrorKind::PermissionDenied => "only root can replace the binaries".to_owned(),
+        ErrorKind::NotFound => "cannot find jacod next to this binary".to_owned(),
+        ErrorKind::WouldBlock => "another upgrade is in progress".to_owned(),
+        _ => format!("cannot replace the binaries: {error}"),
     };
     Error::new(ErrorCode::UpgradeFailed, message)
 }
 
-/// The programs of a release, which are known to be genuine.
+/// Downloads, verifies and unpacks the binaries of a release.
 async fn download(context: &Context, release: &Release) -> Result<Unpacked, Error> {
     let signed = SignedRelease::open(&release.url_of("")).await?;
     let file = release.file();
     let tarball = signed.download(context.printer, &file).await?;
     let unpacked = unpack(&tarball, &release.name);
-    unpacked.map_err(|error| unverified(format!("{file} is damaged: {error}")))
+    unpacked.map_err(|error| unverified(format!("{file} is corrupt: {error}")))
 }
 
-/// A daemon that does not print the expected version.
+/// The error when a new daemon does not print the expected version.
 #[derive(Debug, thiserror::Error)]
-#[error("`jacod --version` of {expected} gives \"{output}\"")]
+#[error("expected `jacod --version` to print {expected}, got \"{output}\"")]
 struct WrongVersion {
     expected: Version,
     output: String,
 }
 
-/// Whether a daemon can run on this host, and is the one that it should be.
-async fn starts(daemon: &Path, version: Version) -> Result<(), WrongVersion> {
+/// Checks that `daemon` runs on this host and reports `version`.
+async fn check_version(daemon: &Path, version: Version) -> Result<(), WrongVersion> {
     let mut command = Command::new(daemon);
-    let told = timeout(
+    let output = timeout(
         VERSION_TIMEOUT,
         command.arg("--version").kill_on_drop(true).output(),
     );
-    let told = match told.await {
+    let output = match output.await {
         Err(_) => "nothing".to_owned(),
         Ok(Err(error)) => error.to_string(),
-        // The C library may be too old for it, and says so.
+        // Include stderr, which has the error if the C library is too old.
         Ok(Ok(Output { stdout, stderr, .. })) => {
             String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned()
         }
     };
-    if told.lines().next() == Some(&*format!("jacod {version}")) {
+    if output.lines().next() == Some(&*format!("jacod {version}")) {
         Ok(())
     } else {
         Err(WrongVersion {
             expected: version,
-            output: told.trim().to_owned(),
+            output: output.trim().to_owned(),
         })
     }
 }
 
-/// Has the service manager restart the daemon. Returns whether the program that is in place then
-/// runs and answers.
-async fn restart(context: &Context, programs: &Programs) -> bool {
+/// Restarts the daemon through the service manager. Returns true if the installed binary is then
+/// running and responding.
+async fn restart(context: &Context, programs: &Installation) -> bool {
     let before = systemd::daemon();
     if !systemd::restart() {
         return false;
@@ -175,15 +178,16 @@ async fn restart(context: &Context, programs: &Programs) -> bool {
     }
     let client = local_client(&context.global);
     let answers = async {
-        while client.ping().await.is_err() || !runs(programs) {
+        while client.ping().await.is_err() || !runs_installed_binary(programs) {
             sleep(POLL_INTERVAL).await;
         }
     };
     timeout(HEALTH_TIMEOUT, answers).await.is_ok()
 }
 
-/// False for a process whose program was replaced since, and for a unit that starts another one.
-fn runs(programs: &Programs) -> bool {
+/// Returns true if the daemon runs the installed binary. Returns false if its binary was replaced
+/// since it started, or if the unit starts a different one.
+fn runs_installed_binary(programs: &Installation) -> bool {
     let program = fs::read_link(format!("/proc/{}/exe", systemd::daemon()));
     program.is_ok_and(|program| program == programs.daemon())
 }

@@ -1,4 +1,4 @@
-//! `status`: deployments, replicas, routes, certificates, once or as they change.
+//! `jaco status`: shows or watches deployments, replicas, routes and certificates.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -47,7 +47,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &StatusArgs) -> Result<
 
 pub(super) fn render(status: &StatusView) -> String {
     if status.deployments.is_empty() {
-        return "no deployments: `jaco apply <jaco.yaml>` makes one\n".to_owned();
+        return "no deployments: run `jaco apply <jaco.yaml>` to create one\n".to_owned();
     }
     let mut parts = vec![deployments(&status.deployments)];
     if !status.replicas.is_empty() {
@@ -119,7 +119,7 @@ pub(super) fn routes(rows: &[RouteRow]) -> String {
     table(&["ROUTE", "TO", "TLS"], rows)
 }
 
-/// `5s`, `12m`, `3h`, `8d`.
+/// Formats a duration with a single unit, such as `5s`, `12m`, `3h` or `8d`.
 fn age(span: Duration) -> String {
     let seconds = span.as_secs();
     match seconds {
@@ -130,7 +130,7 @@ fn age(span: Duration) -> String {
     }
 }
 
-/// One line per service: how many of its replicas are in which state.
+/// Returns one line per service, with the number of replicas in each state.
 pub(super) fn progress_lines(status: &StatusView) -> Vec<String> {
     let mut services: BTreeMap<&str, BTreeMap<String, usize>> = BTreeMap::new();
     for row in status.replicas.iter().filter(|row| !row.one_off) {

@@ -1,4 +1,4 @@
-//! `token issue`, `revoke`, `list`.
+//! `jaco token`: issues, revokes and lists operator tokens.
 
 use jaco_core::id::DeploymentName;
 use jaco_core::time::Timestamp;
@@ -20,7 +20,9 @@ pub(in crate::cli) async fn run(context: &Context, command: TokenCommand) -> Res
             let go = format!("Token for {name} (save this; not recoverable): {token}\n");
             let text = go_output::either(format!("{token}\n"), go);
             context.printer.document(&document, |_| text)?;
-            context.printer.note("Save the token: it is shown once.");
+            context
+                .printer
+                .note("Save the token: it will not be shown again.");
             Ok(())
         }
         TokenCommand::Revoke { name, force } => {
@@ -42,7 +44,7 @@ pub(in crate::cli) async fn run(context: &Context, command: TokenCommand) -> Res
     }
 }
 
-/// Makes a token.
+/// Issues a token with the requested rights.
 pub(super) async fn issue(
     client: &Client,
     args: IssueToken,
@@ -59,7 +61,7 @@ pub(super) async fn issue(
 }
 
 fn render(list: &TokenList) -> String {
-    let moment = |at: Option<Timestamp>| at.map_or("-".to_owned(), |at| at.to_string());
+    let time = |at: Option<Timestamp>| at.map_or("-".to_owned(), |at| at.to_string());
     let rows = list.tokens.iter().map(|token| {
         let rights = &token.rights;
         let names = rights.deployments.iter().flatten();
@@ -83,8 +85,8 @@ fn render(list: &TokenList) -> String {
             or(names, "all"),
             or(extra, "-"),
             token.issued_at,
-            moment(token.expires_at),
-            moment(token.revoked_at)
+            time(token.expires_at),
+            time(token.revoked_at)
         ]
     });
     table(

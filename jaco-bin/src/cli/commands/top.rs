@@ -1,4 +1,4 @@
-//! `top`: what uses the cluster, redrawn on a terminal until it is interrupted.
+//! `jaco top`: shows resource usage. On a terminal, it refreshes until interrupted.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(in crate::cli) async fn run(context: &Context) -> Result<(), Failure> {
         }
         let height = crossterm::terminal::size().map_or(usize::MAX, |(_, rows)| rows.into());
         let text = render(&top);
-        // The last line stays free for the cursor.
+        // Leave the last line free for the cursor.
         let lines: Vec<&str> = text.lines().take(height.saturating_sub(1)).collect();
         out(&format!("\x1b[H\x1b[2J{}\n", lines.join("\n")))?;
         tokio::time::sleep(REDRAW_INTERVAL).await;
@@ -54,8 +54,8 @@ fn render(top: &Top) -> String {
     if !top.changing.is_empty() {
         parts.push(deployments(&top.changing));
     }
-    let visited = top.routes.iter().filter(|it| it.requests_per_minute > 0);
-    let mut routes = visited.map(route).peekable();
+    let active = top.routes.iter().filter(|it| it.requests_per_minute > 0);
+    let mut routes = active.map(route).peekable();
     if routes.peek().is_some() {
         let header = ["ROUTE", "TO", "REQUESTS/S", "ERRORS/S", "MEDIAN", "95%"];
         parts.push(table(&header, routes));
@@ -71,35 +71,35 @@ fn route(route: &RouteUsage) -> Vec<String> {
     row![
         format!("{}{}", route.domain, route.path),
         format!("{}/{}", route.deployment, route.service),
-        a_second(route.requests_per_minute),
-        a_second(route.errors_per_minute),
+        per_second(route.requests_per_minute),
+        per_second(route.errors_per_minute),
         route.median_micros.map(millis).unwrap_or_default(),
         route.p95_micros.map(millis).unwrap_or_default()
     ]
 }
 
-#[allow(clippy::cast_precision_loss)] // shown with two decimals
-fn a_second(rate: u64) -> String {
+#[allow(clippy::cast_precision_loss)] // rounded to two decimals
+fn per_second(rate: u64) -> String {
     format!("{:.2}", rate as f64 / 60.0)
 }
 
-#[allow(clippy::cast_precision_loss)] // shown with one decimal
+#[allow(clippy::cast_precision_loss)] // rounded to one decimal
 fn millis(micros: u64) -> String {
     format!("{:.1} ms", micros as f64 / 1e3)
 }
 
-/// What is used of what there is.
+/// Formats usage as `<used>/<capacity>`.
 fn used(usage: Usage, text: fn(u64) -> String) -> String {
     let used = usage.used.map_or_else(|| "-".to_owned(), text);
     format!("{used}/{}", text(usage.capacity))
 }
 
-#[allow(clippy::cast_precision_loss)] // shown with two decimals
+#[allow(clippy::cast_precision_loss)] // rounded to two decimals
 fn cores(millis: u64) -> String {
     format!("{:.2}", millis as f64 / 1e3)
 }
 
-#[allow(clippy::cast_precision_loss)] // shown with one decimal
+#[allow(clippy::cast_precision_loss)] // rounded to one decimal
 fn memory(bytes: u64) -> String {
     match bytes >> 30 {
         0 => format!("{} MiB", bytes >> 20),

@@ -1,5 +1,5 @@
-//! `up`: from hosts that `ssh` reaches to nodes of one cluster. Each step looks at what is there
-//! first, so that the command can be cut off and repeated.
+//! `jaco up`: turns hosts that are reachable over SSH into nodes of a cluster. Every step checks
+//! the current state first, so the command can be interrupted and run again.
 
 mod cluster;
 pub(in crate::cli) mod down;
@@ -8,16 +8,16 @@ mod steps;
 pub(in crate::cli) mod upgrade;
 
 use futures::future::join_all;
-use jaco_core::provision::{Visit, examine};
+use jaco_core::provision::{InspectedHost, examine};
 use jaco_core::view::doctor::Finding;
 
 use super::cluster as members;
 use crate::cli::args::Up;
 use crate::cli::{Context, Failure};
 
-use cluster::{CandidateHost, Goal};
+use cluster::{CandidateHost, TargetCluster};
 use package::{PackageFile, PackageSource};
-use steps::{all, check, confirm, hosts, say, unless_interrupted, visit};
+use steps::{all, check, confirm, hosts, print_step, unless_interrupted, visit};
 
 pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failure> {
     let hosts = hosts(&args.hosts);
@@ -27,7 +27,7 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
     let found = examine(&visits, about.as_ref(), args.public);
     check(context, found.findings)?;
     let candidate = |(host, visit)| {
-        let facts = Visit::facts(visit)?;
+        let facts = InspectedHost::facts(visit)?;
         let is_member = visit.cluster().is_some();
         Some(CandidateHost {
             host,
@@ -38,18 +38,21 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
     let candidates: Vec<CandidateHost<'_>> =
         hosts.iter().zip(&visits).filter_map(candidate).collect();
 
-    let goal = Goal::choose(context, &candidates, args.name).await?;
-    let plan: Vec<String> = candidates.iter().filter_map(|it| it.plan(&goal)).collect();
+    let target = TargetCluster::choose(context, &candidates, args.name).await?;
+    let plan: Vec<String> = candidates
+        .iter()
+        .filter_map(|it| it.plan(&target))
+        .collect();
     if plan.is_empty() {
         let note = format!(
-            "These hosts are nodes of cluster \"{}\" already",
-            goal.cluster()
+            "These hosts are already nodes of cluster \"{}\"",
+            target.cluster()
         );
         context.printer.note(&note);
     } else {
         confirm(context, &plan, args.yes)?;
     }
-    // All downloads are verified before any host changes.
+    // Verify all downloads before changing any host.
     let mut packages = Vec::new();
     for CandidateHost { facts, .. } in &candidates {
         packages.push(match source.as_mut().filter(|_| facts.jaco.is_none()) {
@@ -62,16 +65,16 @@ pub(in crate::cli) async fn run(context: &Context, args: Up) -> Result<(), Failu
         let prepared =
             hosts.map(|(it, package)| it.prepare(context, package.as_deref(), args.public));
         all(join_all(prepared).await)?;
-        goal.reach(context, &candidates, args.public).await
+        target.join_hosts(context, &candidates, args.public).await
     };
     let status = unless_interrupted(context, work).await?;
     context.printer.document(&status, members::render)?;
-    cluster::leave_context(context, &hosts, &status).await
+    cluster::save_context(context, &hosts, &status).await
 }
 
 impl CandidateHost<'_> {
-    /// What is about to be done there.
-    fn plan(&self, goal: &Goal) -> Option<String> {
+    /// Describes the changes planned for this host, or returns `None` if there are none.
+    fn plan(&self, target: &TargetCluster) -> Option<String> {
         let installs = [
             (self.facts.engine.is_none(), "install Docker Engine"),
             (self.facts.jaco.is_none(), "install JACO"),
@@ -84,45 +87,45 @@ impl CandidateHost<'_> {
             ));
         }
         if !self.is_member {
-            steps.push(goal.to_string());
+            steps.push(target.to_string());
         }
         (!steps.is_empty()).then(|| format!("{}: {}", self.host.name(), steps.join(", ")))
     }
 
-    /// The firewall whose ports `up` opens. A member's firewall is left alone.
+    /// Returns the firewall in which `up` must open ports. A member's firewall is never changed.
     fn closed_firewall(&self) -> Option<&str> {
         let closed = self.facts.closed_firewall.as_deref();
         closed.filter(|_| !self.is_member)
     }
 
-    /// Installs what is missing.
+    /// Installs missing software and configures the host's firewall and address.
     async fn prepare(
         &self,
         context: &Context,
         package: Option<&PackageFile>,
-        takes_public: bool,
+        allows_public: bool,
     ) -> Result<(), Finding> {
-        let say = |text: &str| say(context, self.host, text);
+        let print_step = |text: &str| print_step(context, self.host, text);
         if self.facts.engine.is_none() {
-            say("installing Docker Engine");
+            print_step("installing Docker Engine");
             self.host.run(&["engine"], &[]).await?;
-            say("installed Docker Engine");
+            print_step("installed Docker Engine");
         }
         if let Some(package) = package {
-            say("installing JACO");
-            let words = ["install", package.hash(), package.ending()];
-            self.host.run(&words, package.bytes()).await?;
-            say("installed JACO");
+            print_step("installing JACO");
+            let arguments = ["install", package.hash(), package.extension()];
+            self.host.run(&arguments, package.bytes()).await?;
+            print_step("installed JACO");
         }
         if let Some(firewall) = self.closed_firewall() {
             self.host.run(&["open", firewall], &[]).await?;
-            say(&format!("opened the ports of JACO in {firewall}"));
+            print_step(&format!("opened JACO's ports in {firewall}"));
         }
-        // What a daemon would not choose by itself.
+        // The daemon never chooses a public address by itself, so configure it.
         if let (false, Err(_), Ok(Some(address))) = (
             self.is_member,
             self.facts.address(false),
-            self.facts.address(takes_public),
+            self.facts.address(allows_public),
         ) {
             self.host.run(&["advertise", &address], &[]).await?;
         }

@@ -1,4 +1,4 @@
-//! `validate`: everything that can be said about the files without a cluster.
+//! `jaco validate`: runs all checks of the manifests that need no cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,10 +11,10 @@ use crate::cli::printer::{Printer, row, table, upper};
 use crate::cli::{Context, Failure, diagnostics, files};
 
 pub(in crate::cli) fn run(context: &Context, args: &Validate) -> Result<(), Failure> {
-    let manifests = files::read_what_is_there(args.jaco.as_deref(), &args.files.compose)?;
+    let manifests = files::read_or_default(args.jaco.as_deref(), &args.files.compose)?;
     let resolved = manifests.resolve(&args.files.profiles, args.strict, Builds::Assumed);
     let printer = context.printer;
-    // The table tells of ignored keys.
+    // The table already lists ignored keys.
     let ignored = resolved
         .keys
         .iter()
@@ -38,7 +38,9 @@ pub(in crate::cli) fn run(context: &Context, args: &Validate) -> Result<(), Fail
             diagnostics::render(&report, &manifests, printer.color())
         );
         if args.jaco.is_none() && !Path::new(files::JACO).exists() {
-            printer.note("There is no jaco.yaml. `jaco init` writes one, which may settle this.");
+            printer.note(
+                "No jaco.yaml found. Run `jaco init` to create one, which may fix these errors.",
+            );
         }
     }
     if !(args.print && printer.is_table()) {
@@ -51,7 +53,7 @@ pub(in crate::cli) fn run(context: &Context, args: &Validate) -> Result<(), Fail
     }
 }
 
-/// The resolved document; YAML unless JSON was asked for.
+/// Prints the resolved document as YAML, or as JSON if requested.
 fn print_document(printer: Printer, document: &serde_json::Value) -> Result<(), Failure> {
     let yaml = serde_saphyr::to_string(document).map_err(jaco_core::error::Error::internal)?;
     printer.document(document, |_| yaml)
@@ -59,7 +61,7 @@ fn print_document(printer: Printer, document: &serde_json::Value) -> Result<(), 
 
 fn render(output: &ValidateOutput) -> String {
     if !output.valid {
-        // The mistakes are what counts, and must not scroll away.
+        // Omit the table, so that the errors do not scroll out of view.
         return String::new();
     }
     let rows = output.keys.iter().map(|key| {
@@ -79,7 +81,7 @@ fn render(output: &ValidateOutput) -> String {
     )
 }
 
-/// What the services ask of their hosts, and so of the token that applies them.
+/// Formats the host access that each service requests and the token flag that it requires.
 fn host_access(output: &ValidateOutput) -> String {
     let rows = output.host_access.iter().flat_map(|asked| {
         asked.demands.iter().map(|demand| {

@@ -1,4 +1,4 @@
-//! `volume`: the data of deployments, in and out.
+//! `jaco volume`: lists, backs up, restores, imports and removes volumes.
 
 use std::path::Path;
 
@@ -37,20 +37,20 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
             let Some(state_key) = state_key else {
                 return fill(context, &volume, archive).await;
             };
-            let (archive, damage) = open_archive(&state_key, archive)?;
+            let (archive, decryption) = open_archive(&state_key, archive)?;
             let filled = fill(context, &volume, archive).await;
-            damage.check()?;
+            decryption.check()?;
             filled
         }
         VolumeCommand::Import { volume, directory } => {
-            fill(context, &volume, archive::of_directory(&directory)?).await
+            fill(context, &volume, archive::from_directory(&directory)?).await
         }
         VolumeCommand::Remove { volume } => {
             let client = client(&context.global)?;
             let request = request(&volume);
-            let gone = with_retries(|| client.remove_volume(request.clone())).await?;
-            context.printer.document(&gone, |gone| {
-                let node = &gone.node;
+            let removed = with_retries(|| client.remove_volume(request.clone())).await?;
+            context.printer.document(&removed, |removed| {
+                let node = &removed.node;
                 format!("Removed {} from {node}\n", full_name(&volume))
             })
         }
@@ -100,17 +100,17 @@ async fn backup(
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let is_compressed = request.sealed;
-    let mut pieces = Box::pin(client.backup_volume(request).await?);
-    let mut saved = archive::Saved::new(file, is_compressed)?;
+    let mut chunks = Box::pin(client.backup_volume(request).await?);
+    let mut saved = archive::ArchiveWriter::new(file, is_compressed)?;
     let mut bytes = 0;
-    while let Some(piece) = pieces.next().await {
-        let piece = piece?;
-        if is_compressed && bytes == 0 && !is_sealed(&piece) {
-            let message = "this node does not seal archives yet: upgrade it first";
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk?;
+        if is_compressed && bytes == 0 && !is_sealed(&chunk) {
+            let message = "this node is too old to encrypt archives: upgrade it first";
             return Err(Error::new(ErrorCode::ValidationFailed, message).into());
         }
-        saved.add(&piece)?;
-        bytes += piece.len();
+        saved.add(&chunk)?;
+        bytes += chunk.len();
     }
     saved.finish()?;
     let name = full_name(volume);
@@ -139,6 +139,10 @@ async fn fill(
     let client = client(&context.global)?;
     let filled: VolumeRow = client.restore_volume(request(volume), archive).await?;
     context.printer.document(&filled, |row| {
-        format!("Filled {} on {}\n", full_name(volume), row.node)
+        format!(
+            "Copied the data into {} on {}\n",
+            full_name(volume),
+            row.node
+        )
     })
 }

@@ -13,7 +13,7 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
     read.map_err(|error| exit::file("read CA certificate", path, &error))
 }
 
-/// Describes a cluster's API, with the CA in this file.
+/// Builds a context for a cluster's API, with the CA certificate from the file `ca`.
 pub(in crate::cli) fn remote_api(
     addresses: Vec<String>,
     ca: &Path,

@@ -1,4 +1,4 @@
-//! `jacod.yaml` as written, with the defaults of its keys.
+//! The raw schema of `jacod.yaml`, with the default of each key.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use jaco_core::node::workloads::Workloads;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// The file as written.
+/// The contents of `jacod.yaml` before validation.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct File {
@@ -46,13 +46,13 @@ pub(super) struct File {
     pub(super) images: ImagesSection,
 }
 
-/// The key `acme_eab`: the account that an operator has at a CA.
+/// The `acme_eab` section: the operator's existing account at a CA.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExternalAccount {
-    /// The key identifier that the authority has issued.
+    /// The key identifier issued by the CA.
     pub kid: String,
-    /// The key that proves it, in base64url.
+    /// The HMAC key issued by the CA, in base64url.
     pub hmac_key: String,
 }
 
@@ -64,7 +64,7 @@ impl fmt::Debug for ExternalAccount {
     }
 }
 
-/// The key `dns`.
+/// The `dns` section of the file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct DnsSection {
@@ -73,21 +73,21 @@ pub(super) struct DnsSection {
     pub(super) forwarder_timeout: Value,
 }
 
-/// The key `ingress`.
+/// The `ingress` section of the file.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct IngressSection {
     pub(super) trusted_proxies: Vec<TrustedProxy>,
 }
 
-/// The key `isolation`.
+/// The `isolation` section of the file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct IsolationSection {
     pub(super) deny: Vec<String>,
 }
 
-/// The key `control_plane`.
+/// The `control_plane` section of the file.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ControlPlaneSection {
@@ -95,7 +95,7 @@ pub(super) struct ControlPlaneSection {
 }
 
 impl Default for IsolationSection {
-    /// Where clouds hand out the credentials of a host.
+    /// Denies the cloud metadata service, which serves the host's credentials.
     fn default() -> Self {
         Self {
             deny: vec!["169.254.169.254/32".to_owned()],
@@ -151,7 +151,7 @@ impl Default for File {
     }
 }
 
-/// The key `images`.
+/// The `images` section of the file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ImagesSection {

@@ -1,4 +1,4 @@
-//! A daemon's part in its cluster, once it is a member.
+//! The state and services of a daemon that is a cluster member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl ActiveMember {
         }
     }
 
-    /// Commits a command once. An unknown outcome comes with the id that the log knows it by.
+    /// Commits a command at most once. An `outcome_unknown` error includes the command's write ID.
     pub(super) async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
         let command = caller.once(command);
         precheck::check(&self.consensus.snapshot(), caller, &command)?;
@@ -102,8 +102,8 @@ impl ActiveMember {
     }
 }
 
-/// Commits as soon as the one member of a new group has elected itself.
-pub(super) async fn write_when_led(
+/// Commits a command as soon as the only member of a new raft group has elected itself.
+pub(super) async fn write_when_elected(
     consensus: &dyn Consensus,
     node: NodeName,
     command: Command,

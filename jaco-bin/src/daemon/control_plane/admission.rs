@@ -1,4 +1,4 @@
-//! Admits hosts that present a join token (spec 04, Join).
+//! Admits hosts that present a join token. See `docs/concepts/cluster.md`.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ use super::Daemon;
 use crate::daemon::wiring::{self, SystemClock};
 
 impl Daemon {
-    /// Admits a host with a valid token. Without one, the host learns nothing about the cluster.
+    /// Admits a host that has a valid token. A host without one learns nothing about the cluster.
     pub(super) async fn admit_host(&self, request: AdmissionRequest) -> Result<Admission, Error> {
         let from = request.from;
         let attempt = |from: IpAddr| {
@@ -24,22 +24,22 @@ impl Daemon {
             attempts.begin(from, SystemClock.now())
         };
         from.map(attempt).transpose()?;
-        let _alone = self.admitting.lock().await;
-        let admission = self.admit_alone(request).await?;
+        let _guard = self.admitting.lock().await;
+        let admission = self.admit_locked(request).await?;
         if let Some(from) = from {
             let mut attempts = self.attempts.lock();
-            attempts.forgive(from);
+            attempts.refund(from);
         }
         Ok(admission)
     }
 
-    async fn admit_alone(&self, request: AdmissionRequest) -> Result<Admission, Error> {
-        let membership = self.member_or_refuse()?;
+    async fn admit_locked(&self, request: AdmissionRequest) -> Result<Admission, Error> {
+        let membership = self.require_member()?;
         let state = self.state(true).await?;
         let token_hash = sha256_hex(request.secret.as_bytes());
         let token = check_join(&state, &token_hash, &request.hostname)?;
         if state.nodes.contains_key(&request.hostname) {
-            let message = format!("a node named \"{}\" is a member already", request.hostname);
+            let message = format!("a node named \"{}\" is already a member", request.hostname);
             return Err(Error::new(ErrorCode::NodeAlreadyMember, message));
         }
         admission::check_version(&state, &request.hostname, &request.version)?;
@@ -69,7 +69,7 @@ impl Daemon {
         let command = Command::NodeJoin { token_hash, node };
         let written = membership.consensus.write(&author, command).await??;
         let Outcome::Admitted { member } = written else {
-            return Err(Error::internal("a member number was expected"));
+            return Err(Error::internal("expected a member ID"));
         };
         Ok(Admission {
             cluster_id: cluster.id.to_string(),
@@ -80,7 +80,7 @@ impl Daemon {
     }
 }
 
-/// The host part of `host:port`.
+/// Returns the host part of `host:port`.
 fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.trim_matches(['[', ']'])

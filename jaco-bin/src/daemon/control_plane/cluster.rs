@@ -1,4 +1,5 @@
-//! Forms and joins clusters, invites hosts, and asks all of them.
+//! Cluster-level API calls: creating and joining a cluster, join tokens, registry logins, backups
+//! and network checks.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use jaco_core::images::registries::{self, RegistryName};
 use jaco_core::node::checks;
 use jaco_core::ports::container_runtime::{Archive, RegistryLogin};
 use jaco_core::ports::control_plane::{
-    Admission, AdmissionRequest, ClusterCalls, DeploymentCalls, Formed, IssuedJoinToken,
+    Admission, AdmissionRequest, ClusterCalls, CreatedCluster, DeploymentCalls, IssuedJoinToken,
     JoinRequest, JoinTokenRequest, StateCalls,
 };
 use jaco_core::ports::{Clock, Ids};
@@ -27,16 +28,16 @@ use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::image::ImageList;
 
 use super::Daemon;
-use super::active_member::{ActiveMember, write_when_led};
+use super::active_member::{ActiveMember, write_when_elected};
 use crate::daemon::address::Endpoints;
 use crate::daemon::identity::{self, Identity, StateKeys};
 use crate::daemon::wiring::{self, SystemClock, SystemIds};
 
 #[async_trait]
 impl ClusterCalls for Daemon {
-    async fn form(&self, name: String) -> Result<Formed, Error> {
-        let _alone = self.changing.lock().await;
-        self.refuse_member()?;
+    async fn form(&self, name: String) -> Result<CreatedCluster, Error> {
+        let _guard = self.changing.lock().await;
+        self.require_non_member()?;
         let config = &self.config;
         let endpoints = Endpoints::choose(config).await?;
         let cluster_id = SystemIds.uuid();
@@ -78,13 +79,13 @@ impl ClusterCalls for Daemon {
         let node = NodeName::new(&config.hostname);
         storage.initialize(&endpoints.cluster_address()).await?;
         let command = Command::ClusterInit(Box::new(init));
-        write_when_led(&*storage.log(), node, command).await??;
+        write_when_elected(&*storage.log(), node, command).await??;
         identity::save(config, &identity, &*storage.link.sealer).map_err(Error::internal)?;
         self.activate(identity, storage)
             .await
             .map_err(Error::internal)?;
         let state_key_path = config.state_key.display().to_string();
-        Ok(Formed {
+        Ok(CreatedCluster {
             cluster_id,
             token: token.into(),
             state_key_path,
@@ -92,10 +93,10 @@ impl ClusterCalls for Daemon {
     }
 
     async fn join(&self, request: JoinRequest) -> Result<(), Error> {
-        let _alone = self.changing.lock().await;
-        self.refuse_member()?;
+        let _guard = self.changing.lock().await;
+        self.require_non_member()?;
         let credential = JoinCredential::parse(&request.token)
-            .ok_or_else(|| Error::new(ErrorCode::JoinTokenInvalid, "this is not a join token"))?;
+            .ok_or_else(|| Error::new(ErrorCode::JoinTokenInvalid, "malformed join token"))?;
         let ca_hash = match &request.ca_cert {
             Some(pem) => wiring::authority_of(pem)?.0,
             None => credential.ca_hash.clone(),
@@ -112,16 +113,16 @@ impl ClusterCalls for Daemon {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             from: None,
         };
-        let admission = wiring::enter(&request.peer, &ca_hash, admission).await?;
+        let admission = wiring::present_join_token(&request.peer, &ca_hash, admission).await?;
         let (hash, ca_cert) = wiring::authority_of(&admission.chain)?;
         if hash != ca_hash {
-            let message = "the certificate that was issued is not of the pinned CA";
+            let message = "the issued certificate is not signed by the pinned CA";
             return Err(Error::new(ErrorCode::TlsUntrusted, message));
         }
         let state_key: [u8; 32] = admission
             .state_key
             .try_into()
-            .map_err(|_| Error::internal("the state key does not have 32 bytes"))?;
+            .map_err(|_| Error::internal("the state key is not 32 bytes long"))?;
         identity::clear(config).map_err(Error::internal)?;
         let state_keys = StateKeys::new(vec![state_key]);
         identity::save_state_keys(config, &state_keys).map_err(Error::internal)?;
@@ -152,7 +153,7 @@ impl ClusterCalls for Daemon {
         caller: &Caller,
         invitation: JoinTokenRequest,
     ) -> Result<IssuedJoinToken, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let state = membership.consensus.snapshot();
         let cluster = state.cluster.as_ref();
         let cluster = cluster.ok_or_else(|| Error::internal("no cluster"))?;
@@ -178,7 +179,7 @@ impl ClusterCalls for Daemon {
     }
 
     async fn images(&self, prune: bool) -> Result<ImageList, Error> {
-        Ok(self.member_or_refuse()?.all_images(prune).await)
+        Ok(self.require_member()?.all_images(prune).await)
     }
 
     async fn log_in_to_registry(
@@ -188,7 +189,7 @@ impl ClusterCalls for Daemon {
         username: String,
         password: Secret,
     ) -> Result<(), Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         registries::check_login(&username, &password)?;
         let login = RegistryLogin {
             server: registry.server().to_owned(),
@@ -212,17 +213,17 @@ impl ClusterCalls for Daemon {
     }
 
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let begin = Command::BackupBegun;
         membership.write(caller, begin).await?;
         let state = self.state(true).await?;
         let archive = membership.backups.archive(state).await?;
         let caller = Caller {
-            // The last write is another one than that which the caller has named.
+            // The caller's write ID was already used for the write that began the backup.
             write_id: None,
             ..caller.clone()
         };
-        Ok(Box::new(Noted {
+        Ok(Box::new(RecordedBackup {
             archive,
             membership,
             caller,
@@ -235,7 +236,7 @@ impl ClusterCalls for Daemon {
         mut plan: BackupPlan,
         secret_key: Secret,
     ) -> Result<(), Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         plan.check()?;
         if let Destination::Bucket(bucket) = &mut plan.destination {
             let sealer = &membership.sealer;
@@ -244,7 +245,7 @@ impl ClusterCalls for Daemon {
         let tried = membership.backups.check(&plan.destination).await;
         tried.map_err(|reason| {
             let (node, destination) = (self.node(), &plan.destination);
-            let message = format!("{node} cannot keep a backup in {destination}: {reason}");
+            let message = format!("{node} cannot write backups to {destination}: {reason}");
             Error::new(ErrorCode::ValidationFailed, message).with("field", "destination")
         })?;
         let command = Command::Backups(BackupStep::Set(plan));
@@ -252,34 +253,34 @@ impl ClusterCalls for Daemon {
     }
 
     async fn check_network(&self) -> Result<NetworkCheck, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let state = membership.consensus.snapshot();
         let asked = state.nodes.keys().map(|name| async {
             let rows = async { membership.node(name)?.check_network().await }.await;
-            rows.unwrap_or_else(|error| vec![checks::silent(name, &error.to_string())])
+            rows.unwrap_or_else(|error| vec![checks::unreachable_row(name, &error.to_string())])
         });
         Ok(NetworkCheck::of(join_all(asked).await.concat()))
     }
 }
 
-/// A backup that is noted as taken once somebody has read all of it.
-struct Noted {
+/// A backup archive that records the backup as taken once it has been read to the end.
+struct RecordedBackup {
     archive: Box<dyn Archive>,
     membership: Arc<ActiveMember>,
     caller: Caller,
 }
 
 #[async_trait]
-impl Archive for Noted {
+impl Archive for RecordedBackup {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        let piece = self.archive.next().await;
-        if piece.is_none() {
+        let chunk = self.archive.next().await;
+        if chunk.is_none() {
             let end = Command::BackupTaken;
             if let Err(error) = self.membership.write(&self.caller, end).await {
                 return Some(Err(error.to_string()));
             }
         }
-        piece
+        chunk
     }
 }
 
@@ -294,7 +295,7 @@ impl Daemon {
         }
     }
 
-    /// The state key of this host, made when there is none.
+    /// Loads this host's state keys, and generates one if there are none.
     fn state_keys(&self) -> Result<StateKeys, Error> {
         let mut keys = identity::load_state_keys(&self.config).map_err(Error::internal)?;
         if keys.is_empty() {

@@ -1,4 +1,4 @@
-//! Changes the state: applies manifests, and commits the other commands of callers.
+//! API calls that change the state, such as applying manifests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
 
 use super::Daemon;
-use crate::daemon::wiring::{MANIFEST_TURNS, SystemClock};
+use crate::daemon::wiring::{MANIFEST_PERMITS, SystemClock};
 
 #[async_trait]
 impl DeploymentCalls for Daemon {
     async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
-        self.member_or_refuse()?.write(caller, command).await
+        self.require_member()?.write(caller, command).await
     }
 
     async fn run(
@@ -45,7 +45,7 @@ impl DeploymentCalls for Daemon {
         deployment: &DeploymentName,
         hashes: BTreeSet<String>,
     ) -> Result<BTreeSet<String>, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let state = membership.consensus.snapshot();
         let contents = &membership.blobs;
         let by = &caller.identity;
@@ -53,7 +53,7 @@ impl DeploymentCalls for Daemon {
     }
 
     async fn send(&self, caller: &Caller, bytes: Vec<u8>) -> Result<(), Error> {
-        let contents = Arc::clone(&self.member_or_refuse()?.blobs);
+        let contents = Arc::clone(&self.require_member()?.blobs);
         contents.send(&caller.identity, bytes).await.map(drop)
     }
 
@@ -64,7 +64,7 @@ impl DeploymentCalls for Daemon {
         name: String,
         bytes: Vec<u8>,
     ) -> Result<(), Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let state = self.state(false).await?;
         let size = bytes.len() as u64;
         let contents = &membership.blobs;
@@ -84,9 +84,9 @@ impl DeploymentCalls for Daemon {
         bundle: Bundle,
         options: DeployOptions,
     ) -> Result<AppliedRevision, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let (mut bundle, mut spec) = parsed(bundle).await?;
-        // Which digests stay is in the revision before, which this node may not have yet.
+        // Digests carry over from the previous revision, so this node must have applied it.
         let state = self.state(!options.dry_run).await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
         precheck::check_revision(&state, &spec, &caller.rights)?;
@@ -107,7 +107,7 @@ impl DeploymentCalls for Daemon {
             let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
             Ok((spec, changes))
         };
-        let (spec, changes) = MANIFEST_TURNS.run(compare).await?;
+        let (spec, changes) = MANIFEST_PERMITS.run(compare).await?;
         let privileged = caller.rights.allow_privileged;
         let command = Command::Apply {
             bundle: Arc::new(bundle),
@@ -116,7 +116,7 @@ impl DeploymentCalls for Daemon {
         };
         let outcome = if options.dry_run {
             let caller = caller.clone();
-            MANIFEST_TURNS
+            MANIFEST_PERMITS
                 .run(move || dry_run(&state, &caller, command))
                 .await?
         } else {
@@ -126,7 +126,7 @@ impl DeploymentCalls for Daemon {
     }
 
     async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         Ok(membership.uploads.held().await)
     }
 
@@ -145,21 +145,21 @@ impl DeploymentCalls for Daemon {
         spec: &mut DeploymentSpec,
         pull: bool,
     ) -> Vec<String> {
-        // A plan lists missing images in its notices.
+        // A plan reports missing images as notices instead of failing.
         self.pin(caller, state, spec, pull).await.0
     }
 }
 
-/// Reads manifests on a thread of its own: large ones take longer than a heartbeat may wait.
+/// Parses manifests on a blocking thread, because large ones would delay heartbeats.
 async fn parsed(bundle: Bundle) -> Result<(Bundle, DeploymentSpec), Error> {
     let read = move || {
         let spec = parse(&bundle)?;
         Ok((bundle, spec))
     };
-    MANIFEST_TURNS.run(read).await
+    MANIFEST_PERMITS.run(read).await
 }
 
-/// What a command would give, tried on a copy of the state.
+/// Applies a command to a copy of the state and returns its outcome.
 fn dry_run(state: &ClusterState, caller: &Caller, command: Command) -> Result<Outcome, Error> {
     let mut copy = state.clone();
     let identity = caller.identity.clone();

@@ -1,4 +1,5 @@
-//! What the tags of images stand for at an apply (spec 06, Digests), and the images of all nodes.
+//! Resolves image tags to digests during an apply, and lists and pushes images across nodes. See
+//! `docs/concepts/images.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +22,10 @@ use tokio::sync::mpsc;
 use super::Daemon;
 use super::active_member::ActiveMember;
 
-/// Pieces of an image that wait for a slow engine.
-const BUFFERED_PIECES: usize = 4;
+/// Number of image chunks buffered for each node.
+const BUFFERED_CHUNKS: usize = 4;
 
-/// One node's share of an archive that all of them get.
+/// One node's view of an archive that is sent to several nodes.
 struct SharedChunks(mpsc::Receiver<Result<Arc<Vec<u8>>, String>>);
 
 #[async_trait]
@@ -35,8 +36,8 @@ impl Archive for SharedChunks {
 }
 
 impl Daemon {
-    /// Pins each image to a digest. Returns notices, and an error if an image exists nowhere. A
-    /// caller who may not deploy must not send the engine to a registry.
+    /// Pins each image to a digest. Returns notices, and an error if an image cannot be found
+    /// anywhere. Registries are queried only if the caller has the right to deploy.
     pub(super) async fn pin(
         &self,
         caller: &Caller,
@@ -49,8 +50,8 @@ impl Daemon {
         let may_ask = caller.require(state, Role::Deploy, Some(&spec.name));
         let answers = match (self.membership(), may_ask) {
             (Some(membership), Ok(())) => {
-                let questions = digests::questions(old, spec, pull);
-                self.ask(&membership, questions).await
+                let questions = digests::images_to_look_up(old, spec, pull);
+                self.look_up_digests(&membership, questions).await
             }
             _ => BTreeMap::new(),
         };
@@ -60,15 +61,15 @@ impl Daemon {
         (notices, missing.map_or(Ok(()), Err))
     }
 
-    /// Asks the registries, and for what they do not say the nodes.
-    async fn ask(
+    /// Looks up digests in the registries, and falls back to the images on the nodes.
+    async fn look_up_digests(
         &self,
         membership: &ActiveMember,
         questions: BTreeMap<String, DigestSource>,
     ) -> BTreeMap<String, DigestLookup> {
         let images = &membership.images;
-        let asked = questions.into_iter().map(|(image, whom)| async move {
-            let registry = match whom {
+        let asked = questions.into_iter().map(|(image, source)| async move {
+            let registry = match source {
                 DigestSource::Nodes => Err("pull_policy is never".to_owned()),
                 DigestSource::Registry => {
                     let digest = images.registry_digest(&image).await;
@@ -77,32 +78,32 @@ impl Daemon {
             };
             (image, registry)
         });
-        let told = join_all(asked).await;
-        let rows = if told.iter().any(|(_, registry)| registry.is_err()) {
+        let lookups = join_all(asked).await;
+        let rows = if lookups.iter().any(|(_, registry)| registry.is_err()) {
             membership.all_images(false).await.images
         } else {
             Vec::new()
         };
         let answer = |(image, registry): (String, Result<String, String>)| {
-            let called = rows.iter().filter(|row| row.image.is_called(&image));
+            let called = rows.iter().filter(|row| row.image.has_name(&image));
             let nodes = called.map(|row| (row.node.clone(), row.image.clone()));
             let nodes = nodes.collect();
             (image, DigestLookup { registry, nodes })
         };
-        told.into_iter().map(answer).collect()
+        lookups.into_iter().map(answer).collect()
     }
 
-    /// Gives an image to the nodes that lack it, all at once, as fast as the slowest takes it.
+    /// Streams an image concurrently to all nodes that do not have it, at the pace of the slowest.
     pub(super) async fn push(
         &self,
         image: PushedImage,
         parts: Box<dyn Parts>,
     ) -> Result<ImagePush, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let mut archive = membership.uploads.assemble(parts);
-        let there = membership.all_images(false).await;
+        let existing = membership.all_images(false).await;
         let state = membership.consensus.snapshot();
-        let plan = push::plan(&state, &there, &image)?;
+        let plan = push::plan(&state, &existing, &image)?;
         let mut nodes = BTreeMap::new();
         let (mut loading, mut feeds, mut loads) = (Vec::new(), Vec::new(), Vec::new());
         for (name, outcome) in plan {
@@ -110,25 +111,25 @@ impl Daemon {
                 nodes.insert(name, outcome);
                 continue;
             }
-            let (feed, pieces) = mpsc::channel(BUFFERED_PIECES);
+            let (feed, chunks) = mpsc::channel(BUFFERED_CHUNKS);
             feeds.push(feed);
             let (node, image) = (membership.node(&name), image.name.clone());
             loads.push(async move {
                 node?
-                    .load_image(&image, Box::new(SharedChunks(pieces)))
+                    .load_image(&image, Box::new(SharedChunks(chunks)))
                     .await
             });
             loading.push(name);
         }
         let feed = async move {
             while !feeds.is_empty()
-                && let Some(piece) = archive.next().await
+                && let Some(chunk) = archive.next().await
             {
-                let piece = piece.map(Arc::new);
+                let chunk = chunk.map(Arc::new);
                 let mut open = Vec::new();
                 for feed in feeds {
-                    // Who takes nothing more has failed, and says why itself.
-                    if feed.send(piece.clone()).await.is_ok() {
+                    // A node that stops reading has failed, and its load call reports the error.
+                    if feed.send(chunk.clone()).await.is_ok() {
                         open.push(feed);
                     }
                 }

@@ -1,5 +1,5 @@
-//! The daemon as its API sees it. Each file implements one of the traits of
-//! `jaco_core::ports::control_plane`, or a part of it.
+//! The daemon's implementation of the API. Each submodule implements all or part of a trait from
+//! `jaco_core::ports::control_plane`.
 
 mod active_member;
 mod admission;
@@ -26,27 +26,27 @@ use super::wiring::{self, MemberStorage};
 use super::{drive, exit};
 use active_member::ActiveMember;
 
-/// One daemon, whether it is a member or not.
+/// The daemon's top-level state, before and after it joins a cluster.
 pub(super) struct Daemon {
     config: Arc<Config>,
     supervisor: Arc<Supervisor>,
     membership: RwLock<Option<Arc<ActiveMember>>>,
-    /// Held while a cluster is formed or joined, so that only one such attempt runs.
+    /// Held while creating or joining a cluster, so that only one attempt runs at a time.
     changing: tokio::sync::Mutex<()>,
-    /// Failed attempts to join.
+    /// Failed join attempts, tracked for rate limiting.
     attempts: Mutex<Attempts>,
-    /// Held while a host is admitted: one after the other.
+    /// Held while admitting a host, so that hosts are admitted one at a time.
     admitting: tokio::sync::Mutex<()>,
-    /// Set once the one-off containers of its time before this start are ended.
+    /// Set once the one-off containers abandoned by the previous daemon process have been ended.
     abandoned: tokio::sync::OnceCell<()>,
-    /// Why this member does not take part, while its disk is full.
+    /// The error that all calls return while this member's disk is full.
     stalled: OnceLock<Error>,
-    /// Itself, for tasks that outlive a call.
+    /// A weak reference to `self`, for tasks that outlive a call.
     this: Weak<Self>,
 }
 
 impl Daemon {
-    /// A daemon that is not a member yet.
+    /// Creates a daemon that is not yet a member.
     pub(super) fn new(config: Arc<Config>, supervisor: Arc<Supervisor>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             config,
@@ -65,20 +65,20 @@ impl Daemon {
         self.membership.read().clone()
     }
 
-    /// Refuses every call from now on, with this reason.
-    pub(super) fn stall(&self, reason: Error) {
+    /// Rejects all future calls with `reason`.
+    pub(super) fn refuse_all_calls(&self, reason: Error) {
         let _ = self.stalled.set(reason);
     }
 
-    fn member_or_refuse(&self) -> Result<Arc<ActiveMember>, Error> {
-        self.refuse_stalled()?;
+    fn require_member(&self) -> Result<Arc<ActiveMember>, Error> {
+        self.require_not_stalled()?;
         self.membership().ok_or_else(|| {
             let message = "this node is not part of a cluster yet";
             Error::new(ErrorCode::ClusterUninitialized, message)
         })
     }
 
-    /// Starts everything that a member does.
+    /// Starts all services and drivers of a member.
     pub(super) async fn activate(
         &self,
         identity: Identity,
@@ -109,25 +109,25 @@ impl Daemon {
         let removed = exit::when_removed(node.member.clone(), storage.log(), teardown);
         *self.membership.write() = Some(Arc::new(ActiveMember::new(node, storage)));
         supervisor.spawn_forever("removal", removed);
-        // It waits for a leader.
+        // This task has no deadline because it must wait for a leader.
         supervisor.spawn_task(
             "one_off_recovery",
             "",
-            without_deadline(daemon.end_abandoned_at_last()),
+            without_deadline(daemon.end_abandoned_with_retry()),
         );
         Ok(())
     }
 
-    fn refuse_stalled(&self) -> Result<(), Error> {
+    fn require_not_stalled(&self) -> Result<(), Error> {
         self.stalled
             .get()
             .map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    fn refuse_member(&self) -> Result<(), Error> {
-        self.refuse_stalled()?;
+    fn require_non_member(&self) -> Result<(), Error> {
+        self.require_not_stalled()?;
         if self.membership().is_some() {
-            let message = "this node is part of a cluster already";
+            let message = "this node is already part of a cluster";
             return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
         }
         identity::refuse_go_state(&self.config)

@@ -1,4 +1,4 @@
-//! Reaches those who are told of incidents.
+//! API calls that add and test notification receivers.
 
 use async_trait::async_trait;
 use futures::future::join_all;
@@ -24,7 +24,7 @@ impl NotifyCalls for Daemon {
         kind: ReceiverKind,
         address: Secret,
     ) -> Result<(), Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         incidents::check_receiver(&name, kind, &address)?;
         let member = &membership.member;
         let sealed = membership
@@ -34,7 +34,7 @@ impl NotifyCalls for Daemon {
         let body = notify::test(&member.state(), kind, member.clock.now());
         let tested = membership.notifier.send(&name, &address_sealed, body).await;
         tested.map_err(|reason| {
-            let message = format!("\"{name}\" did not take a test message: {reason}");
+            let message = format!("cannot send a test message to \"{name}\": {reason}");
             Error::new(ErrorCode::ValidationFailed, message).with("field", "address")
         })?;
         let command = Command::ReceiverSet {
@@ -46,12 +46,12 @@ impl NotifyCalls for Daemon {
     }
 
     async fn test_receivers(&self, name: Option<ReceiverName>) -> Result<ReceiverTests, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let member = &membership.member;
         let state = member.state();
         let receivers = &state.notifications.receivers;
         if let Some(name) = name.as_ref().filter(|name| !receivers.contains_key(*name)) {
-            let message = format!("no receiver \"{name}\"; `jaco notify list` shows them");
+            let message = format!("no receiver \"{name}\"; run `jaco notify list`");
             return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"));
         }
         let chosen = receivers.iter();

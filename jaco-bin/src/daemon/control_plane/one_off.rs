@@ -1,4 +1,4 @@
-//! One-off containers: started for a caller, attached to, and removed when the caller has left.
+//! One-off containers, which are started for a caller and removed when the caller disconnects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,10 @@ use jaco_core::view::one_off::has_started;
 
 use super::Daemon;
 
-/// How often the end of a container is told again when the cluster does not take note of it.
+/// Interval between attempts to commit the end of a one-off container.
 const END_RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// How often it is told. The scheduler removes what has ended by itself after some minutes.
+/// Maximum number of attempts. As a fallback, the scheduler removes finished containers after a few
+/// minutes.
 const END_RETRIES: usize = 60;
 
 impl Daemon {
@@ -29,7 +30,7 @@ impl Daemon {
         request: &ExecRequest,
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         self.end_abandoned().await?;
         let command = Command::OneOff {
             deployment: deployment.clone(),
@@ -44,10 +45,11 @@ impl Daemon {
         let (caller, name) = (caller.clone(), deployment.clone());
         let consensus = Arc::clone(&membership.consensus) as Arc<dyn Consensus>;
         let node = self.node();
-        // On its own, since a caller who leaves now still leaves a container behind.
-        let begun = tokio::spawn(async move {
+        // Use a separate task, so that the guard is created and cleans up even if the caller
+        // disconnects during the write.
+        let started = tokio::spawn(async move {
             match membership.write(&caller, command).await? {
-                Outcome::OneOff { replica } => Ok(Attendance {
+                Outcome::OneOff { replica } => Ok(KeepAliveGuard {
                     consensus,
                     node,
                     deployment: name,
@@ -56,9 +58,9 @@ impl Daemon {
                 other => Err(Error::internal(format!("unexpected outcome {other:?}"))),
             }
         });
-        let attendance = begun.await.map_err(Error::internal)??;
-        let replica = attendance.replica.clone();
-        // Another member may have committed it, and this one not know of it yet.
+        let guard = started.await.map_err(Error::internal)??;
+        let replica = guard.replica.clone();
+        // Another member may have committed the command, so catch up first.
         let mut state = self.state(true).await?;
         while !has_started(&state, &deployment, &replica)? {
             self.changed_after(state.index).await;
@@ -72,22 +74,22 @@ impl Daemon {
         let outputs = self.exec(&replica, &request, input).await;
         let outputs = outputs
             .map_err(|error| Error::new(ErrorCode::DockerError, format!("{replica}: {error}")))?;
-        Ok(Box::new(Attended {
+        Ok(Box::new(AttachedOutput {
             outputs,
-            _attendance: attendance,
+            _guard: guard,
         }))
     }
 
-    /// Ends, once, the one-off containers that callers were attached to through this node before
-    /// its daemon was started again.
+    /// Ends the one-off containers that were attached through this node before the daemon
+    /// restarted. Runs only once.
     async fn end_abandoned(&self) -> Result<(), Error> {
         let ended = self.abandoned.get_or_try_init(async || {
-            let membership = self.member_or_refuse()?;
+            let membership = self.require_member()?;
             let state = self.state(true).await?;
             for deployment in state.deployments.values() {
                 let all = deployment.one_offs.values();
                 for one_off in all.filter(|it| it.attendant.as_ref() == Some(&self.node())) {
-                    drop(Attendance {
+                    drop(KeepAliveGuard {
                         consensus: Arc::clone(&membership.consensus) as _,
                         node: self.node(),
                         deployment: deployment.name.clone(),
@@ -100,23 +102,23 @@ impl Daemon {
         ended.await.copied()
     }
 
-    /// The same for a cluster that may not have a leader yet.
-    pub(super) async fn end_abandoned_at_last(self: Arc<Self>) {
+    /// Retries `end_abandoned` until it succeeds, since the cluster may not have a leader yet.
+    pub(super) async fn end_abandoned_with_retry(self: Arc<Self>) {
         while self.end_abandoned().await.is_err() {
             tokio::time::sleep(END_RETRY_INTERVAL).await;
         }
     }
 }
 
-/// Somebody needs the container for as long as this lives.
-struct Attendance {
+/// A guard that ends a one-off container when it is dropped.
+struct KeepAliveGuard {
     consensus: Arc<dyn Consensus>,
     node: NodeName,
     deployment: DeploymentName,
     replica: ReplicaId,
 }
 
-impl Drop for Attendance {
+impl Drop for KeepAliveGuard {
     fn drop(&mut self) {
         let (consensus, author) = (
             Arc::clone(&self.consensus),
@@ -137,14 +139,14 @@ impl Drop for Attendance {
     }
 }
 
-/// The output of a container that goes with it.
-struct Attended {
+/// The output of a one-off container. Dropping it ends the container.
+struct AttachedOutput {
     outputs: Box<dyn ExecOutputs>,
-    _attendance: Attendance,
+    _guard: KeepAliveGuard,
 }
 
 #[async_trait]
-impl ExecOutputs for Attended {
+impl ExecOutputs for AttachedOutput {
     async fn next(&mut self) -> Option<Result<ExecOutput, RuntimeError>> {
         self.outputs.next().await
     }

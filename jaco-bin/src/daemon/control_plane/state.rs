@@ -1,4 +1,4 @@
-//! Reads the state, contents and logs.
+//! API calls that read the state, blobs and logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::Daemon;
 
-/// A node that does not accept a connection in this time counts as unreachable.
+/// A node that does not accept a connection within this time is considered unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[async_trait]
@@ -28,7 +28,7 @@ impl StateCalls for Daemon {
     }
 
     async fn state(&self, consistent: bool) -> Result<Arc<ClusterState>, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         if consistent {
             membership.consensus.catch_up().await?;
         }
@@ -94,7 +94,7 @@ impl Daemon {
     /// Returns the API of the node that runs a replica.
     fn node_of(&self, replica: &ReplicaId) -> Result<Arc<dyn NodeApi>, RuntimeError> {
         let unreachable = |error: Error| RuntimeError::Unreachable(error.to_string());
-        let membership = self.member_or_refuse().map_err(unreachable)?;
+        let membership = self.require_member().map_err(unreachable)?;
         let state = membership.member.state();
         let node = &state.replica(replica).map_err(unreachable)?.node;
         membership

@@ -1,4 +1,4 @@
-//! Whole volumes, on the nodes that have them.
+//! API calls that list, back up, restore and remove volumes on the nodes that hold them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,16 +22,16 @@ use jaco_core::volumes::{self, Wanted, ownership};
 use super::Daemon;
 use crate::daemon::wiring;
 
-/// How long a volume is waited for whose containers are being stopped.
+/// Maximum time to wait for stopping containers to release a volume.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time that an apply waits for a node's list of volumes.
+/// Maximum time that an apply waits for a node's list of volumes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[async_trait]
 impl VolumeCalls for Daemon {
     async fn volumes(&self) -> Result<VolumeList, Error> {
-        let membership = self.member_or_refuse()?;
-        // Without a majority, what this node has is all that there is to see.
+        let membership = self.require_member()?;
+        // Without a quorum, fall back to this node's copy of the state.
         let state = match self.state(true).await {
             Ok(state) => state,
             Err(_) => self.state(false).await?,
@@ -66,11 +66,13 @@ impl VolumeCalls for Daemon {
     ) -> Result<Box<dyn Archive>, Error> {
         let (state, list) = (self.state(true).await?, self.volumes().await?);
         let row = volumes::find(&state, &list, wanted)?.clone();
-        let (id, volumes) = self.take(caller, &row, VolumeAccess::Backup).await?;
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Backup)
+            .await?;
         let archive = volumes.read(&id, options.live).await;
         let archive = archive.map_err(|reason| failed(&id, &reason))?;
         if options.sealed {
-            let sealer = &self.member_or_refuse()?.sealer;
+            let sealer = &self.require_member()?.sealer;
             Ok(wiring::seal_archive(
                 &**sealer,
                 row.deployment.as_str(),
@@ -87,14 +89,14 @@ impl VolumeCalls for Daemon {
         wanted: &Wanted,
         archive: Box<dyn Archive>,
     ) -> Result<VolumeRow, Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let state = self.state(true).await?;
-        let (asker, seen) = (caller.clone(), Arc::clone(&state));
+        let (client, seen) = (caller.clone(), Arc::clone(&state));
         let may_open = Box::new(move |owner: &str| {
             let owner = DeploymentName::new(owner);
-            asker.require(&seen, Role::Deploy, Some(&owner)).is_ok()
+            client.require(&seen, Role::Deploy, Some(&owner)).is_ok()
         });
-        let (archive, damage) =
+        let (archive, decryption) =
             wiring::open_archive(Arc::clone(&membership.sealer), may_open, archive);
         let (node, key, volume) = volumes::destination(&state, wanted)?;
         let row = VolumeRow {
@@ -104,7 +106,9 @@ impl VolumeCalls for Daemon {
             volume: key,
             node,
         };
-        let (id, volumes) = self.take(caller, &row, VolumeAccess::Restore).await?;
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Restore)
+            .await?;
         let volume = containers::owned(
             &membership.member.cluster,
             &row.deployment,
@@ -112,9 +116,9 @@ impl VolumeCalls for Daemon {
             &volume,
         );
         let filled = volumes.fill(&id, &volume, archive).await;
-        damage.check()?;
+        decryption.check()?;
         filled.map_err(|reason| failed(&id, &reason))?;
-        self.note(caller, id, true).await?;
+        self.record_held(caller, id, true).await?;
         Ok(row)
     }
 
@@ -124,10 +128,12 @@ impl VolumeCalls for Daemon {
             Ok(row) => row.clone(),
             Err(error) => volumes::only_recorded(&state, &list, wanted).ok_or(error)?,
         };
-        let (id, volumes) = self.take(caller, &row, VolumeAccess::Remove).await?;
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Remove)
+            .await?;
         let removed = volumes.remove(&id).await;
         removed.map_err(|reason| failed(&id, &reason))?;
-        self.note(caller, id, false).await?;
+        self.record_held(caller, id, false).await?;
         Ok(row)
     }
 }
@@ -145,7 +151,7 @@ impl Daemon {
         if new.is_empty() {
             return Ok(());
         }
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let live = state.nodes.values().filter(|node| node.is_live());
         let lists = live.map(async |node| {
             let volumes = membership.node(&node.name).ok()?.volumes();
@@ -158,35 +164,35 @@ impl Daemon {
         let found: Vec<VolumeId> = lists.into_iter().flatten().flatten().collect();
         for id in found {
             if id.deployment == spec.name && new.contains(id.volume.as_str()) {
-                self.note(caller, id, true).await?;
+                self.record_held(caller, id, true).await?;
             }
         }
         Ok(())
     }
 
-    /// Commits that a node has a volume now, or has it no more.
-    async fn note(&self, caller: &Caller, id: VolumeId, is_held: bool) -> Result<(), Error> {
+    /// Commits the fact that a node now holds a volume, or no longer holds it.
+    async fn record_held(&self, caller: &Caller, id: VolumeId, is_held: bool) -> Result<(), Error> {
         let caller = Caller {
-            // This is another write than the one that the caller has named.
+            // The caller's write ID belongs to its main write, not to this one.
             write_id: None,
             ..caller.clone()
         };
         let command = Command::VolumeHeld { id, is_held };
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         membership.write(&caller, command).await.map(drop)
     }
 
-    /// Commits that the caller may have a volume, which its node looks for in the log.
-    async fn take(
+    /// Commits a grant of access to a volume. The node that holds the volume checks the log for it.
+    async fn grant_access(
         &self,
         caller: &Caller,
         row: &VolumeRow,
         access: VolumeAccess,
     ) -> Result<(VolumeId, Arc<dyn NodeVolumes>), Error> {
-        let membership = self.member_or_refuse()?;
+        let membership = self.require_member()?;
         let id = row.id();
         let released = self.when_released(&id);
-        // Who still waits then is told what uses it.
+        // After a timeout, the write below fails with an error that lists the volume's users.
         let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
         let command = Command::Volume {
             id: id.clone(),
@@ -200,7 +206,7 @@ impl Daemon {
         Ok((id, volumes))
     }
 
-    /// Waits for the containers that are about to go. What they write last belongs to a backup.
+    /// Waits for containers that are stopping, so that a backup includes their last writes.
     async fn when_released(&self, id: &VolumeId) -> Result<(), Error> {
         let mut state = self.state(true).await?;
         while volumes::is_being_released(&state, id) {

@@ -1,5 +1,5 @@
-//! Audit: copies each event to the daemon's log. The state keeps only the newest events, so a
-//! caller could push older ones out of it.
+//! Audit driver: copies each event to the daemon's log. The state keeps only the newest events, so
+//! a caller could otherwise evict older ones.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::daemon::supervisor::{LoopSpec, Reconciler};
 
 pub(super) struct AuditLoop {
-    /// The newest log index whose events were copied.
+    /// The highest log index whose events have been copied.
     pub(super) logged: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Backups: takes those that the schedule wants of this node.
+//! Backup driver: takes the scheduled backups that are due on this node.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -33,14 +33,14 @@ impl Reconciler for BackupLoop {
         if due(state).is_none() {
             return Ok(BACKUP_INTERVAL);
         }
-        // After a start, it may have been taken long ago.
+        // After a restart, the local state may not yet show that the backup was already taken.
         member.caught_up().await;
         let state = member.state();
         let Some(job) = due(&state) else {
             return Ok(BACKUP_INTERVAL);
         };
         let backup = tokio::time::timeout(BACKUP_TIMEOUT, self.backups.take(&job, state));
-        // A failure is committed: the schedule has its own back-off and its own finding.
+        // Commit failures instead of returning them: the schedule has its own back-off and finding.
         let outcome = match without_deadline(backup)
             .await
             .unwrap_or(Err(BackupError::Timeout))
@@ -51,11 +51,11 @@ impl Reconciler for BackupLoop {
                 Ok((bytes, taken.prune_error.map(|error| error.to_string())))
             }
             Err(reason) => {
-                tracing::warn!(subsystem = "cluster", %reason, "the scheduled backup fails");
+                tracing::warn!(subsystem = "cluster", %reason, "scheduled backup failed");
                 Err(reason.to_string())
             }
         };
-        member.write_at_last(job.outcome(outcome)).await;
+        member.write_with_retry(job.outcome(outcome)).await;
         Ok(BACKUP_INTERVAL)
     }
 }

@@ -1,4 +1,4 @@
-//! Blobs: fetches the files that revisions use, and deletes unused files and image parts.
+//! Blob driver: fetches the blobs that revisions use, and deletes unused blobs and image parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(super) struct BlobLoop {
     pub(super) blobs: Arc<BlobService>,
     pub(super) uploads: Uploads,
     pub(super) resync: Resync,
-    /// The current revisions at the last successful pass.
+    /// The current revision of each deployment as of the last successful pass.
     pub(super) synced: Option<BTreeMap<DeploymentName, u64>>,
 }
 

@@ -1,4 +1,4 @@
-//! Certificates: on the leader, carries out what the core plans for each domain.
+//! Certificate driver: on the leader, executes the actions planned for each domain.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -25,7 +25,7 @@ pub(super) struct CertLoop {
     pub(super) issuer: Arc<CertIssuer>,
     pub(super) settings: certs::CertSettings,
     pub(super) tasks: TaskSet<Domain>,
-    /// The days left at the last warning, for each certificate that will expire.
+    /// Days until expiry as of the last warning, for each expiring certificate.
     pub(super) warned: BTreeMap<Domain, u64>,
 }
 
@@ -53,7 +53,7 @@ impl Reconciler for CertLoop {
                 Some(domain) => self
                     .tasks
                     .spawn(domain, async move { issuer.execute(action).await }),
-                // It only changes the state, which does not take long.
+                // This action only updates the state, so it is quick enough to run inline.
                 None => issuer.execute(action).await,
             }
         }
@@ -61,7 +61,7 @@ impl Reconciler for CertLoop {
     }
 }
 
-/// Logs each certificate that will expire, once a day.
+/// Logs a warning once a day for each expiring certificate.
 fn warn_of_expiry(state: &ClusterState, now: Timestamp, warned: &mut BTreeMap<Domain, u64>) {
     let expiring = certs::expiring(state, now);
     for Expiring {
@@ -71,13 +71,13 @@ fn warn_of_expiry(state: &ClusterState, now: Timestamp, warned: &mut BTreeMap<Do
     } in &expiring
     {
         if warned.get(domain) != Some(days) {
-            tracing::warn!(subsystem = "acme", %domain, reason, "certificate not renewed");
+            tracing::warn!(subsystem = "acme", %domain, reason, "certificate renewal overdue");
         }
     }
     *warned = expiring.into_iter().map(|e| (e.domain, e.days)).collect();
 }
 
-/// The executor of the steps that lead to a certificate.
+/// Executes the steps of issuing a certificate.
 pub(super) struct CertIssuer {
     pub(super) member: LocalMember,
     pub(super) authority: Arc<dyn CertificateAuthority>,
@@ -113,7 +113,7 @@ impl CertIssuer {
                 match self.order(&domain, environment, &account).await {
                     Ok(step) => self.report(&domain, after, step).await,
                     Err(refusal) => {
-                        self.forget_lost(&account, &refusal).await;
+                        self.drop_unknown_account(&account, &refusal).await;
                         self.fail(&domain, after, environment, refusal).await;
                     }
                 }
@@ -135,7 +135,7 @@ impl CertIssuer {
                 }
                 Ok(None) => tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
                 Err(refusal) => {
-                    self.forget_lost(&order.account, &refusal).await;
+                    self.drop_unknown_account(&order.account, &refusal).await;
                     self.fail(&domain, after, order.environment, refusal).await;
                 }
             },
@@ -143,12 +143,12 @@ impl CertIssuer {
                 domain,
                 after,
                 issued,
-            } => self.ask_renewal(&domain, after, &issued).await,
+            } => self.fetch_renewal_info(&domain, after, &issued).await,
             CertAction::Commit(command) => self.member.write(command).await,
         }
     }
 
-    /// Makes an account and keeps its credentials.
+    /// Registers an ACME account and stores its credentials.
     async fn register(&self, account: &AccountKey) -> Result<(), Refusal> {
         let credentials = self.authority.register(account).await?;
         let sealed = self.sealer.seal(&account_name(account), &credentials);
@@ -158,25 +158,24 @@ impl CertIssuer {
             account,
             credentials_sealed,
         };
-        self.member.write_at_last(command).await;
+        self.member.write_with_retry(command).await;
         Ok(())
     }
 
-    /// Checks that the domain leads here before a CA does.
+    /// Checks that the domain resolves to this cluster before the CA tries to validate it.
     async fn preflight_check(&self, domain: &Domain) -> Result<(), Refusal> {
         let failed = |reason| Refusal::new(Stage::Preflight, reason);
         let found = self.lookup.addresses(domain.as_str()).await;
-        let found =
-            found.map_err(|error| failed(format!("{domain} cannot be looked up: {error}")))?;
+        let found = found.map_err(|error| failed(format!("cannot resolve {domain}: {error}")))?;
         if found.is_empty() {
-            return Err(failed(certs::nowhere(domain)));
+            return Err(failed(certs::no_dns_record(domain)));
         }
         let state = self.member.state();
         let prober = certs::prober(&state, &self.member.name);
         let via = prober.map(|node| node.cluster_address.as_str());
         for address in found {
             report_progress();
-            let begun = Instant::now();
+            let started = Instant::now();
             loop {
                 let probed = self.web.fetch(via, address, domain, PROBE_PATH).await;
                 let Err(reason) = certs::verdict(&state, domain, address, &probed) else {
@@ -186,11 +185,11 @@ impl CertIssuer {
                     tracing::warn!(
                         subsystem = "acme",
                         reason,
-                        "address not checked; ordering anyway"
+                        "could not verify address; ordering anyway"
                     );
                     break;
                 }
-                match certs::retry_after(begun.elapsed()) {
+                match certs::retry_after(started.elapsed()) {
                     Some(pause) => tokio::time::sleep(pause).await,
                     None => return Err(failed(reason)),
                 }
@@ -229,7 +228,7 @@ impl CertIssuer {
         })
     }
 
-    /// Takes what the CA issues; nothing while it is not done.
+    /// Fetches the issued certificate. Returns `None` while the order is still pending.
     async fn complete(&self, domain: &Domain, order: &Order) -> Result<Option<CertStep>, Refusal> {
         let credentials = self.credentials(&order.account)?;
         let key = self.sealer.open_text(&key_name(domain), &order.key_sealed);
@@ -260,13 +259,13 @@ impl CertIssuer {
         }))
     }
 
-    async fn ask_renewal(&self, domain: &Domain, after: u64, issued: &Issued) {
+    async fn fetch_renewal_info(&self, domain: &Domain, after: u64, issued: &Issued) {
         let answer = match self.credentials(&issued.account) {
             Ok(credentials) => self.authority.renewal(&credentials, &issued.chain).await,
             Err(refusal) => Err(refusal),
         };
         let answer = answer.inspect_err(|refusal| {
-            tracing::debug!(subsystem = "acme", %domain, %refusal, "no word about renewal");
+            tracing::debug!(subsystem = "acme", %domain, %refusal, "renewal info unavailable");
         });
         let state = self.member.state();
         let known = state
@@ -281,19 +280,20 @@ impl CertIssuer {
         self.report(domain, after, CertStep::Renewal(renewal)).await;
     }
 
-    /// The credentials of an account of the state.
+    /// Returns the decrypted credentials of a stored account.
     fn credentials(&self, account: &AccountKey) -> Result<Vec<u8>, Refusal> {
         let state = self.member.state();
         let known = state.acme_accounts.get(&account.to_string());
-        let known = known.ok_or_else(|| Refusal::new(Stage::Order, "the account is gone"))?;
+        let known =
+            known.ok_or_else(|| Refusal::new(Stage::Order, "the ACME account no longer exists"))?;
         let opened = self
             .sealer
             .open_hex(&account_name(account), &known.credentials_sealed);
         opened.map_err(|error| Refusal::new(Stage::Order, error.to_string()))
     }
 
-    /// Drops credentials that the CA does not know any more.
-    async fn forget_lost(&self, account: &AccountKey, refusal: &Refusal) {
+    /// Drops an account's credentials if the CA no longer recognizes them.
+    async fn drop_unknown_account(&self, account: &AccountKey, refusal: &Refusal) {
         let state = self.member.state();
         let known = state.acme_accounts.get(&account.to_string());
         if let Some(known) = known.filter(|_| refusal.unknown_account) {
@@ -307,7 +307,8 @@ impl CertIssuer {
 
     async fn fail(&self, domain: &Domain, after: u64, environment: Environment, refusal: Refusal) {
         let Refusal { stage, reason, .. } = &refusal;
-        tracing::warn!(subsystem = "acme", %domain, %environment, %stage, reason, "no certificate");
+        tracing::warn!(subsystem = "acme", %domain, %environment, %stage, reason, "certificate \
+            request failed");
         let step = CertStep::Failed {
             stage: refusal.stage,
             environment,
@@ -318,11 +319,12 @@ impl CertIssuer {
         self.report(domain, after, step).await;
     }
 
-    /// Commits a step. Giving up would repeat the request to the CA without any back-off.
+    /// Commits a step, retrying until it succeeds. A lost step would repeat the request to the CA
+    /// without back-off.
     async fn report(&self, domain: &Domain, after: u64, step: CertStep) {
         let domain = domain.clone();
         self.member
-            .write_at_last(Command::Certificate {
+            .write_with_retry(Command::Certificate {
                 domain,
                 after,
                 step,

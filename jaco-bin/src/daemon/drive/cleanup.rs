@@ -1,4 +1,4 @@
-//! Cleanup: periodically removes unused images and obsolete unnamed volumes.
+//! Cleanup drivers: periodically remove unused images and obsolete unnamed volumes.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Clock: compares this host's with the leader's.
+//! Clock driver: measures the offset between this host's clock and the leader's.
 
 use std::convert::Infallible;
 use std::sync::Arc;

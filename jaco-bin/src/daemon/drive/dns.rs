@@ -1,4 +1,4 @@
-//! DNS: publishes this node's zones whenever they differ.
+//! DNS driver: publishes this node's zones when they change.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Reconciler for DnsLoop {
         }
         self.signals.resolved_at.send_replace(state.index);
         for (address, reason) in self.dns.failed_listeners() {
-            tracing::error!(subsystem = "dns", address, reason, "cannot listen");
+            tracing::error!(subsystem = "dns", address, reason, "failed to listen");
         }
         Ok(RESYNC_INTERVAL)
     }

@@ -1,4 +1,5 @@
-//! Firewall: keeps the packet filter's table what the state asks for, and says whether it is.
+//! Firewall driver: keeps the nftables table in sync with the state and reports the isolation
+//! status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::daemon::services::hosts::Hosts;
 use crate::daemon::signals::Signals;
 use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler};
 
-/// How long the table of an earlier run stays while no leader is known.
+/// Time that the previous run's table stays in place while no leader is known.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct FirewallLoop {
@@ -46,7 +47,7 @@ impl Reconciler for FirewallLoop {
             .await
             .is_err()
         {
-            self.open_to_leaders().await;
+            self.load_permissive_table().await;
         }
     }
 
@@ -77,7 +78,7 @@ impl Reconciler for FirewallLoop {
             self.verified = Some(wanted);
         }
         self.signals.isolated_at.send_replace(Some(state.index));
-        // Ports that are open for an unknown leader must close soon after it is known, even if the
+        // Ports opened for an unknown leader must close soon after a leader is known, even if the
         // state does not change.
         Ok(if local == self.configured {
             self.resync.left()
@@ -90,15 +91,17 @@ impl Reconciler for FirewallLoop {
 impl FirewallLoop {
     /// Loads the last known table with the control plane open. The current leader may have joined
     /// while this node was down, and must be able to reach it.
-    async fn open_to_leaders(&self) {
+    async fn load_permissive_table(&self) {
         let state = self.member.state();
         let hosts = self.hosts.addresses(&state).await;
         let resolve = |host: &str| hosts.get(host).copied();
         let local = self.configured.clone().without_known_leader();
-        // Without a network there is nothing to filter, yet an earlier run's table may be there.
+        // With no networks there is nothing to filter, but the previous run's table may still be
+        // loaded.
         let open = firewall::desired(&state, &local, resolve).unwrap_or_default();
         if let Err(error) = self.firewall.replace(&open).await {
-            tracing::warn!(subsystem = "firewall", %error, "the control plane stays closed");
+            tracing::warn!(subsystem = "firewall", %error, "failed to open the control-plane \
+                ports");
         }
     }
 
@@ -117,7 +120,7 @@ impl FirewallLoop {
             tracing::warn!(
                 subsystem = "firewall",
                 ?diff,
-                "the table was changed by others; repaired"
+                "nftables table was modified externally; restored"
             );
             let node = self.member.name.clone();
             self.member

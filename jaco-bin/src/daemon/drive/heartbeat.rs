@@ -1,4 +1,4 @@
-//! Heartbeat: reports this node, its engine and its loops to the cluster whenever they change.
+//! Heartbeat driver: reports the status of this node, its engine and its loops when it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use jaco_core::cluster::node::NodeReport;
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::node::advertise::outward;
+use jaco_core::node::advertise::egress_addresses;
 use jaco_core::node::host::{self, HostLimits};
 use jaco_core::node::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, REPORT_INTERVAL};
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
@@ -25,7 +25,7 @@ use crate::daemon::supervisor::{LoopSpec, Reconciler, Supervisor, Wake};
 use crate::daemon::wiring;
 use crate::failed_upgrade;
 
-/// A host whose network does not come up in this time is reported as it is.
+/// Maximum time to wait for the network status before sending the first report.
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct HeartbeatLoop {
@@ -39,7 +39,7 @@ pub(super) struct HeartbeatLoop {
     pub(super) network: watch::Receiver<NetworkFacts>,
     /// Hex SHA-256 of the public key of this node's certificate.
     pub(super) key_hash: String,
-    /// The path of `jacod` at its start; an upgrade may replace the file.
+    /// The path of `jacod`, recorded at startup because an upgrade may replace the file.
     pub(super) program: PathBuf,
     pub(super) host: HostSurvey,
 }
@@ -112,8 +112,10 @@ pub(super) struct HostSurvey {
 impl HeartbeatLoop {
     async fn survey_host(&mut self, is_engine_up: bool) {
         match wiring::interfaces().await {
-            Ok(interfaces) => self.host.addresses = outward(&interfaces),
-            Err(error) => tracing::debug!(subsystem = "network", %error, "list interfaces"),
+            Ok(interfaces) => self.host.addresses = egress_addresses(&interfaces),
+            Err(error) => {
+                tracing::debug!(subsystem = "network", %error, "failed to list network interfaces");
+            }
         }
         if self
             .host
@@ -122,7 +124,7 @@ impl HeartbeatLoop {
         {
             return;
         }
-        // Another timeout would delay the report that the engine is down.
+        // Skip this if the engine is down, because a second timeout would delay the report.
         let disk = if is_engine_up {
             self.runtime.disk().await.ok()
         } else {

@@ -1,4 +1,4 @@
-//! Ingress: publishes this node's route table whenever it differs.
+//! Ingress driver: publishes this node's route table when it changes.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) struct IngressLoop {
     pub(super) signals: Arc<Signals>,
     pub(super) published: Option<Arc<RouteTable>>,
     pub(super) was_cut_off: bool,
-    /// The listeners whose failure was logged, with the reason.
+    /// Listener failures that have already been logged, as (address, reason).
     pub(super) failed: Vec<(String, String)>,
 }
 
@@ -34,7 +34,7 @@ impl Reconciler for IngressLoop {
     type Error = Infallible;
 
     async fn prepare(&mut self) {
-        // A connection to another node that starts before the mesh is up never arrives.
+        // Connections to other nodes hang if they are opened before the mesh is up.
         self.signals.mesh_restored.notified().await;
     }
 
@@ -48,8 +48,9 @@ impl Reconciler for IngressLoop {
         if is_cut_off && !self.was_cut_off {
             tracing::error!(
                 subsystem = "ingress",
-                "no majority has answered for a day: domains with TLS are not served here any \
-                 more. Bring the other members back, or remove this node's data if it left"
+                "no contact with a quorum for a day; stopped serving TLS domains on this node. \
+                 Bring the other members back, or delete this node's data if it has left the \
+                 cluster"
             );
         }
         self.was_cut_off = is_cut_off;
@@ -64,7 +65,7 @@ impl Reconciler for IngressLoop {
             .iter()
             .filter(|listener| !self.failed.contains(*listener))
         {
-            tracing::error!(subsystem = "ingress", address, reason, "cannot listen");
+            tracing::error!(subsystem = "ingress", address, reason, "failed to listen");
         }
         self.failed = fail;
         Ok(RESYNC_INTERVAL)

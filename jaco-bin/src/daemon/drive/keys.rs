@@ -1,4 +1,4 @@
-//! Keys: renews this node's certificate and takes part in rotations of the cluster's keys.
+//! Key driver: renews this node's certificate and takes part in key rotations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(super) struct KeyLoop {
 impl Reconciler for KeyLoop {
     const SPEC: LoopSpec = LoopSpec {
         retry_after: KEYS_RETRY_AFTER,
-        // A rotation rewrites everything on the disk.
+        // A rotation re-encrypts everything on disk.
         deadline: TASK_DEADLINE,
         ..LoopSpec::new("keys", "cluster")
     };

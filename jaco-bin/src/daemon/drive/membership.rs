@@ -1,4 +1,4 @@
-//! Membership: on the leader, keeps the raft group equal to the members in the state.
+//! Membership driver: on the leader, keeps the raft group in sync with the members in the state.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Reconciler for MembershipLoop {
         let now = self.member.clock.now();
         self.caught_up.update(&status, now);
         for action in members::plan(state, &status, &self.caught_up, self.unreachable_after, now) {
-            // A change of the raft group waits until a majority is reachable.
+            // A membership change blocks until a quorum is reachable.
             without_deadline(execute(&self.member, action)).await;
         }
         Ok(MEMBERSHIP_INTERVAL)
@@ -71,7 +71,7 @@ async fn execute(member: &LocalMember, action: MembershipAction) {
                 node: node.clone(),
                 condition,
             };
-            // A leader without a majority tries again and again.
+            // Log only on success, because a leader without a quorum retries indefinitely.
             if member.write_as_leader(command).await {
                 tracing::info!(subsystem = "cluster", %node, ?condition, "node condition changed");
             }
@@ -79,6 +79,6 @@ async fn execute(member: &LocalMember, action: MembershipAction) {
         }
     };
     if let Err(error) = done {
-        tracing::debug!(subsystem = "cluster", %error, "a membership step will be tried again");
+        tracing::debug!(subsystem = "cluster", %error, "membership change failed; retrying");
     }
 }

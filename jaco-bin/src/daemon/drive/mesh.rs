@@ -1,4 +1,4 @@
-//! Mesh: keeps this node's WireGuard peers and routes what placement asks for.
+//! Mesh driver: keeps this node's WireGuard peers and routes in sync with replica placement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl Reconciler for MeshLoop {
     };
     type Error = HostError;
 
-    /// Brings up the mesh of the last known state. Removes nothing, since that state may be old.
+    /// Restores the mesh from the last known state. Removes nothing, since that state may be stale.
     async fn prepare(&mut self) {
         let restored = async {
             match self.desired(&self.member.state()).await {
@@ -47,8 +47,8 @@ impl Reconciler for MeshLoop {
         };
         match tokio::time::timeout(MESH_RESTORE_TIMEOUT, restored).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(subsystem = "mesh", %error, "not restored"),
-            Err(_) => tracing::debug!(subsystem = "mesh", "not restored in time"),
+            Ok(Err(error)) => tracing::debug!(subsystem = "mesh", %error, "failed to restore mesh"),
+            Err(_) => tracing::debug!(subsystem = "mesh", "mesh restore timed out"),
         }
         self.signals.mesh_restored.notify_one();
     }
@@ -56,7 +56,7 @@ impl Reconciler for MeshLoop {
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, HostError> {
         if self.resync.is_due() {
             self.applied = None;
-            // Hosts that are names may have moved.
+            // Hostnames may resolve to new addresses.
             self.hosts.refresh();
         }
         if let Some(wanted) = self.desired(state).await

@@ -1,5 +1,5 @@
-//! The drivers: loops that take a snapshot of the state, ask the core what to do, act through
-//! ports, and report the result. This file gives each loop the ports that it uses.
+//! Drivers: loops that take a snapshot of the state, ask `jaco_core` what to do, act through ports
+//! and report the result. This module wires each loop to its ports.
 
 mod audit;
 mod backups;
@@ -69,7 +69,7 @@ pub(super) fn start_front_ends(supervisor: &Arc<Supervisor>, node: &NodeComponen
     supervisor.spawn_loop(member, ingress);
 }
 
-/// Starts the loops that act only while this node leads.
+/// Starts the loops that act only while this node is the leader.
 fn start_leader_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
     let member = &node.member;
     let scheduler = scheduler::SchedulerLoop {
@@ -170,7 +170,7 @@ fn start_container_loops(
     };
     supervisor.spawn_loop(member, volume);
     let volumes = Arc::clone(&node.volumes);
-    // It retries for as long as Docker is down.
+    // No deadline: recovery retries for as long as Docker is down.
     let recovery = without_deadline(async move { volumes.clean_up().await });
     supervisor.spawn_task("volume_recovery", "", recovery);
 }

@@ -1,5 +1,5 @@
-//! Network: keeps the engine networks and bridges that replicas of this node need, and removes
-//! those that none needs any more. New ones are made on the way to a container's start.
+//! Network driver: maintains the Docker networks and bridges that this node's replicas need, and
+//! removes unused ones. New ones are also created on demand when a container starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Reconciler for NetworkLoop {
         }
         self.applied = None;
         let is_clean = self.bridges.remove_surplus().await?;
-        // One bridge that fails must not hold up the others.
+        // A failure of one bridge must not block the others.
         let mut result = Ok(());
         for bridge in bridges::desired(&member.state(), &member.name).values() {
             result = result.and(self.bridges.ensure(bridge).await);

@@ -1,4 +1,4 @@
-//! Notifications: on the leader, detects incidents and notifies the receivers.
+//! Notification driver: on the leader, detects incidents and notifies the receivers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(super) struct NotifyLoop {
     pub(super) member: LocalMember,
     pub(super) notifier: Arc<Notifier>,
     pub(super) tasks: TaskSet<ReceiverName>,
-    /// Present while this node leads.
+    /// Incident tracking state, present only while this node is the leader.
     pub(super) watch: Option<Watch>,
 }
 
@@ -43,16 +43,16 @@ impl Reconciler for NotifyLoop {
             return Ok(NOTIFY_INTERVAL);
         }
         if self.watch.is_none() {
-            // Notifications of the previous leader must not be repeated.
+            // Catch up first, so as not to resend what the previous leader already sent.
             member.caught_up().await;
         }
         let now = member.clock.now();
-        if let Some(news) =
+        if let Some(change) =
             self.watch
                 .get_or_insert_default()
-                .look(&member.state(), &consensus, now)
+                .check(&member.state(), &consensus, now)
         {
-            member.write_as_leader(news).await;
+            member.write_as_leader(change).await;
         }
         for delivery in due(&member.state(), self.tasks.busy(), now) {
             let receiver = delivery.receiver.clone();
@@ -65,7 +65,7 @@ impl Reconciler for NotifyLoop {
     }
 }
 
-/// Sends a message and notes it. Until that is committed, the receiver gets no other one.
+/// Sends a message and commits the result. The receiver gets no other message until then.
 async fn send(member: LocalMember, notifier: Arc<Notifier>, delivery: Delivery) {
     let receiver = &delivery.receiver;
     let (address, body) = (&delivery.address_sealed, delivery.body.clone());
@@ -74,7 +74,7 @@ async fn send(member: LocalMember, notifier: Arc<Notifier>, delivery: Delivery) 
         .await
         .map_err(|error| error.to_string());
     if let Err(reason) = &sent {
-        tracing::warn!(subsystem = "cluster", %receiver, reason, "a notification was not taken");
+        tracing::warn!(subsystem = "cluster", %receiver, reason, "notification delivery failed");
     }
-    member.write_at_last(delivery.outcome(sent)).await;
+    member.write_with_retry(delivery.outcome(sent)).await;
 }

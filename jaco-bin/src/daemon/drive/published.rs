@@ -1,5 +1,6 @@
-//! Reports which state's routes, names and challenges this node serves, and which draining replicas
-//! clients still use through it, when a replica's stop or a certificate's order waits for that.
+//! Reports the state index of the routes, DNS names and challenges that this node serves, and the
+//! draining replicas that its clients still use. Reports are sent only while a replica stop or a
+//! certificate order is waiting for them.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ impl Reconciler for PublishedLoop {
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
         let member = &self.member;
-        let awaited = awaited_index(state, &member.name);
+        let awaited = newest_awaited_index(state, &member.name);
         if let Some(index) = awaited {
             self.signals.ingress_ready(index).await;
             self.signals.dns_ready(index).await;
@@ -50,7 +51,7 @@ impl Reconciler for PublishedLoop {
         };
         member.write(report).await;
         let state = member.state();
-        let is_awaited = awaited.is_some() && awaited_index(&state, &member.name) == awaited;
+        let is_awaited = awaited.is_some() && newest_awaited_index(&state, &member.name) == awaited;
         if is_awaited || !barrier::reported_in_use(&state, &member.name).is_subset(&in_use) {
             member.changed_after(state.index, REPORT_RETRY_AFTER).await;
         }
@@ -58,7 +59,7 @@ impl Reconciler for PublishedLoop {
     }
 }
 
-/// The newest index that anything waits for.
-fn awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
+/// Returns the highest index that a drain barrier or a certificate order is waiting for.
+fn newest_awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
     barrier::awaited_index(state, node).max(certs::awaited_index(state, node))
 }

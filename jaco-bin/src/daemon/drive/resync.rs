@@ -1,5 +1,5 @@
-//! The regular check of the host by a driver, in case another program has changed something there.
-//! Changes of the state do not delay it.
+//! A timer for a driver's periodic check of the host, which detects changes made by other programs.
+//! State changes do not reset it.
 
 use std::time::{Duration, Instant};
 
@@ -16,12 +16,12 @@ impl Resync {
         }
     }
 
-    /// The time until the next check.
+    /// Returns the time until the next check.
     pub(super) fn left(&self) -> Duration {
         RESYNC_INTERVAL.saturating_sub(self.last.elapsed())
     }
 
-    /// True once per interval.
+    /// Returns true once per interval.
     pub(super) fn is_due(&mut self) -> bool {
         let is_due = self.left().is_zero();
         if is_due {

@@ -1,4 +1,4 @@
-//! Scheduler: on the leader, from each new state to the next steps.
+//! Scheduler driver: on the leader, plans and commits the next steps for each new state.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(super) struct SchedulerLoop {
 #[async_trait]
 impl Reconciler for SchedulerLoop {
     const SPEC: LoopSpec = LoopSpec {
-        // A leader that comes back within its term may lack what it committed itself.
+        // A leader that restarts within its term may not yet have applied its own commits.
         reads: Reads::CurrentState,
         debounce: PLAN_DEBOUNCE,
         ..LoopSpec::new("scheduler", "scheduler")
@@ -44,26 +44,26 @@ impl Reconciler for SchedulerLoop {
             announce(member, &self.config, status.term).await;
             return Ok(LEADERSHIP_INTERVAL);
         }
-        let begun = Instant::now();
-        // A large plan takes longer than a heartbeat of raft may wait.
+        let started = Instant::now();
+        // Plan on a blocking thread, because a large plan would delay raft heartbeats.
         let (basis, mut planner) = (Arc::clone(state), std::mem::take(&mut self.planner));
         let work = move || (decide(&mut planner, &basis, now), planner);
         let (steps, planner) = match tokio::task::spawn_blocking(work).await {
             Ok(planned) => planned,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The daemon is stopping.
+            // The task was cancelled because the daemon is stopping.
             Err(_) => return Ok(LEADERSHIP_INTERVAL),
         };
         self.planner = planner;
         if !steps.is_empty() {
             commit(member, state, steps).await;
         }
-        self.meter.record(Measured::Reconcile(begun.elapsed()));
+        self.meter.record(Measured::Reconcile(started.elapsed()));
         Ok(intervals::wait(self.planner.due(now), now))
     }
 }
 
-/// Commits a plan, and logs its steps.
+/// Commits a plan and logs its steps.
 async fn commit(member: &LocalMember, state: &ClusterState, steps: Vec<Step>) {
     let traced = traced_services(state, &steps, member.clock.now());
     let span = |((deployment, service), trace)| {
@@ -84,10 +84,10 @@ async fn commit(member: &LocalMember, state: &ClusterState, steps: Vec<Step>) {
     }
 }
 
-/// Commits that this node leads, with the settings that the leader gives. Once that is applied, so
-/// is everything that was in the log before.
+/// Commits that this node is the leader, along with the settings that the leader controls. Once
+/// this entry is applied, all earlier entries have been applied too.
 async fn announce(member: &LocalMember, config: &Config, term: u64) {
-    tracing::info!(subsystem = "raft", term, "this node leads");
+    tracing::info!(subsystem = "raft", term, "became leader");
     member
         .write_as_leader(Command::Lead {
             node: member.name.clone(),

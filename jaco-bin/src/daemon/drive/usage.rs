@@ -1,5 +1,5 @@
-//! Usage: tells the cluster what this node and its replicas use, and what its ingress served, every
-//! `node_status_interval`.
+//! Usage driver: reports the resource usage of this node and its replicas, and its ingress traffic,
+//! every `node_status_interval`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -33,9 +33,9 @@ impl Reconciler for UsageLoop {
     type Error = Infallible;
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
-        let (member, begun) = (&self.member, Instant::now());
+        let (member, started) = (&self.member, Instant::now());
         let Some(later) = self.sample(state).await else {
-            tracing::debug!(subsystem = "runtime", "the kernel provides no counters");
+            tracing::debug!(subsystem = "runtime", "kernel exposes no usage counters");
             return Ok(self.interval);
         };
         if let Some(earlier) = &self.earlier {
@@ -47,7 +47,7 @@ impl Reconciler for UsageLoop {
             }
         }
         self.earlier = Some(later);
-        Ok(self.interval.saturating_sub(begun.elapsed()))
+        Ok(self.interval.saturating_sub(started.elapsed()))
     }
 }
 
@@ -58,10 +58,10 @@ impl UsageLoop {
         let routes = self.ingress.responses();
         let desired = containers::desired(state, &self.member.name);
         let mut containers = BTreeMap::new();
-        // One after the other: a reading takes the engine little, and nobody waits for it.
+        // Read sequentially: each reading is cheap, and latency does not matter here.
         for id in usage::measured(&desired) {
             report_progress();
-            // One that ended meanwhile is left out.
+            // Skip containers that have exited in the meantime.
             if let Ok(used) = self.runtime.usage(id).await {
                 containers.insert(id.to_owned(), used);
             }

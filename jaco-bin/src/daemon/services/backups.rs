@@ -24,11 +24,11 @@ pub(crate) trait BackupMedia: Send + Sync {
     /// Returns the store for a destination.
     fn store(&self, destination: &Destination) -> Result<Box<dyn BackupStore>, BackupError>;
 
-    /// Returns a sealed archive of a state and its blobs. Blocks the thread.
+    /// Returns an encrypted archive of a state and its blobs. Blocks the thread.
     fn write(&self, meta: &BackupMeta, state: &ClusterState) -> Result<Box<dyn Archive>, Error>;
 
-    /// Restores an archive into a scratch directory, and returns the state that a member would
-    /// find there. Blocks the thread.
+    /// Restores an archive into a scratch directory and returns the state that a member would load
+    /// from it. Blocks the thread.
     fn restore(&self, file: Box<dyn BackupFile>) -> Result<ClusterState, Error>;
 }
 
@@ -37,11 +37,11 @@ pub(crate) trait BackupMedia: Send + Sync {
 pub(crate) enum BackupError {
     #[error("{path}: {source}")]
     NoRoom { path: String, source: io::Error },
-    #[error("it was written and cannot be restored: {0}")]
+    #[error("backup was written but its test restore failed: {0}")]
     NotRestorable(Box<BackupError>),
     #[error("the restored state differs from the saved one")]
     StateDiffers,
-    #[error("it takes longer than an hour")]
+    #[error("timed out after an hour")]
     Timeout,
     #[error(transparent)]
     Store(#[from] BackupStoreError),
@@ -59,7 +59,7 @@ pub(crate) struct TakenBackup {
     pub(crate) prune_error: Option<BackupStoreError>,
 }
 
-/// The creator of manual and scheduled backups.
+/// Creates manual and scheduled backups.
 pub(crate) struct BackupService {
     pub(crate) member: LocalMember,
     pub(crate) blobs: Arc<BlobService>,
@@ -68,10 +68,11 @@ pub(crate) struct BackupService {
 }
 
 impl BackupService {
-    /// Returns a sealed archive of a state and the blobs that it uses.
+    /// Returns an encrypted archive of a state and the blobs that it uses.
     ///
     /// # Errors
-    /// `storage_failed` if no member has one of the blobs.
+    ///
+    /// Returns `storage_failed` if a blob is missing on all members.
     pub(crate) async fn archive(
         &self,
         state: Arc<ClusterState>,
@@ -101,27 +102,27 @@ impl BackupService {
         Ok(())
     }
 
-    /// Stores a scheduled backup, verifies it, and then removes surplus older ones.
+    /// Stores a scheduled backup, verifies it and then removes expired backups.
     pub(crate) async fn take(
         &self,
         job: &Job,
         state: Arc<ClusterState>,
     ) -> Result<TakenBackup, BackupError> {
         let store = self.media.store(&job.destination)?;
-        // Its temporary copies share the disk with the raft log.
+        // The backup's temporary copies share the disk with the raft log.
         self.disk
             .require_room(job.room())
             .map_err(|source| BackupError::NoRoom {
                 path: self.disk.path(),
                 source,
             })?;
-        for name in job.leftovers(&store.names().await?) {
+        for name in job.partial_files(&store.names().await?) {
             store.remove(name).await?;
         }
         let archive = self.archive(Arc::clone(&state)).await?;
         let bytes = store.put(&job.name, archive).await?;
         if let Err(error) = self.verify(&*store, &job.name, state).await {
-            // It must not be mistaken for a usable backup.
+            // Delete it, so that it cannot be mistaken for a valid backup.
             let _ = store.remove(&job.name).await;
             return Err(BackupError::NotRestorable(Box::new(error)));
         }
@@ -151,7 +152,7 @@ impl BackupService {
 }
 
 async fn prune(store: &dyn BackupStore, job: &Job) -> Result<(), BackupStoreError> {
-    for name in job.surplus(&store.names().await?) {
+    for name in job.expired(&store.names().await?) {
         store.remove(name).await?;
     }
     Ok(())
@@ -167,13 +168,16 @@ impl Archive for SingleChunk {
     }
 }
 
-/// Names the owner of a blob that no member has, which requires damage to several disks.
+/// Returns the error for a blob that no member has, naming its owner. This happens only if several
+/// disks are damaged.
 fn lost(state: &ClusterState, hash: &str, reason: &BlobError) -> Error {
     let mut names = state.deployments.keys();
     let owner = names.find(|name| named_by(state, name).contains(hash));
     let message = match owner {
-        Some(name) => format!("a file of deployment \"{name}\" is lost: apply it again"),
-        None => "a secret or config of the cluster is lost: set it again".to_owned(),
+        Some(name) => {
+            format!("a file of deployment \"{name}\" is missing on all nodes: apply it again")
+        }
+        None => "a cluster secret or config is missing on all nodes: set it again".to_owned(),
     };
     Error::new(ErrorCode::StorageFailed, message).with("reason", reason)
 }

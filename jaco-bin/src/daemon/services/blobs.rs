@@ -23,21 +23,21 @@ use parking_lot::Mutex;
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::report_progress;
 
-/// How long an upload may be used by an apply.
+/// Time for which an apply can refer to an uploaded blob.
 const UPLOAD_LIFETIME: Duration = Duration::from_secs(3600);
-/// Free space that contents leave on the disk, for the log.
+/// Disk space that blobs must leave free for the raft log.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// The reason why a blob is not available on this node.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BlobError {
-    #[error("there is no other member")]
+    #[error("no other member to fetch it from")]
     NoOtherMember,
-    #[error("failed to fetch a file from {address}: {source}")]
+    #[error("failed to fetch a blob from {address}: {source}")]
     Fetch { address: String, source: NodeError },
-    #[error("{address} returned a file with the wrong hash")]
+    #[error("{address} returned a blob with the wrong hash")]
     WrongHash { address: String },
-    #[error("it was deleted")]
+    #[error("the blob was deleted")]
     Deleted,
     #[error(transparent)]
     Disk(#[from] io::Error),
@@ -71,14 +71,14 @@ impl BlobService {
 
     fn failed(&self, error: &io::Error) -> Error {
         let path = self.disk.path();
-        let message = format!("contents cannot be stored in {path}: {error}");
+        let message = format!("cannot store blobs in {path}: {error}");
         Error::new(ErrorCode::StorageFailed, message)
             .with("path", path)
             .with("reason", error)
     }
 
-    /// Keeps what somebody sends, as long as it does not take the room of the log.
-    /// Returns its hash.
+    /// Stores an uploaded blob and returns its hash. Fails if that would use the space reserved for
+    /// the log.
     pub(crate) async fn send(&self, by: &Identity, bytes: Vec<u8>) -> Result<String, Error> {
         let size = bytes.len() as u64;
         let room = self.disk.require_room(size + MIN_FREE_BYTES);
@@ -87,8 +87,7 @@ impl BlobService {
         let (state, hash) = (self.member.consensus.snapshot(), sha256_hex(&bytes));
         if !may_upload(&state, &held, &self.sent_by(by), &hash, size) {
             let message = format!(
-                "too many uploads of \"{by}\" are not used by any deployment; unused ones are \
-                 deleted after an hour"
+                "too many unreferenced uploads from \"{by}\"; they are deleted after an hour"
             );
             let error = Error::new(ErrorCode::ValidationFailed, message);
             return Err(error.with("field", "contents"));
@@ -113,8 +112,8 @@ impl BlobService {
         held.map_err(|error| self.failed(&error))
     }
 
-    /// Which of these somebody has to send before a deployment can name them: what is not his to
-    /// name, and what is lost here.
+    /// Returns the hashes that the caller must upload before the deployment can refer to them:
+    /// blobs that it has no right to reference, and blobs that this node does not have.
     pub(crate) async fn missing(
         &self,
         state: &ClusterState,
@@ -126,13 +125,14 @@ impl BlobService {
         let named = named_by(state, deployment);
         let sent = self.sent.lock();
         hashes.retain(|hash| {
-            let is_theirs = named.contains(hash) || sent.contains_key(&(by.clone(), hash.clone()));
-            !is_theirs || !held.contains_key(hash)
+            let may_reference =
+                named.contains(hash) || sent.contains_key(&(by.clone(), hash.clone()));
+            !may_reference || !held.contains_key(hash)
         });
         Ok(hashes)
     }
 
-    /// The bytes of these, as far as they are here.
+    /// Returns the bytes of those blobs in `hashes` that this node has.
     pub(crate) async fn read(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
         let mut found = BTreeMap::new();
         for hash in hashes {
@@ -143,7 +143,7 @@ impl BlobService {
         found
     }
 
-    /// Puts a content on the disks of a majority; returns its hash.
+    /// Stores a blob on a majority of members and returns its hash.
     pub(crate) async fn store_one(
         &self,
         state: &ClusterState,
@@ -155,8 +155,8 @@ impl BlobService {
         Ok(hash)
     }
 
-    /// Makes sure that a deployment's contents are on the disks of a majority before the log
-    /// names them, and takes the bytes out of it.
+    /// Stores a deployment's blobs on a majority of members before the log refers to them, and
+    /// strips their bytes from `spec`.
     pub(crate) async fn store_for(
         &self,
         state: &ClusterState,
@@ -170,15 +170,15 @@ impl BlobService {
         if wanted.is_empty() {
             return Ok(());
         }
-        // What an older revision named may lie on other members only.
+        // Blobs of an older revision may exist only on other members.
         let named = named_by(state, &spec.name);
         let older = wanted.intersection(&named).cloned();
         if let Err(reason) = self.fetch(older, None).await {
-            tracing::debug!(subsystem = "cluster", %reason, "contents are missing");
+            tracing::debug!(subsystem = "cluster", %reason, "failed to fetch missing blobs");
         }
         let missing = self.missing(state, by, &spec.name, wanted.clone()).await?;
         if !missing.is_empty() {
-            let message = format!("{} contents of the bundle were not sent", missing.len());
+            let message = format!("{} blobs of the bundle were not uploaded", missing.len());
             let error = Error::new(ErrorCode::ValidationFailed, message);
             return Err(error.with("field", "contents"));
         }
@@ -186,7 +186,7 @@ impl BlobService {
         for hash in &wanted {
             let size = held.get(hash).map(|held| held.size);
             if size != spec.contents.get(hash).map(Content::size) {
-                let message = format!("content {hash} does not have the declared size");
+                let message = format!("blob {hash} does not have the declared size");
                 let error = Error::new(ErrorCode::ValidationFailed, message);
                 return Err(error.with("field", "contents"));
             }
@@ -194,11 +194,11 @@ impl BlobService {
         self.replicate(state, wanted.into_iter().collect()).await
     }
 
-    /// Has other members keep these; done when a majority of the voters has them.
+    /// Copies blobs to other members. Returns once a majority of the voters has them.
     async fn replicate(&self, state: &ClusterState, hashes: Vec<String>) -> Result<(), Error> {
         let status = self.member.consensus.status();
-        let mut having = BTreeSet::from([status.me]);
-        if hashes.is_empty() || is_safe(&status.voters, &having) {
+        let mut holders = BTreeSet::from([status.me]);
+        if hashes.is_empty() || is_safe(&status.voters, &holders) {
             return Ok(());
         }
         let others = state.nodes.values().filter(|node| node.member != status.me);
@@ -214,17 +214,20 @@ impl BlobService {
         }
         while let Some(copied) = copies.next().await {
             match copied {
-                Ok(member) => drop(having.insert(member)),
-                Err(error) => tracing::debug!(subsystem = "cluster", %error, "failed to replicate"),
+                Ok(member) => drop(holders.insert(member)),
+                Err(error) => {
+                    tracing::debug!(subsystem = "cluster", %error, "failed to replicate blobs");
+                }
             }
-            if is_safe(&status.voters, &having) {
+            if is_safe(&status.voters, &holders) {
                 return Ok(());
             }
         }
         Err(ConsensusError::QuorumLost.into())
     }
 
-    /// Fetches the blobs that this node lacks, from the member at `from` or from any.
+    /// Fetches the blobs that this node does not have, from the member at `from` or else from any
+    /// member.
     pub(crate) async fn fetch(
         &self,
         hashes: impl IntoIterator<Item = String>,
@@ -247,7 +250,7 @@ impl BlobService {
             } else {
                 self.fetch_one(&hash, &addresses).await
             };
-            // One lost blob must not hold up the others.
+            // One missing blob must not block the others.
             result = result.and(fetched);
         }
         result
@@ -292,7 +295,7 @@ impl BlobService {
     }
 }
 
-/// Deletes expired blobs. Returns the hashes that the state uses and the store lacks.
+/// Deletes expired blobs. Returns the hashes that the state uses but the store does not have.
 pub(crate) async fn prune(
     store: &dyn BlobStore,
     state: &ClusterState,

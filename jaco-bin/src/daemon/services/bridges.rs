@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use jaco_core::node::bridges::{self, Bridge, BridgeAction, is_left_over, missing_chains};
+use jaco_core::node::bridges::{self, Bridge, BridgeAction, is_orphaned, missing_chains};
 use jaco_core::ports::{BridgeNetworks, HostNetwork, RuntimeError};
 use tokio::sync::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{report_progress, without_deadline};
 
-/// The bridges of this node, shared by the network loop and the starts of containers.
+/// The bridges of this node, shared by the network loop and container starts.
 pub(crate) struct BridgeService {
     member: LocalMember,
     bridges: Arc<dyn BridgeNetworks>,
     host: Arc<dyn HostNetwork>,
     /// Held for reading while a container starts, and for writing while unused bridges are removed.
     in_use: RwLock<()>,
-    /// Held while a bridge is created, which would otherwise look like an orphaned one.
+    /// Held while a bridge is being created, so that it is not mistaken for an orphan.
     creating: Mutex<()>,
 }
 
@@ -40,11 +40,11 @@ impl BridgeService {
         self.in_use.read().await
     }
 
-    /// Makes a bridge, and has it answer ARP requests for addresses behind the mesh.
+    /// Creates a bridge and enables proxy ARP on it for addresses behind the mesh.
     pub(crate) async fn ensure(&self, bridge: &Bridge) -> Result<(), RuntimeError> {
-        let _alone = without_deadline(self.creating.lock()).await;
+        let _guard = without_deadline(self.creating.lock()).await;
         while let Err(error) = self.bridges.ensure(bridge).await {
-            if !self.clear_up(bridge, &error).await {
+            if !self.clean_up_failed_create(bridge, &error).await {
                 return Err(error);
             }
         }
@@ -52,29 +52,34 @@ impl BridgeService {
         prepared.map_err(|error| RuntimeError::Refused(error.to_string()))
     }
 
-    /// Removes what is left of a network that the engine could not make. True when it lacked
-    /// something that is there now.
-    async fn clear_up(&self, bridge: &Bridge, error: &RuntimeError) -> bool {
+    /// Cleans up after the engine failed to create a network. Returns true if a missing iptables
+    /// chain was created, so that a retry may succeed.
+    async fn clean_up_failed_create(&self, bridge: &Bridge, error: &RuntimeError) -> bool {
         let RuntimeError::Refused(reason) = error else {
             return false;
         };
         let observed = self.bridges.observe(&self.member.cluster).await;
-        if observed.is_ok_and(|observed| is_left_over(&bridge.interface, reason, &observed))
+        if observed.is_ok_and(|observed| is_orphaned(&bridge.interface, reason, &observed))
             && let Err(error) = self.host.remove_bridge(&bridge.interface).await
         {
-            tracing::debug!(subsystem = "network", bridge.interface, %error, "remove a bridge");
+            tracing::debug!(subsystem = "network", bridge.interface, %error, "failed to remove \
+                orphaned bridge");
         }
         let mut was_missing = false;
         for chain in missing_chains(reason) {
             match self.host.ensure_engine_chain(&chain).await {
                 Ok(made) => was_missing |= made,
-                Err(error) => tracing::warn!(subsystem = "network", ?chain, %error, "make a chain"),
+                Err(error) => {
+                    tracing::warn!(subsystem = "network", ?chain, %error, "failed to create \
+                        iptables chain");
+                }
             }
         }
         was_missing
     }
 
-    /// Removes all networks of the cluster and their rules, when this node leaves it.
+    /// Removes all of the cluster's networks and their rules. Called when this node leaves the
+    /// cluster.
     pub(crate) async fn remove_all(&self) {
         for bridge in self
             .bridges
@@ -89,22 +94,24 @@ impl BridgeService {
         }
     }
 
-    /// Removes networks that are unused or have the wrong settings. Returns true if none is left.
+    /// Removes networks that are unused or have the wrong settings. Returns true if all were
+    /// removed.
     pub(crate) async fn remove_surplus(&self) -> Result<bool, RuntimeError> {
-        // Not `write()`: the start of a container may hold the lock for minutes while a hook runs,
-        // and a writer that waits would block every later start.
-        let alone = self.in_use.try_write();
+        // Do not use `write()`: a container start may hold the lock for minutes while a hook runs,
+        // and a waiting writer would block all later starts.
+        let exclusive = self.in_use.try_write();
         let observed = self.bridges.observe(&self.member.cluster).await?;
-        // Read after the networks were listed, so that none of them is newer than the state.
+        // Read the state after listing the networks, so that no network is newer than the state.
         let desired = bridges::desired(&self.member.state(), &self.member.name);
         let mut done = true;
         for action in bridges::diff(&desired, &observed) {
             let BridgeAction::Remove(name) = action else {
                 continue;
             };
-            // A container may be starting on one that was not needed until now. One with the wrong
-            // settings must go immediately, because starts fail until it is replaced.
-            if alone.is_err() && !desired.contains_key(&name) {
+            // Keep unused networks while a container is starting, since it may need one. Remove
+            // networks with wrong settings immediately, because starts fail until they are
+            // replaced.
+            if exclusive.is_err() && !desired.contains_key(&name) {
                 done = false;
                 continue;
             }

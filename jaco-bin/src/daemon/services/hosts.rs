@@ -1,4 +1,4 @@
-//! The addresses of the members' hosts, for members that are known by a name.
+//! Resolves the addresses of members that are identified by a hostname.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,22 +9,22 @@ use parking_lot::Mutex;
 
 use crate::daemon::supervisor::report_progress;
 
-/// A name that does not resolve in this time is tried again later.
+/// Timeout of one lookup. Failed lookups are retried later.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Looked up once, until forgotten; shared by the drivers that need them.
+/// A cache of resolved hostnames, shared by the drivers. Entries stay valid until the next refresh.
 #[derive(Default)]
-pub(crate) struct Hosts(Mutex<BTreeMap<String, Known>>);
+pub(crate) struct Hosts(Mutex<BTreeMap<String, CachedAddress>>);
 
-/// The last answer for a host.
+/// The last resolved address of a host.
 #[derive(Clone, Copy)]
-struct Known {
+struct CachedAddress {
     address: IpAddr,
     is_current: bool,
 }
 
 impl Hosts {
-    /// The addresses of the members' hosts, by host. Looks up those that were not looked up yet.
+    /// Returns the address of each member's host, resolving those that are not cached.
     pub(crate) async fn addresses(&self, state: &ClusterState) -> BTreeMap<String, IpAddr> {
         for node in state.nodes.values() {
             let host = node.host().trim_matches(['[', ']']);
@@ -32,9 +32,9 @@ impl Hosts {
                 continue;
             }
             report_progress();
-            // While the name server is down, the last known address is used.
+            // If the lookup fails, keep using the last known address.
             if let Some(address) = look_up(host).await {
-                let known = Known {
+                let known = CachedAddress {
                     address,
                     is_current: true,
                 };
@@ -46,7 +46,7 @@ impl Hosts {
         all.map(|(host, it)| (host.clone(), it.address)).collect()
     }
 
-    /// Looks all of them up again next time.
+    /// Marks all entries as stale, so that the next call resolves them again.
     pub(crate) fn refresh(&self) {
         for known in self.0.lock().values_mut() {
             known.is_current = false;

@@ -1,5 +1,4 @@
-//! The images of this node: remembers which ones it has pulled, and removes those that nothing
-//! needs.
+//! Tracks the images that this node has pulled, and removes those that are no longer needed.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,17 +19,19 @@ use crate::daemon::config::Config;
 use crate::daemon::identity;
 use crate::daemon::supervisor::report_progress;
 
-/// The record of pulled images in the data directory.
+/// Name of the file in the data directory that records pulled images.
 const FILE: &str = "images.json";
 
 fn explained(image: &str, error: RuntimeError) -> RuntimeError {
     match error {
-        RuntimeError::Pull(reason) => RuntimeError::Pull(registries::explained(image, &reason)),
+        RuntimeError::Pull(reason) => {
+            RuntimeError::Pull(registries::with_login_hint(image, &reason))
+        }
         other => other,
     }
 }
 
-/// The images of this node.
+/// Pulls, loads and prunes the images of this node.
 pub(crate) struct ImageService {
     node: NodeName,
     consensus: Arc<dyn Consensus>,
@@ -40,13 +41,13 @@ pub(crate) struct ImageService {
     settings: PruneSettings,
     path: PathBuf,
     record: Mutex<Record>,
-    /// Held while images are removed: by one at a time.
-    tidying: tokio::sync::Mutex<()>,
+    /// Held while pruning, so that only one prune runs at a time.
+    prune_lock: tokio::sync::Mutex<()>,
 }
 
 impl ImageService {
-    /// Reads what this node has fetched before. Images that are not in a record stay for ever, so
-    /// one that cannot be read removes nothing.
+    /// Loads the record of pulled images. Images without a record are never removed, so an
+    /// unreadable record disables their cleanup.
     pub(crate) fn new(
         config: &Config,
         consensus: Arc<dyn Consensus>,
@@ -62,7 +63,8 @@ impl ImageService {
         };
         let record = record.unwrap_or_else(|error| {
             let path = path.display();
-            tracing::warn!(subsystem = "runtime", %error, "{path}: earlier images stay");
+            tracing::warn!(subsystem = "runtime", %error, "failed to read {path}; images pulled \
+                earlier will not be cleaned up");
             Record::default()
         });
         Self {
@@ -74,12 +76,12 @@ impl ImageService {
             settings: config.images,
             path,
             record: Mutex::new(record),
-            tidying: tokio::sync::Mutex::default(),
+            prune_lock: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Changes the record, on the disk too.
-    fn note(&self, change: impl FnOnce(&mut Record)) {
+    /// Updates the record and saves it if it changed.
+    fn update_record(&self, change: impl FnOnce(&mut Record)) {
         let mut record = self.record.lock();
         let before = record.clone();
         change(&mut record);
@@ -89,11 +91,11 @@ impl ImageService {
         let json = serde_json::to_vec(&*record).map_err(io::Error::other);
         if let Err(error) = json.and_then(|json| identity::write_secret(&self.path, &json)) {
             let path = self.path.display();
-            tracing::warn!(subsystem = "runtime", %error, "{path}: write");
+            tracing::warn!(subsystem = "runtime", %error, "failed to write {path}");
         }
     }
 
-    /// What an image is pulled with; none for a public one.
+    /// Returns the registry login for an image, or `None` to pull anonymously.
     fn login(&self, image: &str) -> Option<RegistryLogin> {
         let state = self.consensus.snapshot();
         let (registry, credential) = registries::credential(&state.registries, image)?;
@@ -102,7 +104,8 @@ impl ImageService {
         let password = match opened {
             Ok(password) => password,
             Err(error) => {
-                tracing::warn!(subsystem = "runtime", %registry, %error, "read credential");
+                tracing::warn!(subsystem = "runtime", %registry, %error, "failed to decrypt \
+                    registry credential");
                 return None;
             }
         };
@@ -113,14 +116,14 @@ impl ImageService {
         })
     }
 
-    /// The digest that the registry has under this name.
+    /// Returns the digest that the registry reports for `image`.
     pub(crate) async fn registry_digest(&self, image: &str) -> Result<String, RuntimeError> {
         let login = self.login(image);
         let digest = self.runtime.registry_digest(image, login.as_ref()).await;
         digest.map_err(|error| explained(image, error))
     }
 
-    /// Fetches an image, and notes what that has brought.
+    /// Pulls an image and records it for later cleanup.
     pub(crate) async fn pull(
         &self,
         image: &str,
@@ -131,15 +134,15 @@ impl ImageService {
         let login = self.login(image);
         let pulled = self.runtime.pull(image, platform, login.as_ref(), progress);
         pulled.await.map_err(|error| explained(image, error))?;
-        // What cannot be noted stays for ever, and serves as well.
+        // If listing fails, the image still works; it is just never pruned.
         if let (Ok(before), Ok(after)) = (before, self.runtime.images().await) {
             let now = self.clock.now();
-            self.note(|record| record.pulled(image, &before, &after, now));
+            self.update_record(|record| record.pulled(image, &before, &after, now));
         }
         Ok(())
     }
 
-    /// Takes an image that the operator gives, as one that it may remove again.
+    /// Loads an image pushed by an operator and records it for later cleanup.
     pub(crate) async fn load(
         &self,
         name: &str,
@@ -148,25 +151,25 @@ impl ImageService {
         let before = self.runtime.images().await?;
         self.runtime.load(archive).await?;
         let after = self.runtime.images().await?;
-        self.note_loaded(name, &before, &after)
+        self.record_loaded(name, &before, &after)
     }
 
-    fn note_loaded(
+    fn record_loaded(
         &self,
         name: &str,
         before: &[LocalImage],
         after: &[LocalImage],
     ) -> Result<(), RuntimeError> {
-        if !after.iter().any(|image| image.is_called(name)) {
-            let reason = format!("the archive is incomplete, or lacks \"{name}\"");
+        if !after.iter().any(|image| image.has_name(name)) {
+            let reason = format!("the archive is incomplete or does not contain \"{name}\"");
             return Err(RuntimeError::Refused(reason));
         }
         let now = self.clock.now();
-        self.note(|record| record.pulled(name, before, after, now));
+        self.update_record(|record| record.pulled(name, before, after, now));
         Ok(())
     }
 
-    /// Every image of the engine.
+    /// Lists all images in the engine.
     pub(crate) async fn list(&self) -> Result<Vec<ImageRow>, RuntimeError> {
         let images = self.runtime.images().await?;
         let record = self.record.lock();
@@ -179,7 +182,7 @@ impl ImageService {
         self.remove_unused(self.settings).await
     }
 
-    /// Removes now what would go later.
+    /// Removes unused images immediately, ignoring the retention time.
     pub(crate) async fn prune(&self) -> Result<Vec<ImageRow>, RuntimeError> {
         let keep = Duration::ZERO;
         self.remove_unused(PruneSettings {
@@ -189,10 +192,11 @@ impl ImageService {
         .await
     }
 
-    /// Removes what is due, one after the other: what is needed may change meanwhile.
+    /// Removes eligible images one at a time. Plans again after each, since an image may become
+    /// needed in between.
     async fn remove_unused(&self, settings: PruneSettings) -> Result<Vec<ImageRow>, RuntimeError> {
-        let _alone = self.tidying.lock().await;
-        let mut gone = Vec::new();
+        let _guard = self.prune_lock.lock().await;
+        let mut removed = Vec::new();
         let mut tried = Vec::new();
         loop {
             report_progress();
@@ -203,7 +207,7 @@ impl ImageService {
                 .into_iter()
                 .find(|removal| !tried.contains(&removal.id));
             let Some(removal) = next else {
-                return Ok(gone);
+                return Ok(removed);
             };
             let row = images.into_iter().find(|image| image.id == removal.id);
             let row = row.map(|image| {
@@ -211,11 +215,11 @@ impl ImageService {
                 record.row(&self.node, image)
             });
             match self.remove(&removal).await {
-                Ok(()) => gone.extend(row),
+                Ok(()) => removed.extend(row),
                 Err(error @ RuntimeError::Unreachable(_)) => return Err(error),
                 Err(error) => {
                     let image = &removal.id;
-                    tracing::warn!(subsystem = "runtime", image, %error, "remove image");
+                    tracing::warn!(subsystem = "runtime", image, %error, "failed to remove image");
                 }
             }
             tried.push(removal.id);
@@ -230,7 +234,7 @@ impl ImageService {
     ) -> Result<Vec<Removal>, RuntimeError> {
         let disk = self.runtime.disk().await?;
         let wanted = pruning::wanted(&self.consensus.snapshot(), &self.node);
-        self.note(|record| record.look(images, &wanted, now));
+        self.update_record(|record| record.observe(images, &wanted, now));
         let record = self.record.lock();
         Ok(pruning::plan(&record, images, &wanted, disk, settings, now))
     }

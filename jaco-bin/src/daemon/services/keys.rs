@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::future::select_ok;
 use jaco_core::cluster::keys::{
-    self, CA_KEY, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, duties, sealed_values,
+    self, CA_KEY, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, pending_key_actions, sealed_values,
     state_key_name, tasks,
 };
 use jaco_core::cluster::state::Cluster;
@@ -41,7 +41,7 @@ pub(crate) enum KeyError {
     Sealed(#[from] SealError),
 }
 
-/// This node's keys, on the disk and in use.
+/// This node's keys, on disk and in memory.
 pub(crate) struct KeyService {
     pub(crate) config: Arc<Config>,
     pub(crate) member: LocalMember,
@@ -55,13 +55,13 @@ pub(crate) struct KeyService {
     pub(crate) stored: Mutex<StoredKeys>,
 }
 
-/// The keys as they are on the disk.
+/// The keys as they are stored on disk.
 pub(crate) struct StoredKeys {
     identity: Identity,
     state_keys: StateKeys,
-    /// The name of the key that sealed all that is on the disk.
+    /// Name of the key that all data on disk is encrypted with, if it is known.
     sealed_with: Option<String>,
-    /// The node was removed: what is deleted must not be written again.
+    /// True once the node has been removed. Deleted keys must not be written again.
     has_left: bool,
 }
 
@@ -84,10 +84,10 @@ impl KeyService {
             return Ok(());
         };
         let own = self.own(state)?;
-        // One that fails must not hold up the others: a key that is lost is replaced below.
+        // A failed action must not block the others: a lost key is replaced below.
         let mut failed = None;
-        for duty in duties(cluster, &own, self.member.clock.now()) {
-            if let Err(error) = self.execute(state, cluster, duty).await {
+        for action in pending_key_actions(cluster, &own, self.member.clock.now()) {
+            if let Err(error) = self.execute(state, cluster, action).await {
                 failed.get_or_insert(error);
             }
         }
@@ -113,24 +113,24 @@ impl KeyService {
         &self,
         state: &ClusterState,
         cluster: &Cluster,
-        duty: KeyAction,
+        action: KeyAction,
     ) -> Result<(), KeyError> {
-        match duty {
+        match action {
             KeyAction::Fetch(name) => self.fetch(&name, state).await,
             KeyAction::SealWith(name) => {
                 self.seal_with(&name).await?;
                 tracing::info!(
                     subsystem = "cluster",
                     key = name,
-                    "sealed with another state key"
+                    "re-encrypted local data with the new state key"
                 );
                 Ok(())
             }
-            KeyAction::Forget(but) => self.forget(but.as_deref()),
+            KeyAction::Forget(except) => self.forget(except.as_deref()),
             KeyAction::Trust => self.trust(cluster),
             KeyAction::Certificate => {
                 self.renew(cluster)?;
-                tracing::info!(subsystem = "cluster", "this node has a new certificate");
+                tracing::info!(subsystem = "cluster", "renewed node certificate");
                 Ok(())
             }
         }
@@ -143,14 +143,14 @@ impl KeyService {
             .ok_or(KeyError::Removed)
     }
 
-    /// Deletes what this membership left on the disk. No key is written afterwards.
+    /// Deletes this node's membership data from disk and prevents further key writes.
     pub(crate) fn leave(&self) -> io::Result<()> {
         let mut stored = self.stored.lock();
         stored.has_left = true;
         identity::forget(&self.config)
     }
 
-    /// What this node has, beside a state.
+    /// Returns this node's keys in the form that the planner compares with `state`.
     fn own(&self, state: &ClusterState) -> Result<OwnKeys, KeyError> {
         let stored = self.stored.lock();
         let has_stale = stored.state_keys.len() > 1
@@ -165,17 +165,17 @@ impl KeyService {
         })
     }
 
-    /// What this node reports of it.
+    /// Returns the names of the keys that this node holds, for its report.
     pub(crate) fn held(&self) -> HeldKeys {
         held(&*self.pki, &self.stored.lock())
     }
 
-    /// The state key that seals, for a host that joins.
+    /// Returns the state key used for encryption, to pass to a joining host.
     pub(crate) fn newest(&self) -> [u8; 32] {
         self.stored.lock().state_keys[0]
     }
 
-    /// One of its state keys, for another member.
+    /// Returns the state key called `name`, to pass to another member.
     pub(crate) fn state_key(&self, name: &str) -> Option<Zeroizing<[u8; 32]>> {
         let stored = self.stored.lock();
         let mut keys = stored.state_keys.iter();
@@ -183,7 +183,7 @@ impl KeyService {
         key.map(|key| Zeroizing::new(*key))
     }
 
-    /// Gets a state key from the first member that gives it.
+    /// Fetches a state key from the first member that returns it.
     async fn fetch(&self, name: &str, state: &ClusterState) -> Result<(), KeyError> {
         let mut requests = Vec::new();
         for node in state
@@ -194,7 +194,9 @@ impl KeyService {
             requests.push(Box::pin(async move {
                 let key = (self.dial)(&node.cluster_address)?.state_key(name).await?;
                 if state_key_name(&key) != name {
-                    return Err(NodeError::InvalidAnswer("wrong key".to_owned()));
+                    return Err(NodeError::InvalidAnswer(
+                        "received a different key".to_owned(),
+                    ));
                 }
                 Ok(key)
             }));
@@ -206,7 +208,7 @@ impl KeyService {
         self.keep(*key)
     }
 
-    /// Keeps one more state key, which opens and does not seal yet.
+    /// Stores an additional state key, which is used only for decryption for now.
     fn keep(&self, key: [u8; 32]) -> Result<(), KeyError> {
         let mut stored = self.change()?;
         let mut keys = stored.state_keys.clone();
@@ -217,7 +219,7 @@ impl KeyService {
         Ok(())
     }
 
-    /// Seals with this key from now on, and all that is on the disk.
+    /// Switches encryption to the key `name` and re-encrypts all data on disk.
     async fn seal_with(&self, name: &str) -> Result<(), KeyError> {
         {
             let mut stored = self.change()?;
@@ -230,26 +232,26 @@ impl KeyService {
             identity::reseal_mesh_key(&self.config, &*self.sealer)?;
         }
         self.log.reseal().await?;
-        // They are only a cache.
+        // Uploads are only a cache, so delete them instead of re-encrypting them.
         self.uploads.clear().await;
         self.blobs.reseal().await?;
         self.stored.lock().sealed_with = Some(name.to_owned());
         Ok(())
     }
 
-    /// Forgets every state key but the newest and the one of that name.
-    fn forget(&self, but: Option<&str>) -> Result<(), KeyError> {
+    /// Deletes all state keys except the newest and the key named `except`.
+    fn forget(&self, except: Option<&str>) -> Result<(), KeyError> {
         let mut stored = self.change()?;
         let mut keys = stored.state_keys.clone();
         let newest = keys[0];
-        keys.retain(|key| *key == newest || Some(&*state_key_name(key)) == but);
+        keys.retain(|key| *key == newest || Some(&*state_key_name(key)) == except);
         identity::save_state_keys(&self.config, &keys)?;
         self.sealer.use_keys(&keys[0], &keys[1..]);
         stored.state_keys = keys;
         Ok(())
     }
 
-    /// Trusts the CAs of the state.
+    /// Updates the trusted CAs to match the state.
     fn trust(&self, cluster: &Cluster) -> Result<(), KeyError> {
         let mut stored = self.change()?;
         let mut identity = stored.identity.clone();
@@ -274,7 +276,7 @@ impl KeyService {
     }
 
     fn install(&self, stored: &mut StoredKeys, identity: Identity) -> Result<(), KeyError> {
-        // What cannot be used must not be found by the next start.
+        // Install first, so that an unusable identity is never saved for the next start.
         self.pki
             .install(&identity.ca_cert, certified_key(&identity))?;
         identity::save(&self.config, &identity, &*self.sealer)?;
@@ -283,12 +285,12 @@ impl KeyService {
         Ok(())
     }
 
-    /// The CA's key, PEM.
+    /// Decrypts the CA's private key, in PEM format.
     pub(crate) fn ca_key(&self, cluster: &Cluster) -> Result<Secret, KeyError> {
         Ok(self.sealer.open_text(CA_KEY, &cluster.ca_key_sealed)?)
     }
 
-    /// Makes a CA that the present one vouches for.
+    /// Creates a new CA, cross-signed by the current one.
     fn make_ca(&self, cluster: &Cluster) -> Result<KeyStep, KeyError> {
         let old_key = self.ca_key(cluster)?;
         let current = CertifiedKey {
@@ -303,7 +305,7 @@ impl KeyService {
         })
     }
 
-    /// Makes a state key and keeps it.
+    /// Generates and stores a new state key.
     fn make_state_key(&self) -> Result<KeyStep, KeyError> {
         let mut key = Zeroizing::new([0; 32]);
         self.ids.fill(&mut *key);
@@ -312,12 +314,13 @@ impl KeyService {
         Ok(KeyStep::StateKeyMade { name })
     }
 
-    /// The next values of the state that are to be sealed with the newest key.
+    /// Re-encrypts the next batch of values in the state with the newest key.
     fn reseal(&self, state: &ClusterState) -> Option<KeyStep> {
         keys::resealed(state, |name, sealed| self.resealed(name, sealed))
     }
 
-    /// The value sealed with the newest key. None when it is, or when no key opens it.
+    /// Re-encrypts a value with the newest key. Returns `None` if it already uses that key or
+    /// cannot be decrypted.
     fn resealed(&self, name: &str, sealed: &str) -> Option<String> {
         let again = self.sealer.reseal(name, &unhex(sealed)?);
         again.ok().flatten().map(|sealed| hex(&sealed))

@@ -1,4 +1,4 @@
-//! This node's side of the calls that members make to each other, and to themselves.
+//! This node's implementation of the member-to-member API, which also serves local calls.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Services: work that needs several ports and is shared by loops and API calls. They depend on
-//! ports, never on adapters, so their tests need no cluster.
+//! Services: logic that needs several ports and is shared by loops and API calls. They depend only
+//! on ports, never on adapters, so their tests need no cluster.
 
 pub(super) mod backups;
 pub(super) mod blobs;

@@ -1,4 +1,4 @@
-//! Sends one notification by mail or to a webhook.
+//! Sends a notification by email or to a webhook.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use jaco_core::ports::{Mailer, SealError, Sealer, Webhook};
 pub(crate) enum DeliveryError {
     #[error(transparent)]
     Sealed(#[from] SealError),
-    #[error("its address is damaged")]
+    #[error("the receiver's address is malformed")]
     InvalidAddress,
     #[error("{0}")]
     Rejected(String),
@@ -26,7 +26,7 @@ pub(crate) struct Notifier {
 }
 
 impl Notifier {
-    /// Sends a message to the sealed address of a receiver.
+    /// Decrypts a receiver's address and sends a message to it.
     pub(crate) async fn send(
         &self,
         receiver: &ReceiverName,
@@ -40,7 +40,7 @@ impl Notifier {
             let mail = mail::mail(&address, &message).ok_or(DeliveryError::InvalidAddress)?;
             self.mailer.send(mail).await
         } else {
-            notify::verdict(self.webhook.post(&address, message).await)
+            notify::delivery_result(self.webhook.post(&address, message).await)
         };
         sent.map_err(DeliveryError::Rejected)
     }

@@ -1,7 +1,7 @@
-//! Pauses containers while their volume is copied, and continues them whatever happens.
+//! Pauses containers while their volume is copied, and guarantees that they are resumed.
 //!
-//! A file for each is written before it is paused, so that a daemon that is killed during a copy
-//! continues them when it starts again.
+//! A marker file is written before each container is paused, so that a daemon killed during a copy
+//! resumes the containers when it restarts.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,83 +14,85 @@ use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::VolumeStore;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
-/// The longest wait of a copy for a client that does not read: its containers are paused.
+/// Maximum time that a copy waits for a stalled client while containers are paused.
 pub(super) const MAX_STALL: Duration = Duration::from_secs(60);
-/// The time between two attempts to continue a container.
+/// Interval between attempts to resume a container.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The paused replicas of this node.
 pub(super) struct Pauses {
     store: Arc<dyn VolumeStore>,
-    /// A directory with a file for each paused replica.
-    notes: PathBuf,
-    /// Once for each copy that they wait for.
+    /// A directory with a marker file for each paused replica.
+    markers: PathBuf,
+    /// Paused replicas, with one entry for each copy that needs them paused.
     replicas: Mutex<Vec<ReplicaId>>,
-    /// Those that are paused on purpose, for the runtime driver.
+    /// The set of deliberately paused replicas, published for the runtime driver.
     shown: watch::Sender<BTreeSet<ReplicaId>>,
 }
 
-/// Replicas whose containers are paused until this is dropped.
+/// A guard that keeps the containers of some replicas paused until it is dropped.
 pub(super) struct Paused {
     pauses: Arc<Pauses>,
     replicas: Vec<ReplicaId>,
 }
 
 impl Pauses {
-    /// Reads which containers an earlier daemon has left paused.
-    pub(super) fn new(store: Arc<dyn VolumeStore>, notes: PathBuf) -> Arc<Self> {
-        let left = left_paused(&notes);
+    /// Loads the replicas that a previous daemon process left paused.
+    pub(super) fn new(store: Arc<dyn VolumeStore>, markers: PathBuf) -> Arc<Self> {
+        let left = left_paused(&markers);
         Arc::new(Self {
             store,
-            notes,
+            markers,
             shown: watch::Sender::new(left.iter().cloned().collect()),
             replicas: Mutex::new(left),
         })
     }
 
-    /// The replicas that are paused on purpose.
+    /// Returns the replicas that are deliberately paused.
     pub(super) fn shown(&self) -> BTreeSet<ReplicaId> {
         self.shown.borrow().clone()
     }
 
-    /// Pauses the containers of these replicas.
+    /// Pauses the containers of `replicas`.
     pub(super) async fn begin(self: &Arc<Self>, replicas: Vec<ReplicaId>) -> Paused {
         let pauses = Arc::clone(self);
-        // A task of its own: if the client leaves now, the engine must not pause a container after
-        // it was asked to continue it.
-        let begun = tokio::spawn(async move {
+        // Use a separate task, so that a client disconnect cannot make the resume request overtake
+        // the pause request.
+        let task = tokio::spawn(async move {
             let mut all = pauses.replicas.lock().await;
             all.extend(replicas.iter().cloned());
-            // First, so that the runtime driver does not report them as paused.
+            // Publish first, so that the runtime driver does not report them as paused.
             pauses.shown.send_replace(all.iter().cloned().collect());
             for replica in &replicas {
-                let noted = std::fs::create_dir_all(&pauses.notes)
-                    .and_then(|()| std::fs::write(pauses.notes.join(replica.as_str()), ""));
-                if let Err(error) = noted {
-                    tracing::warn!(subsystem = "runtime", %replica, %error, "note its pause");
+                let recorded = std::fs::create_dir_all(&pauses.markers)
+                    .and_then(|()| std::fs::write(pauses.markers.join(replica.as_str()), ""));
+                if let Err(error) = recorded {
+                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to record \
+                        pause");
                 }
                 if let Err(error) = pauses.store.pause(replica, true).await {
-                    tracing::warn!(subsystem = "runtime", %replica, %error, "pause container");
+                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to pause \
+                        container");
                 }
             }
             drop(all);
             Paused { pauses, replicas }
         });
-        begun.await.expect("pausing containers does not panic")
+        task.await.expect("pausing containers does not panic")
     }
 
-    /// Continues the containers that an earlier daemon has left paused.
-    pub(super) async fn continue_left(&self) {
-        self.end(left_paused(&self.notes)).await;
+    /// Resumes the containers that a previous daemon process left paused.
+    pub(super) async fn resume_stale(&self) {
+        self.end(left_paused(&self.markers)).await;
     }
 
-    /// Continues all containers, as the daemon stops: nothing else would until it runs again.
+    /// Resumes all containers at shutdown. They would otherwise stay paused until the next start.
     pub(super) async fn end_all(&self) {
         let all = self.replicas.lock().await.clone();
         self.end(all).await;
     }
 
-    /// Continues the containers that no other copy needs paused, and tries until it is done.
+    /// Resumes the containers that no other copy needs paused, retrying until it succeeds.
     async fn end(&self, mut replicas: Vec<ReplicaId>) {
         let mut all = self.replicas.lock().await;
         for replica in &replicas {
@@ -105,13 +107,14 @@ impl Pauses {
                     continue;
                 }
                 if let Err(error) = self.store.pause(&replica, false).await {
-                    tracing::warn!(subsystem = "runtime", %replica, %error, "continue container");
+                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to resume \
+                        container");
                     failed.push(replica);
                 } else {
-                    let _ = std::fs::remove_file(self.notes.join(replica.as_str()));
+                    let _ = std::fs::remove_file(self.markers.join(replica.as_str()));
                 }
             }
-            // One that stays paused is reported as such.
+            // A container that failed to resume is now reported as paused.
             self.shown.send_replace(all.iter().cloned().collect());
             drop(all);
             if failed.is_empty() {
@@ -124,8 +127,8 @@ impl Pauses {
     }
 }
 
-fn left_paused(notes: &Path) -> Vec<ReplicaId> {
-    let files = std::fs::read_dir(notes).into_iter().flatten().flatten();
+fn left_paused(markers: &Path) -> Vec<ReplicaId> {
+    let files = std::fs::read_dir(markers).into_iter().flatten().flatten();
     let names = files.filter_map(|file| file.file_name().into_string().ok());
     names.map(ReplicaId::from).collect()
 }
@@ -138,14 +141,14 @@ impl Drop for Paused {
     }
 }
 
-/// An archive of a volume whose containers are paused until all of it was read, or the client has
-/// read nothing for `max_stall`.
+/// Wraps a volume's archive so that its containers stay paused until it has been read to the end,
+/// or until the client has read nothing for `max_stall`.
 pub(super) fn while_paused(
     mut archive: Box<dyn Archive>,
     paused: Paused,
     max_stall: Duration,
 ) -> Box<dyn Archive> {
-    let (sender, pieces) = mpsc::channel(1);
+    let (sender, chunks) = mpsc::channel(1);
     let (stalled, has_stalled) = oneshot::channel();
     tokio::spawn(async move {
         let _paused = paused;
@@ -154,15 +157,15 @@ pub(super) fn while_paused(
                 next = archive.next() => next,
                 () = sender.closed() => return,
             };
-            let Some(piece) = next else { return };
-            match tokio::time::timeout(max_stall, sender.send(piece)).await {
+            let Some(chunk) = next else { return };
+            match tokio::time::timeout(max_stall, sender.send(chunk)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return,
                 Err(_) => {
                     let limit = max_stall.as_secs();
                     let reason = format!(
-                        "the client read nothing for {limit} s, and the containers that use the \
-                         volume cannot stay paused for longer"
+                        "the client read nothing for {limit} s; the containers that use the \
+                         volume cannot stay paused any longer"
                     );
                     let _ = stalled.send(reason);
                     return;
@@ -170,23 +173,23 @@ pub(super) fn while_paused(
             }
         }
     });
-    Box::new(Copied {
-        pieces,
+    Box::new(VolumeExport {
+        chunks,
         has_stalled: Some(has_stalled),
     })
 }
 
-struct Copied {
-    pieces: mpsc::Receiver<Result<Vec<u8>, String>>,
-    /// Gives the reason if the copy ended early.
+struct VolumeExport {
+    chunks: mpsc::Receiver<Result<Vec<u8>, String>>,
+    /// Receives the reason if the copy was aborted.
     has_stalled: Option<oneshot::Receiver<String>>,
 }
 
 #[async_trait]
-impl Archive for Copied {
+impl Archive for VolumeExport {
     async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        if let Some(piece) = self.pieces.recv().await {
-            return Some(piece);
+        if let Some(chunk) = self.chunks.recv().await {
+            return Some(chunk);
         }
         let reason = self.has_stalled.take()?.await;
         reason.ok().map(Err)
@@ -202,7 +205,7 @@ mod tests {
 
     use super::*;
 
-    /// An engine that continues a container only when asked for the second time.
+    /// A fake engine that fails some requests to resume a container before it complies.
     #[derive(Default)]
     struct SlowEngine {
         paused: watch::Sender<BTreeSet<ReplicaId>>,
@@ -215,7 +218,7 @@ mod tests {
             let mut refusals = self.refusals.lock().await;
             if !pause && *refusals > 0 {
                 *refusals -= 1;
-                return Err(RuntimeError::Unreachable("it hangs".to_owned()));
+                return Err(RuntimeError::Unreachable("timed out".to_owned()));
             }
             self.paused.send_modify(|all| {
                 if pause {
@@ -248,13 +251,13 @@ mod tests {
     }
 
     impl SlowEngine {
-        async fn continued(&self) {
+        async fn resumed(&self) {
             let mut paused = self.paused.subscribe();
             paused.wait_for(BTreeSet::is_empty).await.unwrap();
         }
     }
 
-    /// An archive without an end.
+    /// An archive that never ends.
     struct Endless;
 
     #[async_trait]
@@ -269,7 +272,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn containers_continue_when_the_client_leaves_or_stalls() {
+    async fn containers_resume_when_client_disconnects_or_stalls() {
         let (engine, dir) = (
             Arc::new(SlowEngine::default()),
             tempfile::tempdir().unwrap(),
@@ -280,33 +283,33 @@ mod tests {
         let mut left = while_paused(Box::new(Endless), paused, MAX_STALL);
         assert!(left.next().await.unwrap().is_ok());
         drop(left);
-        engine.continued().await;
+        engine.resumed().await;
 
         let paused = pauses.begin(replicas()).await;
         let mut stalled = while_paused(Box::new(Endless), paused, Duration::from_millis(1));
-        engine.continued().await;
+        engine.resumed().await;
         let mut last = None;
-        while let Some(piece) = stalled.next().await {
-            last = Some(piece);
+        while let Some(chunk) = stalled.next().await {
+            last = Some(chunk);
         }
         assert!(last.unwrap().is_err());
     }
 
     #[tokio::test]
-    async fn containers_continue_when_the_engine_refuses_or_the_daemon_was_killed() {
+    async fn containers_resume_after_engine_error_or_daemon_kill() {
         let (engine, dir) = (
             Arc::new(SlowEngine::default()),
             tempfile::tempdir().unwrap(),
         );
-        let notes = dir.path().join("paused");
-        let pauses = Pauses::new(Arc::clone(&engine) as _, notes.clone());
-        // As if its process had ended.
+        let markers = dir.path().join("paused");
+        let pauses = Pauses::new(Arc::clone(&engine) as _, markers.clone());
+        // Leak the guard to simulate a killed process.
         std::mem::forget(pauses.begin(replicas()).await);
         *engine.refusals.lock().await = 1;
-        let restarted = Pauses::new(Arc::clone(&engine) as _, notes.clone());
+        let restarted = Pauses::new(Arc::clone(&engine) as _, markers.clone());
         assert_eq!(restarted.shown(), replicas().into_iter().collect());
-        restarted.continue_left().await;
+        restarted.resume_stale().await;
         assert!(engine.paused.borrow().is_empty() && restarted.shown().is_empty());
-        assert!(left_paused(&notes).is_empty());
+        assert!(left_paused(&markers).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! The services of three members in one process, connected through fake ports.
+//! Tests of the services, with three members in one process connected through fake ports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use jaco_core::access::Caller;
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::backup::job::due;
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Rhythm};
+use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::cluster::keys::CA_KEY;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
@@ -225,7 +225,7 @@ impl Members {
         self.clock.advance(DAY);
         self.commit(Command::Backups(BackupStep::Set(BackupPlan {
             destination: Destination::Directory("/var/backups/jaco".to_owned()),
-            rhythm: Rhythm::Every(DAY.as_secs()),
+            rhythm: Recurrence::Every(DAY.as_secs()),
             keep: 1,
         })))
         .await;
@@ -246,7 +246,7 @@ impl Members {
 
 struct JsonBackups {
     store: FakeBackupStore,
-    /// Loses the nodes on restore.
+    /// If set, a restore drops all nodes from the state.
     is_faulty: bool,
 }
 
@@ -269,7 +269,7 @@ impl BackupMedia for JsonBackups {
 }
 
 #[tokio::test]
-async fn blob_reaches_a_majority_and_the_rest_catches_up() {
+async fn blob_reaches_majority_and_others_catch_up() {
     let members = Members::new().await;
     members.disconnect(1);
     let hash = members.set_secret().await.unwrap();
@@ -409,7 +409,7 @@ async fn ca_rotation_renews_every_node_and_drops_the_old_ca() {
 }
 
 #[tokio::test]
-async fn removed_node_writes_no_key() {
+async fn removed_node_writes_no_keys() {
     let members = Members::new().await;
     let removed = &members.nodes[2].keys;
     removed.leave().unwrap();
@@ -427,7 +427,7 @@ async fn removed_node_writes_no_key() {
 }
 
 #[tokio::test]
-async fn backup_replaces_the_old_one_only_if_it_restores() {
+async fn backup_replaces_old_one_only_if_restorable() {
     let (members, store) = (Members::new().await, FakeBackupStore::default());
     members.back_up(&store, false).await.unwrap();
     let first = store.names().await.unwrap();

@@ -1,4 +1,4 @@
-//! The unnamed volumes of this node, remembered on its disk.
+//! Tracks the unnamed volumes of this node in a file on its disk.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::{ClusterId, NodeName};
-use jaco_core::node::containers::Desired;
+use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::unnamed_volumes::{UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
@@ -21,10 +21,10 @@ use crate::daemon::identity;
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{report_progress, without_deadline};
 
-/// The record in the data directory.
+/// Name of the record file in the data directory.
 const FILE: &str = "unnamed-volumes.json";
 
-/// The unnamed volumes of this node.
+/// Assigns, mounts and removes the unnamed volumes of this node.
 pub(crate) struct NodeUnnamedVolumes {
     node: NodeName,
     cluster: ClusterId,
@@ -50,7 +50,8 @@ impl NodeUnnamedVolumes {
         };
         let record = record.unwrap_or_else(|error| {
             let path = path.display();
-            tracing::warn!(subsystem = "runtime", %error, "{path}: ask the engine instead");
+            tracing::warn!(subsystem = "runtime", %error, "failed to read {path}; rebuilding it \
+                from Docker");
             UnnamedVolumes::default()
         });
         Self {
@@ -64,11 +65,11 @@ impl NodeUnnamedVolumes {
         }
     }
 
-    /// Adds volumes that the record lacks: those of containers that an earlier version created, and
-    /// all of them after the record was lost. No container is removed before that.
+    /// Adds volumes that are missing from the record: those of containers created by an earlier
+    /// version, or all volumes if the record was lost. Must run before any container is removed.
     /// Does nothing after its first success.
     pub(crate) async fn recover(&self, member: &LocalMember) -> Result<(), RuntimeError> {
-        // The engine is asked once per container, and the adapter limits each call.
+        // No deadline: the scan makes one call per container, and each call has its own timeout.
         let scan = self.recovered.get_or_try_init(|| self.scan_engine(member));
         without_deadline(scan).await.copied()
     }
@@ -77,7 +78,7 @@ impl NodeUnnamedVolumes {
         let mounted = self.runtime.engine_volumes(&self.cluster).await?;
         let labelled = self.store.list(&self.cluster).await?;
         let state = member.state();
-        let noted = self.note(|record| {
+        let recorded = self.update_record(|record| {
             for volume in &mounted {
                 record.adopt(&state, volume);
             }
@@ -85,14 +86,14 @@ impl NodeUnnamedVolumes {
                 record.recover(&state, volume);
             }
         });
-        if let Err(error) = noted {
-            tracing::warn!(subsystem = "runtime", %error, "note volumes");
+        if let Err(error) = recorded {
+            tracing::warn!(subsystem = "runtime", %error, "failed to record volumes");
         }
         Ok(())
     }
 
-    /// Changes the record on the disk, then in memory.
-    fn note(&self, change: impl FnOnce(&mut UnnamedVolumes)) -> io::Result<()> {
+    /// Updates the record on disk, then in memory.
+    fn update_record(&self, change: impl FnOnce(&mut UnnamedVolumes)) -> io::Result<()> {
         let mut record = self.record.lock();
         let mut changed = record.clone();
         change(&mut changed);
@@ -104,12 +105,12 @@ impl NodeUnnamedVolumes {
         Ok(())
     }
 
-    /// Adds the volumes of a replica to its container. Fails if the record cannot be written: the
-    /// data could not be found again.
+    /// Adds a replica's volumes to its container request. Fails if the record cannot be written,
+    /// because the data could not be found again.
     pub(crate) async fn mount(
         &self,
         state: &ClusterState,
-        wanted: &Desired,
+        wanted: &DesiredReplica,
         request: &mut ContainerRequest,
     ) -> Result<(), RuntimeError> {
         let Some(service) = wanted.service() else {
@@ -120,15 +121,18 @@ impl NodeUnnamedVolumes {
             let of_image = self.runtime.image_volumes(&request.spec.image).await?;
             kept = paths(service, &of_image);
         }
-        let noted = self.note(|record| record.assign(state, &wanted.replica, &kept));
-        noted.map_err(|error| {
-            RuntimeError::Refused(format!("note volumes in {}: {error}", self.path.display()))
+        let recorded = self.update_record(|record| record.assign(state, &wanted.replica, &kept));
+        recorded.map_err(|error| {
+            RuntimeError::Refused(format!(
+                "cannot record volumes in {}: {error}",
+                self.path.display()
+            ))
         })?;
         self.record.lock().mount(&self.cluster, request);
         Ok(())
     }
 
-    /// Returns the engine's name of a volume, by the key that the cluster's state has.
+    /// Returns the Docker name of the volume with this key in the cluster state.
     pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
         let record = self.record.lock();
         let volumes = record.all().iter();
@@ -138,7 +142,8 @@ impl NodeUnnamedVolumes {
         found.unwrap_or_else(|| id.volume.clone())
     }
 
-    /// Returns the volumes without labels, which the engine does not list as the cluster's.
+    /// Returns the adopted volumes. They have no labels, so the engine does not list them as
+    /// belonging to the cluster.
     pub(crate) fn adopted(&self) -> Vec<LocalVolume> {
         let record = self.record.lock();
         let adopted = record.all().iter().filter(|it| it.is_adopted);
@@ -150,10 +155,10 @@ impl NodeUnnamedVolumes {
         local.collect()
     }
 
-    /// Forgets a volume that was removed.
+    /// Drops a removed volume from the record.
     pub(crate) fn forget(&self, engine_name: &str) {
         // If this fails, the volume is removed again later, which is harmless.
-        let _ = self.note(|record| record.forget(engine_name));
+        let _ = self.update_record(|record| record.forget(engine_name));
     }
 
     /// Returns a copy of the record.
@@ -161,11 +166,11 @@ impl NodeUnnamedVolumes {
         self.record.lock().clone()
     }
 
-    /// Removes obsolete volumes.
+    /// Removes the volumes that the state no longer needs.
     pub(crate) async fn remove_obsolete(&self, state: &ClusterState) {
         let mut obsolete = Vec::new();
-        let noted = self.note(|record| obsolete = record.obsolete(state, &self.node));
-        if noted.is_err() {
+        let recorded = self.update_record(|record| obsolete = record.obsolete(state, &self.node));
+        if recorded.is_err() {
             return;
         }
         for volume in obsolete {
@@ -176,9 +181,10 @@ impl NodeUnnamedVolumes {
                     tracing::info!(subsystem = "runtime", volume = name, "removed volume");
                     self.forget(name);
                 }
-                // Its container may be on its way out.
+                // Its container may still be stopping.
                 Err(error) => {
-                    tracing::debug!(subsystem = "runtime", volume = name, %error, "remove volume");
+                    tracing::debug!(subsystem = "runtime", volume = name, %error, "failed to \
+                        remove volume");
                 }
             }
         }

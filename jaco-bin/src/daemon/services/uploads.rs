@@ -1,5 +1,5 @@
-//! Caches the parts of pushed images, so that neither an interrupted push nor an image with the
-//! same layers sends them again.
+//! Caches the parts of pushed images, so that they are not sent again after an interrupted push or
+//! for an image with the same layers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use crate::daemon::supervisor::report_progress;
 
-const PART_LOST: &str = "a part that was sent before is lost: push the image again";
+const PART_LOST: &str = "an uploaded layer is missing: push the image again";
 
-/// The parts on this node.
+/// The cache of image parts on this node.
 #[derive(Clone)]
 pub(crate) struct Uploads {
     disk: Arc<dyn DataDisk>,
     clock: Arc<dyn Clock>,
     store: Arc<dyn BlobStore>,
-    /// Shared by the pushes that rely on what is here. Alone, it may go.
+    /// Held for reading by each push that relies on the cache, and for writing while pruning.
     pushes: Arc<RwLock<()>>,
 }
 
@@ -39,15 +39,15 @@ impl Uploads {
         }
     }
 
-    /// The hashes of all parts.
+    /// Returns the hashes of all cached parts.
     pub(crate) async fn held(&self) -> BTreeSet<String> {
         let held = self.store.list().await.unwrap_or_default();
         held.into_keys().collect()
     }
 
-    /// Removes the parts that are too old or too many, unless somebody pushes an image.
+    /// Removes expired and excess parts, unless a push is in progress.
     pub(crate) async fn prune(&self) {
-        let Ok(_alone) = self.pushes.try_write() else {
+        let Ok(_guard) = self.pushes.try_write() else {
             return;
         };
         let held = self.store.list().await.unwrap_or_default();
@@ -68,7 +68,7 @@ impl Uploads {
         self.disk.usage().is_some_and(has_room)
     }
 
-    /// The whole archive, of what arrives and what is here. Keeps what arrives.
+    /// Assembles the complete archive from received and cached parts, and caches the received ones.
     pub(crate) fn assemble(&self, parts: Box<dyn Parts>) -> Box<dyn Archive> {
         let uploads = self.clone();
         let using = Arc::clone(&self.pushes).try_read_owned().ok();
@@ -81,7 +81,7 @@ impl Uploads {
 
     async fn keep(&self, bytes: &[u8]) {
         if is_kept(bytes) && self.has_room() {
-            // Without it, the part is sent again.
+            // Caching is best effort: an uncached part is sent again next time.
             let _ = self.store.put(bytes.to_vec()).await.is_ok();
         }
     }
@@ -99,7 +99,8 @@ impl Uploads {
         for hash in hashes {
             report_progress();
             if let Err(error) = self.store.remove(&hash).await {
-                tracing::warn!(subsystem = "runtime", %error, "remove part of an image");
+                tracing::warn!(subsystem = "runtime", %error, "failed to remove cached image \
+                    layer");
             }
         }
     }

@@ -1,6 +1,6 @@
-//! The volumes of this node: copies them out, fills and removes them.
+//! Backs up, restores and removes the volumes of this node.
 //!
-//! No container starts on a volume that is being filled, nor on what is left of it after a crash.
+//! No container starts on a volume that is being filled, or that a crash left partially filled.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -23,16 +23,16 @@ use super::pauses::{MAX_STALL, Pauses, while_paused};
 use super::unnamed_volumes::NodeUnnamedVolumes;
 use crate::daemon::config::Config;
 
-/// The directory of the data directory with a file for each volume that is being filled.
+/// Subdirectory of the data directory with a marker file for each volume that is being filled.
 const FILLING: &str = "filling";
-/// The directory of the data directory with a file for each container that a copy has paused.
+/// Subdirectory of the data directory with a marker file for each container paused by a copy.
 const PAUSED: &str = "paused";
-/// How long this node waits for the entry that lets somebody have a volume.
+/// Maximum time to wait for the log entry that grants access to a volume.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it waits before it asks its engine again.
+/// Delay before retrying a failed engine call.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The volumes of this node.
+/// Manages the volumes of this node.
 pub(crate) struct VolumeService {
     cluster: ClusterId,
     node: NodeName,
@@ -40,13 +40,13 @@ pub(crate) struct VolumeService {
     store: Arc<dyn VolumeStore>,
     unnamed: Arc<NodeUnnamedVolumes>,
     filling: PathBuf,
-    /// The volumes that are not whole.
+    /// Volumes that are being filled or were left partially filled.
     unfinished: watch::Sender<BTreeSet<String>>,
     pauses: Arc<Pauses>,
 }
 
 impl VolumeService {
-    /// Finds out which volumes a crash has left half filled.
+    /// Creates the service and finds the volumes that a crash left partially filled.
     pub(crate) fn new(
         config: &Config,
         cluster: ClusterId,
@@ -71,30 +71,33 @@ impl VolumeService {
         }
     }
 
-    /// Removes what a crash has left. Containers that need one of those volumes wait for it.
+    /// Cleans up after a crash: resumes paused containers and removes partially filled volumes.
+    /// Containers that need one of these volumes wait until it is removed.
     pub(crate) async fn clean_up(&self) {
-        tokio::join!(self.pauses.continue_left(), self.remove_left());
+        tokio::join!(self.pauses.resume_stale(), self.remove_unfinished());
     }
 
-    async fn remove_left(&self) {
+    async fn remove_unfinished(&self) {
         let left = self.unfinished.borrow().clone();
         while let Err(error) = self.store.close_all().await {
-            tracing::debug!(subsystem = "runtime", %error, "clean up copies of volumes");
+            tracing::debug!(subsystem = "runtime", %error, "failed to remove unfinished volume \
+                copies");
             tokio::time::sleep(RETRY_AFTER).await;
         }
         join_all(left.iter().map(|name| self.discard(name))).await;
     }
 
-    /// Removes a volume that was filled in part. Until it is gone, no container starts on it.
+    /// Removes a partially filled volume. No container starts on it until then.
     async fn discard(&self, name: &str) {
         while let Err(error) = self.store.remove_volume(name).await {
-            tracing::warn!(subsystem = "runtime", volume = name, %error, "remove half a volume");
+            tracing::warn!(subsystem = "runtime", volume = name, %error, "failed to remove \
+                partially restored volume");
             tokio::time::sleep(RETRY_AFTER).await;
         }
         self.end_filling(name);
     }
 
-    /// The first of these volumes that is being filled.
+    /// Returns the first of `volumes` that is being filled.
     pub(crate) fn first_unfinished(&self, volumes: &BTreeSet<String>) -> Option<String> {
         self.unfinished
             .borrow()
@@ -103,25 +106,25 @@ impl VolumeService {
             .cloned()
     }
 
-    /// Waits until all of these volumes are whole.
+    /// Waits until none of `volumes` is being filled.
     pub(crate) async fn wait_for(&self, volumes: BTreeSet<String>) {
         let mut unfinished = self.unfinished.subscribe();
-        // The sender lives as long as the member.
-        let are_whole = unfinished.wait_for(|it| it.is_disjoint(&volumes));
-        let _ = are_whole.await.is_ok();
+        // This cannot fail: the sender lives as long as the member.
+        let are_complete = unfinished.wait_for(|it| it.is_disjoint(&volumes));
+        let _ = are_complete.await.is_ok();
     }
 
-    /// The replicas that are paused while their volume is copied.
+    /// Returns the replicas that are paused while their volume is copied.
     pub(crate) fn paused(&self) -> BTreeSet<ReplicaId> {
         self.pauses.shown()
     }
 
-    /// Continues the containers that copies have paused.
+    /// Resumes all containers that were paused by a copy.
     pub(crate) async fn end_pauses(&self) {
         self.pauses.end_all().await;
     }
 
-    /// Waits until the log of this node lets somebody do this.
+    /// Waits until this node's state shows that `access` to the volume was granted.
     async fn grant(&self, id: &VolumeId, access: VolumeAccess) -> Result<(), VolumeError> {
         let granted = async {
             loop {
@@ -143,7 +146,7 @@ impl VolumeService {
         });
     }
 
-    /// Makes sure that a volume has nothing in it, and notes that it is about to change.
+    /// Checks that a volume is empty and marks it as being filled.
     async fn begin_filling(&self, volume: &VolumeSpec) -> Result<(), VolumeError> {
         if !self
             .store
@@ -153,10 +156,10 @@ impl VolumeService {
         {
             return Err(VolumeError::NotEmpty);
         }
-        // After a crash, a volume that is noted here is removed: it had nothing in it.
-        let noted = std::fs::create_dir_all(&self.filling)
+        // A marked volume is removed after a crash. That is safe because it was empty.
+        let recorded = std::fs::create_dir_all(&self.filling)
             .and_then(|()| std::fs::write(self.filling.join(&volume.engine_name), ""));
-        noted.map_err(VolumeError::Marker)
+        recorded.map_err(VolumeError::Marker)
     }
 }
 
@@ -165,13 +168,13 @@ impl VolumeService {
 enum VolumeError {
     #[error("access to this volume has not been granted")]
     NotGranted,
-    #[error("it has data already: remove it first")]
+    #[error("the volume is not empty: remove it first")]
     NotEmpty,
-    #[error("it was given another volume")]
+    #[error("the request is for a different volume")]
     WrongVolume,
-    #[error("it is being filled already")]
+    #[error("the volume is already being restored")]
     Busy,
-    #[error("note that it is being filled: {0}")]
+    #[error("cannot mark the volume as being restored: {0}")]
     Marker(std::io::Error),
     #[error(transparent)]
     Engine(RuntimeError),

@@ -1,7 +1,7 @@
-//! Makes a loop panic or hang on request, for tests. Release builds never read the request.
+//! Fault injection for tests: makes a loop panic or hang. Release builds ignore requests.
 //!
-//! A test writes `<loop> panic` or `<loop> hang` to `inject-fault` in the data directory. A
-//! hanging pass gets a deadline of one tick, so that the test does not wait for minutes.
+//! A test writes `<loop> panic` or `<loop> hang` to `inject-fault` in the data directory. A hanging
+//! pass gets a deadline of one tick, so that the test does not wait for minutes.
 
 use std::path::{Path, PathBuf};
 use std::{fs, future};
@@ -23,7 +23,7 @@ impl InjectedFault {
     }
 }
 
-/// The fault that waits for the next pass of its loop.
+/// The fault to inject into the next pass of its loop, if any.
 pub(super) struct InjectedFaults {
     file: PathBuf,
     pending: watch::Sender<Option<(String, InjectedFault)>>,

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use super::faults::{InjectedFault, InjectedFaults};
 use crate::secret_file;
 
-/// The record of crashes in the data directory.
+/// Name of the file in the data directory that records crashes.
 const CRASHES_FILE: &str = "crashes.json";
 
 tokio::task_local! {
@@ -59,7 +59,8 @@ impl Supervisor {
     pub(crate) async fn until_restart(&self, feed_watchdog: impl Fn()) {
         while !self.status().is_restart_due() {
             feed_watchdog();
-            // A sleep, not an interval: time during which the process is frozen must not count.
+            // Use a sleep, not an interval, so that time during which the process is frozen does
+            // not count.
             let _ = tokio::time::timeout(TICK, self.crashed.notified()).await;
             self.faults.poll();
             let overdue = self.status().tick();
@@ -82,7 +83,8 @@ impl Supervisor {
         });
     }
 
-    /// Runs `work`. Never returns after a panic, so that nothing mistakes the work for done.
+    /// Runs `work` and records a panic as a crash. Never returns after a panic, so that callers
+    /// cannot mistake the work for done.
     pub(super) async fn catch_panic<T>(
         &self,
         name: &'static str,
@@ -125,7 +127,7 @@ impl Supervisor {
     }
 
     fn crash(&self, name: &'static str, crash: Crash, detail: &str) {
-        // Held until the record is written, so that the restart cannot overtake it.
+        // Hold the lock until the record is written, so that the daemon cannot restart first.
         let mut status = self.status();
         let delay = status.crash(name, crash, self.clock.now());
         tracing::error!(
@@ -146,7 +148,7 @@ impl Supervisor {
     }
 }
 
-/// Restarts the deadline of the current pass. Call it for each item of a list of slow operations.
+/// Resets the deadline of the current pass. Call it for each item in a series of slow operations.
 /// Does nothing outside a pass, for example in an API call.
 pub(crate) fn report_progress() {
     update_current_pass(Supervision::progress);
@@ -172,7 +174,7 @@ fn update_current_pass(update: fn(&mut Supervision, PassId)) {
     let _ = CURRENT_PASS.try_with(|pass| update(&mut pass.supervisor.status(), pass.id));
 }
 
-/// A running pass. Ends it on drop, which covers cancellation.
+/// A guard that ends a running pass when dropped, including on cancellation.
 struct PassGuard {
     supervisor: Arc<Supervisor>,
     id: PassId,

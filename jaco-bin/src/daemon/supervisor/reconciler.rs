@@ -1,4 +1,5 @@
-//! The one loop that runs every reconciler: wait, take a snapshot, reconcile, record, back off.
+//! The loop that runs every reconciler: wait, take a snapshot, reconcile, record the result and
+//! back off.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -23,18 +24,18 @@ pub(crate) trait Reconciler: Send + 'static {
     /// Runs once, before the first pass and before the state is current.
     async fn prepare(&mut self) {}
 
-    /// Waits for an additional reason to run. Must be safe to cancel.
+    /// Waits for an additional event that triggers a pass. Must be cancel-safe.
     async fn woken(&mut self) {
         std::future::pending::<()>().await;
     }
 
-    /// Runs one pass and returns the longest time until the next one.
+    /// Runs one pass and returns the maximum time until the next one.
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Self::Error>;
 }
 
 /// The name and schedule of a reconciler.
 pub(crate) struct LoopSpec {
-    /// The name in metrics, the journal and `jaco doctor`.
+    /// The name used in metrics, the journal and `jaco doctor`.
     pub(crate) name: &'static str,
     /// The `subsystem` field of its log lines.
     pub(crate) subsystem: &'static str,
@@ -42,11 +43,11 @@ pub(crate) struct LoopSpec {
     pub(crate) reads: Reads,
     /// The delay after each wake-up, which batches changes.
     pub(crate) debounce: Duration,
-    /// The shortest time between the starts of two passes.
+    /// The minimum time between the starts of two passes.
     pub(crate) min_interval: Duration,
     /// The delay after the first failed pass.
     pub(crate) retry_after: Duration,
-    /// The longest time that a pass may make no progress.
+    /// The maximum time that a pass may run without progress.
     pub(crate) deadline: Duration,
 }
 
@@ -60,14 +61,15 @@ pub(crate) enum Wake {
 /// The state that the first pass requires.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Reads {
-    /// The local copy, however old. The loop works without a leader.
+    /// The local state, even if it is stale. The loop works without a leader.
     LocalState,
-    /// Everything committed before the daemon started. Required for removing anything.
+    /// A state that includes everything committed before the daemon started. Required by loops that
+    /// remove anything.
     CurrentState,
 }
 
 impl LoopSpec {
-    /// Returns the schedule that most loops have.
+    /// Returns a spec with the default schedule.
     pub(crate) const fn new(name: &'static str, subsystem: &'static str) -> Self {
         Self {
             name,
@@ -107,7 +109,7 @@ impl Supervisor {
             self.report(&spec, result.as_ref().err().map(ToString::to_string));
             let (timeout, min_interval) = match result {
                 Ok(timeout) => (timeout, spec.min_interval),
-                // Frequent state changes must not turn a failing loop into a busy one.
+                // Frequent state changes must not make a failing loop spin.
                 Err(_) => (
                     self.status().retry_delay(name, spec.retry_after),
                     spec.retry_after,

@@ -34,7 +34,7 @@ impl Supervisor {
     }
 }
 
-/// The tasks of one reconciler, by key.
+/// The tasks of one reconciler, at most one per key.
 pub(crate) struct TaskSet<K> {
     supervisor: Arc<Supervisor>,
     name: &'static str,

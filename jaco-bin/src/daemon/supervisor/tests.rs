@@ -85,7 +85,7 @@ impl Rig {
         }
     }
 
-    /// Waits for the restart, and returns the crashes that the next process finds.
+    /// Waits for the restart and returns the crashes that the next process would load.
     async fn crashes(&self) -> Vec<Crash> {
         self.supervisor.until_restart(|| {}).await;
         self.supervisor
@@ -104,7 +104,7 @@ impl Rig {
     }
 }
 
-/// Lets the other tasks of the single-threaded runtime run until they wait.
+/// Yields until the other tasks of the single-threaded runtime are idle.
 async fn settle() {
     for _ in 0..10 {
         tokio::task::yield_now().await;
@@ -112,7 +112,7 @@ async fn settle() {
 }
 
 #[tokio::test]
-async fn loop_waits_for_a_leader_then_follows_the_state() {
+async fn loop_waits_for_leader_then_follows_state() {
     let rig = Rig::running(|| future::ready(Ok(TASK_DEADLINE)).boxed());
     rig.consensus.set_failure(Some(ConsensusError::NoLeader));
     settle().await;
@@ -125,7 +125,7 @@ async fn loop_waits_for_a_leader_then_follows_the_state() {
 }
 
 #[tokio::test]
-async fn failed_pass_is_retried_without_a_restart() {
+async fn failed_pass_is_retried_without_restart() {
     let rig = Rig::running(|| future::ready(Err("disk is full")).boxed());
     rig.until_passes(3).await;
     let status = rig.supervisor.status();
@@ -137,7 +137,7 @@ async fn failed_pass_is_retried_without_a_restart() {
 }
 
 #[tokio::test]
-async fn panic_hang_and_end_each_restart_the_daemon() {
+async fn panic_hang_and_exit_restart_daemon() {
     assert_eq!(
         Rig::running(|| panic!("a bug")).crashes().await,
         [Crash::Panicked]
@@ -152,7 +152,7 @@ async fn panic_hang_and_end_each_restart_the_daemon() {
 }
 
 #[tokio::test]
-async fn daemon_restarts_even_if_the_crash_cannot_be_stored() {
+async fn daemon_restarts_when_crash_cannot_be_stored() {
     let rig = Rig::running(|| panic!("a bug"));
     std::fs::remove_dir(rig.directory.path()).unwrap();
     rig.supervisor.until_restart(|| {}).await;
@@ -160,7 +160,7 @@ async fn daemon_restarts_even_if_the_crash_cannot_be_stored() {
 }
 
 #[tokio::test]
-async fn panicked_task_stays_busy_until_the_restart() {
+async fn panicked_task_stays_busy_until_restart() {
     let rig = Rig::new();
     let mut tasks = TaskSet::new(&rig.supervisor, "test");
     tasks.spawn("broken", async { panic!("a bug") });

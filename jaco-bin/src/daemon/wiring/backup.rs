@@ -10,7 +10,7 @@ use jaco_adapters::contents::ContentStore;
 use jaco_adapters::raft::{self, StoppedMember, Voter};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
-use jaco_core::cluster::backup::{BackupMeta, TERMS_AHEAD};
+use jaco_core::cluster::backup::{BackupMeta, RESTORE_TERM_OFFSET};
 use jaco_core::error::Error;
 use jaco_core::id::NodeName;
 use jaco_core::ports::backup_store::BackupFile;
@@ -18,12 +18,12 @@ use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::{BackupStore, BlobStore, Sealer};
 use tokio::runtime::Handle;
 
-use super::host::{REHEARSAL_DIR, clear, sealer};
+use super::host::{TEST_RESTORE_DIR, clear, sealer};
 use crate::daemon::config::Config;
 use crate::daemon::identity::{self, StateKeys};
 use crate::daemon::services::backups::{BackupError, BackupMedia};
 
-/// Sealed tar archives, in directories or buckets.
+/// Backups as encrypted tar archives, stored in directories or buckets.
 pub(super) struct TarBackups {
     pub(super) config: Arc<Config>,
     pub(super) sealer: Arc<dyn Sealer>,
@@ -53,7 +53,7 @@ impl BackupMedia for TarBackups {
     }
 
     fn restore(&self, file: Box<dyn BackupFile>) -> Result<ClusterState, Error> {
-        let directory = self.config.data_dir.join(REHEARSAL_DIR);
+        let directory = self.config.data_dir.join(TEST_RESTORE_DIR);
         let name = NodeName::new(&self.config.hostname);
         let sealer = || Arc::clone(&self.sealer);
         let backup = Backup::open(file, sealer())?;
@@ -70,19 +70,21 @@ impl BackupMedia for TarBackups {
     }
 }
 
-/// Opens a backup and checks all of it.
+/// Opens a backup and verifies all of it.
 ///
 /// # Errors
-/// `backup_invalid`.
+///
+/// Returns `backup_invalid` if the backup is corrupt or cannot be decrypted.
 pub(in crate::daemon) fn open_backup(file: File, state_keys: &StateKeys) -> Result<Backup, Error> {
     Backup::open(Box::new(file), Arc::new(sealer(state_keys)))
 }
 
-/// Writes what a new member, who is alone, begins with.
+/// Writes the initial blobs and raft log of a restored cluster's only member.
 ///
 /// # Errors
-/// When the disk fails.
-pub(in crate::daemon) async fn plant(
+///
+/// Fails if the data directory cannot be written.
+pub(in crate::daemon) async fn seed_data_dir(
     config: &Config,
     state_keys: &StateKeys,
     backup: &Backup,
@@ -96,7 +98,7 @@ pub(in crate::daemon) async fn plant(
         contents.put(backup.content(hash)?.to_vec()).await?;
     }
     let directory = config.data_dir.join(identity::LOG_DIR);
-    let term = backup.meta.term + TERMS_AHEAD;
+    let term = backup.meta.term + RESTORE_TERM_OFFSET;
     raft::seed(&directory, sealer, state, term, voter).await?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! This host: its limits, its environment, its disk.
+//! Access to this host's limits, environment and disk.
 
 use std::io;
 use std::path::Path;
@@ -15,38 +15,39 @@ use jaco_core::ports::container_runtime::Disk;
 
 use crate::daemon::config::{Config, HostEnvironment};
 
-/// Keeps keys out of core dumps, and raises the limit of open files.
-pub(in crate::daemon) fn harden() {
+/// Disables core dumps, which could contain keys, and raises the open-file limit.
+pub(in crate::daemon) fn apply_process_limits() {
     if let Err(error) = jaco_adapters::system::forbid_core_dumps() {
-        tracing::warn!(subsystem = "cluster", %error, "core dumps stay possible");
+        tracing::warn!(subsystem = "cluster", %error, "failed to disable core dumps");
     }
     match jaco_adapters::system::raise_file_limit() {
-        Ok(files) => tracing::info!(subsystem = "cluster", files, "limit of open files"),
+        Ok(files) => tracing::info!(subsystem = "cluster", files, "raised the open-file limit"),
         Err(error) => {
-            tracing::warn!(subsystem = "cluster", %error, "raise the limit of open files");
+            tracing::warn!(subsystem = "cluster", %error, "failed to raise the open-file limit");
         }
     }
 }
 
-/// The number of the user that this process runs as.
+/// Returns the user ID of this process.
 pub(in crate::daemon) fn user() -> u32 {
     jaco_adapters::system::user()
 }
 
-/// The interfaces of this host.
+/// Lists the network interfaces of this host.
 pub(in crate::daemon) async fn interfaces() -> Result<Vec<Interface>, Error> {
     let interfaces = jaco_adapters::netlink::interfaces().await;
     interfaces.map_err(Error::internal)
 }
 
-/// Seals with the newest state key, and opens with all. There must be at least one.
+/// Creates a sealer that encrypts with the newest state key and decrypts with any of them.
+/// `state_keys` must not be empty.
 pub(in crate::daemon) fn sealer(state_keys: &[[u8; 32]]) -> AesSealer {
     let sealer = AesSealer::new(&state_keys[0]);
     sealer.use_keys(&state_keys[0], &state_keys[1..]);
     sealer
 }
 
-/// The environment variables and files that the configuration depends on.
+/// Reads the environment variables and files that the configuration depends on.
 pub(in crate::daemon) fn environment() -> HostEnvironment {
     let path = |name: &str| {
         std::env::var_os(name)
@@ -67,17 +68,17 @@ pub(in crate::daemon) fn environment() -> HostEnvironment {
     }
 }
 
-/// Where backups are restored for a test, below the data directory.
-pub(super) const REHEARSAL_DIR: &str = "rehearsal";
+/// Subdirectory of the data directory for test restores of backups.
+pub(super) const TEST_RESTORE_DIR: &str = "rehearsal";
 
-/// Removes what a test of a backup has left that was cut off: a full disk may need the room.
-fn clear_rehearsal(config: &Config) {
-    if let Err(reason) = clear(&config.data_dir.join(REHEARSAL_DIR)) {
-        tracing::warn!(subsystem = "cluster", %reason, "remove a restored backup");
+/// Removes the files of an interrupted test restore, since a full disk may need the space.
+fn remove_stale_test_restore(config: &Config) {
+    if let Err(reason) = clear(&config.data_dir.join(TEST_RESTORE_DIR)) {
+        tracing::warn!(subsystem = "cluster", %reason, "failed to remove the test restore");
     }
 }
 
-/// Removes a directory, if it is there.
+/// Removes a directory if it exists.
 pub(super) fn clear(directory: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io::Error::new(
@@ -88,22 +89,23 @@ pub(super) fn clear(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether the data directory has room for what a member writes.
+/// Checks that the data directory has enough space for a member's writes.
 ///
 /// # Errors
-/// `storage_failed`.
+///
+/// Returns `storage_failed` if it does not.
 pub(in crate::daemon) fn check_disk(config: &Config) -> Result<(), Error> {
-    clear_rehearsal(config);
+    remove_stale_test_restore(config);
     let path = config.data_dir.display();
     jaco_adapters::system::require_room(&config.data_dir, 0).map_err(|error| {
-        let message = format!("{path} cannot be written: {error}");
+        let message = format!("cannot write to {path}: {error}");
         Error::new(ErrorCode::StorageFailed, message)
             .with("path", path)
             .with("reason", error)
     })
 }
 
-/// What this host still gives.
+/// Collects this host's free disk space and resource limits.
 pub(in crate::daemon) fn host_limits(config: &Config, engine: Option<Disk>) -> HostLimits {
     HostLimits {
         data: jaco_adapters::system::disk(&config.data_dir).ok(),
@@ -120,18 +122,18 @@ pub(in crate::daemon) fn host_limits(config: &Config, engine: Option<Disk>) -> H
 pub(super) static FD_STORE: LazyLock<Arc<FdStore>> =
     LazyLock::new(|| Arc::new(FdStore::from_environment()));
 
-/// Takes the stored sockets. Must be called before there is a second thread.
+/// Takes ownership of the stored sockets. Must be called before any other thread starts.
 pub(in crate::daemon) fn take_inherited_sockets() {
     LazyLock::force(&FD_STORE);
 }
 
-/// Whether only the service manager can start this daemon again.
+/// Returns true if the service manager owns the API socket, so that only it can restart the daemon.
 pub(in crate::daemon) fn is_managed() -> bool {
     FD_STORE.holds_local()
 }
 
-/// How many connections there may be, by the files that this process may open.
-pub(super) fn room() -> ConnectionLimits {
+/// Returns connection limits derived from the open-file limit of this process.
+pub(super) fn connection_limits() -> ConnectionLimits {
     let files = jaco_adapters::system::file_limit().unwrap_or_default();
     ConnectionLimits::of(usize::try_from(files).unwrap_or(usize::MAX))
 }

@@ -1,4 +1,4 @@
-//! The listeners of a daemon: the unix socket, the API, the other members, what is measured.
+//! The daemon's listeners: the Unix socket, the remote API and the member API.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -15,30 +15,31 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 
-use super::host::{FD_STORE, room};
+use super::host::{FD_STORE, connection_limits};
 use super::storage::MemberStorage;
 use crate::daemon::address::Endpoints;
 use crate::daemon::config::Config;
 use crate::daemon::services::local_node::LocalStorage;
 use crate::daemon::supervisor::Supervisor;
 
-/// Cancelled calls of a member that may arrive at once. After a network failure everything that was
-/// sent meanwhile arrives together, and closing the connection would be another failure.
+/// Maximum number of pending stream resets from one member. After a network failure, all delayed
+/// calls and their cancellations arrive together, and closing the connection would cause a second
+/// failure.
 const MAX_PENDING_RESETS: usize = 1024;
 
-/// Connections from other members that are open at once.
+/// Maximum number of open connections from other members.
 const MAX_MEMBER_CONNECTIONS: usize = 256;
-/// Calls at once on one connection to the API.
+/// Maximum number of concurrent calls on one API connection.
 const MAX_STREAMS: u32 = 64;
-/// How long a call may take until its answer begins.
+/// Maximum time from a request to the start of its response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-/// How often an idle connection to the API is pinged, and how long the answer may take.
+/// Ping interval for idle API connections, and the timeout of each ping.
 const KEEPALIVE: Duration = Duration::from_secs(20);
-/// The group whose members may use the unix socket.
+/// The group whose members may use the Unix socket.
 const OPERATORS: &str = "jaco";
 
-/// Serves the operator of this host. The socket is the service manager's if it has opened one;
-/// else returns its path, to be removed at the end.
+/// Serves the API on the Unix socket, using the service manager's socket if it passed one.
+/// Otherwise, returns the path of the new socket, which must be removed at shutdown.
 pub(in crate::daemon) async fn serve_local(
     supervisor: &Arc<Supervisor>,
     config: &Config,
@@ -66,16 +67,16 @@ pub(in crate::daemon) async fn serve_local(
 
 fn open_socket(path: &Path) -> anyhow::Result<UnixListener> {
     if let Some(dir) = path.parent().filter(|dir| !dir.exists()) {
-        make_socket_directory(dir).with_context(|| format!("make {}", dir.display()))?;
+        make_socket_directory(dir).with_context(|| format!("create {}", dir.display()))?;
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        anyhow::bail!("another daemon serves {}", path.display());
+        anyhow::bail!("another daemon is listening on {}", path.display());
     }
     let _ = std::fs::remove_file(path);
     listen_locally(path).with_context(|| format!("listen on {}", path.display()))
 }
 
-/// A directory that only this user and the group of operators can look into.
+/// Creates a directory that only this user and the operators' group can access.
 fn make_socket_directory(dir: &Path) -> std::io::Result<()> {
     std::fs::DirBuilder::new()
         .recursive(true)
@@ -87,7 +88,8 @@ fn make_socket_directory(dir: &Path) -> std::io::Result<()> {
     }
 }
 
-/// A socket that is nobody's but this user's and the group of operators' from its first moment.
+/// Binds a socket that only this user and the operators' group can access, with no window in which
+/// others could connect.
 fn listen_locally(path: &Path) -> std::io::Result<UnixListener> {
     let listener = jaco_adapters::system::with_umask(0o117, || UnixListener::bind(path))?;
     if let Some(group) = jaco_adapters::system::group(OPERATORS) {
@@ -96,7 +98,7 @@ fn listen_locally(path: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Serves remote callers and the other members.
+/// Serves the remote API and the member API.
 pub(in crate::daemon) async fn serve_remote(
     supervisor: &Arc<Supervisor>,
     endpoints: &Endpoints,
@@ -128,7 +130,7 @@ pub(in crate::daemon) async fn serve_remote(
             api,
             api_tls,
             Arc::clone(&is_member),
-            room().api,
+            connection_limits().api,
         ));
     supervisor.spawn_forever("remote_api", serve);
     let shared = Arc::new(LocalStorage {

@@ -1,4 +1,4 @@
-//! The only place in the daemon that names adapters: it makes them and connects them.
+//! Creates and connects the adapters. This is the only daemon module that refers to them.
 
 mod backup;
 mod certificates;
@@ -8,15 +8,15 @@ mod ports;
 mod storage;
 mod telemetry;
 
-pub(super) use backup::{open_backup, plant};
+pub(super) use backup::{open_backup, seed_data_dir};
 pub(super) use certificates::{
-    authority_of, enter, key_hash, new_authority, new_request, sign_node,
+    authority_of, key_hash, new_authority, new_request, present_join_token, sign_node,
 };
 pub(super) use host::{
-    check_disk, environment, harden, host_limits, interfaces, is_managed, sealer,
+    apply_process_limits, check_disk, environment, host_limits, interfaces, is_managed, sealer,
     take_inherited_sockets, user,
 };
-pub(super) use jaco_adapters::api::server::MANIFEST_TURNS;
+pub(super) use jaco_adapters::api::server::MANIFEST_PERMITS;
 pub(super) use jaco_adapters::backup::Backup;
 pub(super) use jaco_adapters::netlink::mesh_mtu;
 pub(super) use jaco_adapters::raft::StoppedMember;
@@ -25,5 +25,5 @@ pub(super) use jaco_adapters::system::manager;
 pub(super) use jaco_adapters::system::{SystemClock, SystemIds, use_small_pages};
 pub(super) use listeners::{serve_local, serve_remote};
 pub(super) use ports::{NodeComponents, node_components};
-pub(super) use storage::{MemberStorage, blob_store, from_last_state, open, survivor};
+pub(super) use storage::{MemberStorage, blob_store, from_last_state, open, open_stopped_member};
 pub(super) use telemetry::{SPANS, Spans, continue_trace, serve_metrics, spans, with_alias};

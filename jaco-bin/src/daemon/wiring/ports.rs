@@ -1,4 +1,4 @@
-//! The ports of a member, each with its adapter.
+//! Creates the adapter for each port of a member.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -27,7 +27,7 @@ use jaco_core::ports::{
 };
 
 use super::certificates::key_hash;
-use super::host::{FD_STORE, room};
+use super::host::{FD_STORE, connection_limits};
 use super::storage::ClusterLink;
 use crate::daemon::checks::MemberChecks;
 use crate::daemon::config::Config;
@@ -42,7 +42,8 @@ use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
 use crate::daemon::services::volumes::VolumeService;
 use crate::daemon::signals::Signals;
 
-/// The ports and services of a node. It is taken apart at startup: no loop or API call keeps it.
+/// The ports and services of a node. They are distributed at startup; no loop or API call keeps
+/// this struct.
 pub(in crate::daemon) struct NodeComponents {
     pub(crate) member: LocalMember,
     pub(crate) config: Arc<Config>,
@@ -79,13 +80,13 @@ pub(in crate::daemon) fn node_components(
     let memory = &config.runtime_dir;
     jaco_adapters::system::require_memory(memory)
         .with_context(|| format!("use runtime_dir {}", memory.display()))?;
-    let draw = || {
+    let generate = || {
         let mut key = [0; 32];
         SystemIds.fill(&mut key);
         key
     };
-    let mesh_key = identity::mesh_key(config, &*link.sealer, draw);
-    let mesh_key = mesh_key.context("read the key of the mesh")?;
+    let mesh_key = identity::mesh_key(config, &*link.sealer, generate);
+    let mesh_key = mesh_key.context("read the mesh key")?;
     let runtime = Arc::new(DockerRuntime::connect(
         &config.docker_host,
         memory.join("files"),
@@ -169,7 +170,7 @@ pub(in crate::daemon) fn node_components(
 fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> {
     let settings = ingress::IngressSettings {
         trusted: config.trusted_proxies.clone(),
-        room: room(),
+        room: connection_limits(),
         metered: true,
         fd_store: Arc::clone(&FD_STORE),
         ..ingress::IngressSettings::new(config.http, config.https, Arc::clone(&link.sealer))
@@ -197,7 +198,7 @@ fn lookup(config: &Config) -> UpstreamLookup {
     UpstreamLookup::new(config.dns_upstreams.servers.clone(), config.dns_timeout)
 }
 
-/// Fetches pages, from this node or through another member.
+/// Fetches web pages, directly or through another member.
 struct PageFetcher(Dial<dyn NodeApi>);
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! What a member keeps: the replicated log, keys and contents.
+//! A member's persistent storage: the raft log, keys and blobs.
 
 use std::sync::{Arc, OnceLock};
 
@@ -43,19 +43,19 @@ impl MemberStorage {
         Arc::clone(&self.raft) as _
     }
 
-    /// Starts a raft group of which this node is the only member.
+    /// Starts a raft group with this node as its only member.
     pub(in crate::daemon) async fn initialize(&self, address: &str) -> Result<(), ConsensusError> {
         self.raft.initialize(&self.link.member.name, address).await
     }
 }
 
-/// Opens the replicated log of this member.
+/// Opens this member's raft log and other storage.
 pub(in crate::daemon) async fn open(
     config: &Arc<Config>,
     identity: &Identity,
     state_keys: &StateKeys,
 ) -> anyhow::Result<MemberStorage> {
-    // Who is a member is in the state, which is opened with these settings.
+    // TLS checks membership against the state, but opening the state needs TLS, so link them later.
     let opened: Arc<OnceLock<Arc<RaftConsensus>>> = Arc::default();
     let state = Arc::clone(&opened);
     let refuses = move |key: &str, serial: &str| {
@@ -155,8 +155,8 @@ pub(in crate::daemon) fn blob_store(
     ContentStore::open(&directory, Arc::new(sealer(state_keys)))
 }
 
-/// The log and state of a member whose daemon does not run.
-pub(in crate::daemon) async fn survivor(
+/// Opens the log and state of a member whose daemon is not running.
+pub(in crate::daemon) async fn open_stopped_member(
     config: &Config,
     state_keys: &StateKeys,
 ) -> Result<StoppedMember, raft::OpenError> {
@@ -194,14 +194,14 @@ impl ClusterLink {
     }
 }
 
-/// For a member that only has its last state.
+/// Creates the link for a member that has only its last saved state.
 pub(in crate::daemon) fn from_last_state(
     identity: &Identity,
     state_keys: &StateKeys,
     consensus: Arc<dyn Consensus>,
 ) -> anyhow::Result<ClusterLink> {
-    let nobody: tls::Refused = Arc::new(|_, _| false);
-    let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), nobody)?;
+    let refuses_none: tls::Refused = Arc::new(|_, _| false);
+    let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), refuses_none)?;
     Ok(ClusterLink::new(
         identity,
         consensus,

@@ -1,4 +1,4 @@
-//! What this daemon measures, and where it goes.
+//! Sets up the daemon's metrics and traces.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,18 +24,17 @@ fn collector(config: &Config) -> Option<Collector> {
     Some(Collector::new(url, "jacod", &config.hostname))
 }
 
-/// Begins to send spans, if there is a collector.
+/// Starts exporting spans if a collector is configured.
 pub(in crate::daemon) fn spans(config: &Config) -> anyhow::Result<Option<Spans>> {
     let spans = collector(config).map(|collector| collector.spans());
     let spans = spans.transpose().map_err(anyhow::Error::msg);
     spans.context("JACO_OTLP_ENDPOINT")
 }
 
-/// How long to wait when another program has the port of the metrics.
+/// Delay before retrying when the metrics port cannot be bound.
 const METRICS_RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// Serves metrics if the configuration names an address, and sends them to a collector if there is
-/// one.
+/// Serves metrics if `metrics_addr` is set, and pushes them to the collector if one is configured.
 pub(in crate::daemon) fn serve_metrics(
     supervisor: &Arc<Supervisor>,
     config: &Config,
@@ -71,7 +70,7 @@ pub(in crate::daemon) fn serve_metrics(
     );
     metrics.add_gauge(
         "jaco_doctor_problems",
-        "What `jaco doctor` has found, by node; without one for the cluster as a whole",
+        "Problems found by `jaco doctor`, by node; the label is empty for cluster-wide problems",
         ["node"],
         Box::new(problems),
     );
@@ -83,10 +82,10 @@ pub(in crate::daemon) fn serve_metrics(
     };
     let metrics = Arc::clone(metrics);
     supervisor.spawn_forever("metrics", async move {
-        // Nobody who visits or deploys needs them.
+        // Metrics are not essential, so keep retrying instead of failing the daemon.
         let mut listener = listen(address).await;
         while let Err(error) = &listener {
-            tracing::warn!(subsystem = "api", %error, "no metrics for now");
+            tracing::warn!(subsystem = "api", %error, "failed to serve metrics; retrying");
             tokio::time::sleep(METRICS_RETRY_AFTER).await;
             listener = listen(address).await;
         }

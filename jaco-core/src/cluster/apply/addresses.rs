@@ -1,4 +1,4 @@
-//! Gives out subnets and addresses, and takes them back (spec 07, Addresses).
+//! Allocates and releases subnets and addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -10,11 +10,12 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, MemberId, NetworkName, ReplicaId};
 use crate::time::Timestamp;
 
-/// Gives a scope its /24; the one that it has already, or the lowest free one of the pool.
-/// True when it is new.
+/// Allocates the lowest free /24 to `scope` unless it already has one. Returns true if a subnet was
+/// allocated.
 ///
 /// # Errors
-/// `subnet_pool_exhausted` when all 256 are taken.
+///
+/// `subnet_pool_exhausted` if all 256 subnets are in use.
 pub(super) fn ensure_subnet(state: &mut ClusterState, scope: &Scope) -> Result<bool, Error> {
     if state.subnets.contains_key(scope) {
         return Ok(false);
@@ -23,23 +24,22 @@ pub(super) fn ensure_subnet(state: &mut ClusterState, scope: &Scope) -> Result<b
         Some(cluster) => cluster.ipam_pool,
         None => {
             return Err(Error::internal(
-                "a subnet was asked for before the cluster exists",
+                "cannot allocate a subnet before the cluster is initialized",
             ));
         }
     };
     let taken: BTreeSet<Ipv4Addr> = state.subnets.values().map(|subnet| subnet.base).collect();
     let now = state.clock;
-    let still_resting = |resting: &BTreeMap<u8, Timestamp>| resting.values().any(|t| *t > now);
+    let is_cooling_down = |resting: &BTreeMap<u8, Timestamp>| resting.values().any(|t| *t > now);
     let resting = state
         .resting_subnets
         .iter()
-        .filter(|(_, resting)| still_resting(resting));
+        .filter(|(_, resting)| is_cooling_down(resting));
     state.resting_subnets = resting
         .map(|(base, resting)| (*base, resting.clone()))
         .collect();
     let free = || pool.subnets().filter(|base| !taken.contains(base));
-    // A /24 that was just released is taken only when there is no other, and then with its
-    // resting addresses.
+    // Reuse a recently released /24 only as a last resort, and keep its address cooldowns.
     let rested = free().find(|base| !state.resting_subnets.contains_key(base));
     let base = rested.or_else(|| free().next()).ok_or_else(|| {
         Error::new(
@@ -61,17 +61,18 @@ pub(super) fn ensure_subnet(state: &mut ClusterState, scope: &Scope) -> Result<b
     Ok(true)
 }
 
-/// Takes back a scope's /24; its addresses go on resting.
+/// Releases the /24 of `scope`. The cooldowns of its addresses remain in effect.
 pub(super) fn release_subnet(state: &mut ClusterState, scope: &Scope) {
     if let Some(subnet) = state.subnets.remove(scope) {
         state.resting_subnets.insert(subnet.base, subnet.resting);
     }
 }
 
-/// Gives a replica an address in each of the networks; all or none.
+/// Allocates an address for a replica in each network, atomically.
 ///
 /// # Errors
-/// `subnet_pool_exhausted` when one of them has no free address.
+///
+/// `subnet_pool_exhausted` if any of the networks has no free address.
 pub(super) fn allocate(
     state: &mut ClusterState,
     deployment: &DeploymentName,
@@ -102,7 +103,7 @@ fn exhausted(scope: &Scope, subnet: &Subnet) -> Error {
         .with("allocated", subnet.used.len())
 }
 
-/// Takes back every address of a replica; each rests before its next use.
+/// Releases all addresses of a replica and starts their cooldown.
 pub(super) fn release(
     state: &mut ClusterState,
     deployment: &DeploymentName,
@@ -118,11 +119,12 @@ pub(super) fn release(
     }
 }
 
-/// A mesh address that no member has, for the member with this number. Numbers are never used
-/// again, so that an address rests for as long as the pool allows.
+/// Returns a free mesh address for `member`. Member ids are never reused, so an address is reused
+/// as late as the pool size allows.
 ///
 /// # Errors
-/// `subnet_pool_exhausted` when every one is taken.
+///
+/// `subnet_pool_exhausted` if all addresses are in use.
 pub(super) fn allocate_mesh(
     state: &ClusterState,
     pool: MeshPool,

@@ -1,4 +1,4 @@
-//! The schedule of backups, and what came of it.
+//! Applies changes to the backup schedule and records backup results.
 
 use crate::cluster::backup::schedule::{BackupPlan, BackupSchedule, BackupStep, SavedBackup};
 use crate::cluster::command::{Applied, Outcome};
@@ -6,15 +6,16 @@ use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
 use crate::time::Timestamp;
 
-/// Takes one step.
+/// Applies a backup step.
 ///
 /// # Errors
-/// `validation_failed` for a plan that cannot be carried out.
+///
+/// `validation_failed` if the plan is invalid.
 pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &BackupStep) -> Applied {
     match step {
         BackupStep::Set(plan) => set(state, by, plan)?,
         BackupStep::End => state.backup_schedule = None,
-        BackupStep::Done { node, of, outcome } => note(state, node, *of, outcome),
+        BackupStep::Done { node, of, outcome } => record_result(state, node, *of, outcome),
     }
     Ok(Outcome::Done)
 }
@@ -34,8 +35,8 @@ fn set(
     Ok(())
 }
 
-/// What came of a schedule that was replaced meanwhile does not count.
-fn note(
+/// Records the result of a backup. Results for a schedule that has since been replaced are ignored.
+fn record_result(
     state: &mut ClusterState,
     node: &NodeName,
     of: Timestamp,
@@ -51,11 +52,11 @@ fn note(
         state.backed_up_at = newest.min(Some(now));
     }
     if outcome.is_ok() && schedule.plan.destination.is_shared() {
-        // What went wrong for others is made up for.
+        // One successful backup to a shared destination clears the failures of all members.
         schedule.members = Default::default();
     }
     let mut own = schedule.members.get(node).cloned().unwrap_or_default();
-    own.note(outcome, now);
+    own.record(outcome, now);
     schedule.members.insert(node.clone(), own);
     let members = std::mem::take(&mut schedule.members).into_iter();
     schedule.members = members

@@ -1,4 +1,4 @@
-//! Certificates: which are wanted, and the steps of each.
+//! Applies certificate commands and keeps the set of certificates in sync with the routes.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -15,9 +15,10 @@ use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Domain, Identity};
 
-/// Makes the certificates of a deployment match its routes. A valid certificate is kept until it
-/// expires even if its route is gone, so that a rollback orders nothing. When the deployment is
-/// deleted, all of its certificates go.
+/// Updates the certificates of a deployment to match its routes.
+///
+/// A valid certificate is kept until it expires even if its route is removed, so a rollback needs
+/// no new order. Deleting the deployment removes all of its certificates.
 pub(super) fn sync(state: &mut ClusterState, name: &DeploymentName) {
     let deployment = state.deployments.get(name).filter(|d| !d.deleting);
     let routes = deployment.map(|deployment| Arc::clone(deployment.spec()));
@@ -55,7 +56,7 @@ pub(super) fn sync(state: &mut ClusterState, name: &DeploymentName) {
     }
 }
 
-/// Takes a step that was decided when `after` steps had been taken; later it means nothing.
+/// Applies a step that was planned at step count `after`. A stale step is ignored.
 pub(super) fn step(
     state: &mut ClusterState,
     domain: &Domain,
@@ -183,7 +184,7 @@ fn failed(state: &mut ClusterState, certificate: &mut Certificate, step: &CertSt
     });
 }
 
-/// Has a certificate ordered at once, whatever it waits for.
+/// Requests a new certificate immediately, bypassing any back-off.
 pub(super) fn renew(state: &mut ClusterState, domain: &Domain) -> Applied {
     let Some(certificate) = state.certs.get_mut(domain) else {
         let message = format!("no deployment routes the domain \"{domain}\" over TLS");
@@ -193,23 +194,23 @@ pub(super) fn renew(state: &mut ClusterState, domain: &Domain) -> Applied {
     Ok(Outcome::Done)
 }
 
-/// Has every certificate ordered at once, with new keys and new accounts: strangers may have the
-/// present ones.
-pub(super) fn order_anew(state: &mut ClusterState) {
+/// Reissues every certificate with new keys and new ACME accounts, because the current ones may be
+/// compromised.
+pub(super) fn reissue_all(state: &mut ClusterState) {
     state.acme_accounts.clear();
     let certs = std::mem::take(&mut state.certs);
-    let anew = |(domain, mut certificate): (Domain, Arc<Certificate>)| {
+    let reset = |(domain, mut certificate): (Domain, Arc<Certificate>)| {
         let changed = Arc::make_mut(&mut certificate);
         changed.steps += 1;
         changed.order = None;
         changed.wanted_now = changed.served.is_some();
         (domain, certificate)
     };
-    state.certs = certs.into_iter().map(anew).collect();
+    state.certs = certs.into_iter().map(reset).collect();
 }
 
-/// Keeps the first: a leader that was replaced may have made one too, and orders belong to the
-/// account that placed them.
+/// Stores an ACME account unless one exists. A previous leader may have registered one too, and
+/// pending orders belong to the account that placed them.
 pub(super) fn account(
     state: &mut ClusterState,
     account: &AccountKey,

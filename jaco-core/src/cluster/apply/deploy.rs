@@ -1,4 +1,4 @@
-//! Deployments: apply, delete, rollback, scale, and the cluster-wide rules that they obey.
+//! Applies deployment commands (apply, delete, rollback, scale) and enforces cluster-wide rules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ mod claims;
 mod rules;
 
 use rules::{check, may_use_files};
-pub(super) use rules::{may_enter, may_run};
+pub(super) use rules::{may_exec, may_run};
 
 /// Checks whether the cluster would accept this deployment now, from a caller with these rights.
 /// Changes nothing.
@@ -53,7 +53,7 @@ pub(super) fn apply(
     let spec = &bind(&state.files, spec)?;
     let existing = state.deployments.get(&spec.name);
     if let Some(existing) = existing.filter(|deployment| !deployment.deleting) {
-        rules::binds_keep_their_kind(existing, bundle)?;
+        rules::check_bind_kinds(existing, bundle)?;
     }
     if let Some(existing) =
         existing.filter(|d| d.spec() == spec && !d.deleting && !rollouts::wants_retry(d))
@@ -64,13 +64,13 @@ pub(super) fn apply(
             changed: false,
         });
     }
-    note_privileged(state, &caller.identity, spec);
+    audit_privileged(state, &caller.identity, spec);
     let what = (EventType::Apply, "apply");
-    revise(state, caller, what, bundle, spec, caller.granted())
+    create_revision(state, caller, what, bundle, spec, caller.granted())
 }
 
-/// Records that privileged containers were let in.
-fn note_privileged(state: &mut ClusterState, identity: &Identity, spec: &DeploymentSpec) {
+/// Records an audit event if the deployment has privileged services.
+fn audit_privileged(state: &mut ClusterState, identity: &Identity, spec: &DeploymentSpec) {
     if let Some(service) = spec.privileged_services().first() {
         let kind = EventType::PrivilegedWorkloadAdmitted;
         let payload: &[(&str, &dyn std::fmt::Display)] =
@@ -79,11 +79,14 @@ fn note_privileged(state: &mut ClusterState, identity: &Identity, spec: &Deploym
     }
 }
 
-/// Where a rollback leads that names no revision: to the newest earlier one that would change
-/// something and that the cluster did not go back from by itself. It is chosen before the command
-/// is written: what the log says means the same in every version.
+/// Returns the default target of a rollback: the newest earlier revision that differs from the
+/// current one and was not rolled back automatically.
+///
+/// The target is chosen before the command is written, so the log entry means the same in every
+/// version.
 ///
 /// # Errors
+///
 /// `deployment_not_found`, `no_previous_revision`.
 pub fn rollback_target(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
     let deployment = live(state, name)?;
@@ -113,7 +116,7 @@ pub(super) fn rollback(
     let revision = number.and_then(|number| deployment.revisions.get(&number));
     let Some(revision) = revision.filter(|revision| revision.number != deployment.current) else {
         let message = match to {
-            Some(to) => format!("deployment \"{name}\" has no other revision {to} to go back to"),
+            Some(to) => format!("deployment \"{name}\" has no earlier revision {to}"),
             None => format!("deployment \"{name}\" has no previous revision"),
         };
         return Err(no_previous_revision(deployment, message));
@@ -121,10 +124,10 @@ pub(super) fn rollback(
     let (bundle, spec) = (Arc::clone(&revision.bundle), Arc::clone(&revision.spec));
     let revision_granted = revision.granted;
     let cause = format!("{ROLLBACK}{}", revision.number);
-    // The cluster may have changed since: hosts gone, ports and domains taken by others.
+    // The cluster may have changed since that revision: hosts removed, ports and domains taken.
     check(state, &spec, caller)?;
-    // The scheduler goes back from what has just failed, which may be a new version of a secret.
-    // Anybody else wants older manifests, and not a password that no longer works.
+    // An automatic rollback restores the old secret versions too, since a new one may have caused
+    // the failure. A manual rollback wants the old manifests, but not an outdated password.
     let (spec, granted) = if caller.is_scheduler() {
         (spec, revision_granted)
     } else {
@@ -132,18 +135,18 @@ pub(super) fn rollback(
         (bind(&state.files, &spec)?, caller.granted())
     };
     if caller.is_named {
-        note_privileged(state, &caller.identity, &spec);
+        audit_privileged(state, &caller.identity, &spec);
     }
     let what = (EventType::Rollback, cause.as_str());
-    let applied = revise(state, caller, what, &bundle, &spec, granted)?;
+    let applied = create_revision(state, caller, what, &bundle, &spec, granted)?;
     if let Some(deployment) = state.deployments.get_mut(name) {
         rollouts::settle_jobs(Arc::make_mut(deployment));
     }
     Ok(applied)
 }
 
-/// Goes back to the revision that last ran completely, for all services. If the cluster no longer
-/// accepts that revision, pauses the rollout instead.
+/// Rolls all services back to the last healthy revision. If the cluster no longer accepts that
+/// revision, pauses the rollout instead.
 pub(super) fn revert_failed_rollout(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -213,7 +216,7 @@ pub(super) fn scale(
     let cause = format!("scale {service}={replicas}");
     let what = (EventType::Apply, cause.as_str());
     let (bundle, spec) = (&revision.bundle, Arc::new(spec));
-    revise(state, caller, what, bundle, &spec, caller.granted())
+    create_revision(state, caller, what, bundle, &spec, caller.granted())
 }
 
 pub(super) fn restart(
@@ -233,9 +236,9 @@ pub(super) fn restart(
     let services: Vec<ServiceName> = long_running.map(|(name, _)| name.clone()).collect();
     let cause = service.map_or("restart".to_owned(), |service| format!("restart {service}"));
     let bundle = &revision.bundle;
-    // The same again: whoever restarts it needs no more rights than to deploy.
+    // A restart reuses the same spec and grants, so it requires only the right to deploy.
     let what = (EventType::Apply, cause.as_str());
-    let applied = revise(state, caller, what, bundle, spec, revision.granted)?;
+    let applied = create_revision(state, caller, what, bundle, spec, revision.granted)?;
     let now = state.clock;
     if let Some(deployment) = state.deployments.get_mut(name) {
         rollouts::restart(Arc::make_mut(deployment), &services, now);
@@ -243,7 +246,7 @@ pub(super) fn restart(
     Ok(applied)
 }
 
-/// Makes a revision with the newest versions of the cluster's secrets and configs.
+/// Creates a revision that uses the latest versions of the cluster secrets and configs.
 pub(super) fn renew(
     state: &mut ClusterState,
     caller: &EntryCaller,
@@ -253,7 +256,7 @@ pub(super) fn renew(
     let revision = Arc::clone(live(state, name)?.revision());
     let spec = bind(&state.files, &revision.spec)?;
     let what = (EventType::Apply, cause);
-    revise(
+    create_revision(
         state,
         caller,
         what,
@@ -281,7 +284,7 @@ pub(super) fn delete(
     Ok(Outcome::Done)
 }
 
-/// A deployment that is not on its way out.
+/// Looks up a deployment, treating it as missing if it is being deleted.
 pub(super) fn live<'a>(
     state: &'a ClusterState,
     name: &DeploymentName,
@@ -294,15 +297,15 @@ pub(super) fn live<'a>(
     Ok(deployment)
 }
 
-/// The error for a service that a deployment does not have, listing those it has.
+/// Returns the error for an unknown service, listing the services of the deployment.
 pub fn service_not_found(spec: &DeploymentSpec, service: &ServiceName) -> Error {
     let declared: Vec<&str> = spec.services.keys().map(ServiceName::as_str).collect();
     let message = format!("deployment \"{}\" has no service \"{service}\"", spec.name);
     Error::new(ErrorCode::ServiceNotFound, message).with("services", declared.join(", "))
 }
 
-/// Makes a new revision current.
-fn revise(
+/// Creates a revision and sets it as current.
+fn create_revision(
     state: &mut ClusterState,
     caller: &EntryCaller,
     (event, cause): (EventType, &str),
@@ -334,7 +337,7 @@ fn revise(
     );
     let changed = Arc::make_mut(&mut deployment);
     if changed.current > 0 {
-        rollouts::note_whole(changed, None);
+        rollouts::record_healthy_revision(changed, None);
     }
     let number = changed.current + 1;
     changed.current = number;
@@ -352,7 +355,7 @@ fn revise(
     };
     changed.reschedule(spec, state.clock);
     changed.revisions.insert(number, Arc::new(revision));
-    carry_over(changed);
+    adopt_unchanged_replicas(changed);
     let superseded = rollouts::begin(changed, state.clock);
     state.deployments.insert(name.clone(), deployment);
     rollouts::superseded(state, name, &superseded);
@@ -385,9 +388,9 @@ fn revise(
     })
 }
 
-/// Moves replicas to the new revision if it does not change their container. Failed ones get new
-/// attempts: whoever applies assumes that the cause is gone.
-fn carry_over(deployment: &mut Deployment) {
+/// Moves replicas whose container is unchanged to the new revision. Their restart counts are reset,
+/// on the assumption that the operator has fixed the cause of any failures.
+fn adopt_unchanged_replicas(deployment: &mut Deployment) {
     let spec = Arc::clone(deployment.spec());
     let current = deployment.current;
     let replicas: Vec<Arc<Replica>> = deployment.replicas.values().cloned().collect();

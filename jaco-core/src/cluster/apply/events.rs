@@ -1,4 +1,4 @@
-//! Appends audit events (spec 03; spec 10, Audit).
+//! Appends events to the audit log.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
 use crate::id::Identity;
 
-/// How long one event stands for all connections to a port: a program makes many.
+/// Window in which repeated connections to a forwarded port share one audit event.
 const REPEATED_WITHIN: Duration = Duration::from_secs(600);
 
-/// Appends an event for the entry that is being applied, and lets the oldest go.
+/// Appends an event for the entry being applied, and drops events beyond the retention limit.
 pub(super) fn record(
     state: &mut ClusterState,
     identity: &Identity,
@@ -34,8 +34,8 @@ pub(super) fn record(
     }
 }
 
-/// Drops the event of a connection if the same one is there already, from a short while ago.
-pub(super) fn forget_repeated(state: &mut ClusterState, command: &Command) {
+/// Drops the event of a forwarded connection if an identical one was recorded recently.
+pub(super) fn drop_repeated(state: &mut ClusterState, command: &Command) {
     if !matches!(command, Command::Exec { port: Some(_), .. }) {
         return;
     }
@@ -44,17 +44,19 @@ pub(super) fn forget_repeated(state: &mut ClusterState, command: &Command) {
     };
     let recent = state.audit.iter().rev();
     let mut recent = recent.take_while(|event| newest.at.since(event.at) < REPEATED_WITHIN);
-    let is_it = |event: &Event| {
+    let is_duplicate = |event: &Event| {
         (event.kind, &event.identity, &event.payload)
             == (newest.kind, &newest.identity, &newest.payload)
     };
-    if newest.index != state.index || !recent.any(is_it) {
+    if newest.index != state.index || !recent.any(is_duplicate) {
         state.audit.push_back(newest);
     }
 }
 
-/// Appends the event of a command that changes little or nothing else. Entries without an author
-/// get none: the version that wrote them recorded nothing, and all members must agree on the past.
+/// Appends the audit event for commands that do not record their own.
+///
+/// Not called for entries without an author: the version that wrote them recorded no event, and all
+/// members must agree on the history.
 pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, command: &Command) {
     let mut event = |kind, payload: &[(&str, &dyn Display)]| record(state, identity, kind, payload);
     match command {
@@ -93,7 +95,7 @@ pub(super) fn record_command(state: &mut ClusterState, identity: &Identity, comm
         Command::ReceiverRemove { name } => {
             event(EventType::NotifyReceiverRemove, &[("name", name)]);
         }
-        // Who has read half of it has read that.
+        // Audit a backup when it starts, since even a partial download exposes data.
         Command::Backup | Command::BackupBegun => event(EventType::BackupTaken, &[]),
         Command::Backups(BackupStep::Set(plan)) => {
             let payload: &[(&str, &dyn Display)] =

@@ -1,4 +1,4 @@
-//! Keeps the last lines of failed containers with their deployment.
+//! Stores the last log lines of failed containers in their deployment.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::time::Timestamp;
 
-/// Runs that are kept of each service.
+/// Maximum number of failed runs kept per service.
 const KEPT_RUNS: usize = 5;
 
-/// Keeps the last lines that a node reports of its own replicas.
-pub(super) fn note(state: &mut ClusterState, node: &NodeName, observations: &[Observed]) {
+/// Stores the log lines that a node reports for its own replicas.
+pub(super) fn record(state: &mut ClusterState, node: &NodeName, observations: &[Observed]) {
     let at = state.clock;
     for seen in observations
         .iter()
@@ -42,7 +42,7 @@ impl Deployment {
         };
         let revisions = &self.revisions;
         let runs = &mut self.failed_runs;
-        // Of a replica that fails again and again, the last run is enough.
+        // Keep only the latest run of a replica that fails repeatedly.
         let is_same =
             |old: &FailedRun| (&old.replica, old.revision) == (&run.replica, run.revision);
         runs.retain(|old| !is_same(old) && revisions.contains_key(&old.revision));
@@ -55,7 +55,7 @@ impl Deployment {
         runs.push(Arc::new(run));
     }
 
-    /// The failed runs whose containers are gone with their logs, oldest first.
+    /// Returns the failed runs whose containers and logs have been removed, oldest first.
     pub fn lost_runs(&self) -> impl Iterator<Item = &Arc<FailedRun>> {
         self.failed_runs.iter().filter(|run| {
             let replica = self.replicas.get(&run.replica);

@@ -1,11 +1,11 @@
-//! Sets and removes the cluster's own secrets and configs.
+//! Sets and removes cluster secrets and configs.
 
 use super::deploy;
 use super::events::record;
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, key, used, word};
+use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, key, kind_name, used};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
@@ -19,17 +19,18 @@ fn event(kind: FileKind) -> EventType {
     }
 }
 
-/// The deployments that use one.
+/// Returns the deployments that use a cluster secret or config.
 pub(crate) fn users(state: &ClusterState, kind: FileKind, name: &str) -> Vec<DeploymentName> {
     let live = state.deployments.values().filter(|it| !it.deleting);
     let users = live.filter(|it| used(it.spec()).any(|one| one == (kind, name)));
     users.map(|deployment| deployment.name.clone()).collect()
 }
 
-/// Makes a new version, and a new revision of each deployment that uses it.
+/// Stores a new version, and creates a revision of each deployment that uses it.
 ///
 /// # Errors
-/// `validation_failed` for a name that cannot be one.
+///
+/// `validation_failed` if the name is invalid.
 pub(super) fn set(
     state: &mut ClusterState,
     caller: &EntryCaller,
@@ -41,7 +42,7 @@ pub(super) fn set(
         let message = format!(
             "{} name {name:?} must be 1 to 63 letters, digits, `.`, `_` or `-`, and start with a \
              letter or digit",
-            word(kind)
+            kind_name(kind)
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"));
     }
@@ -56,7 +57,7 @@ pub(super) fn set(
     if newest.is_some_and(|newest| newest.hash == hash) {
         return Ok(Outcome::Done);
     }
-    check_room(state, &key, size)?;
+    check_limits(state, &key, size)?;
     let version = newest.map_or(1, |newest| newest.version + 1);
     file.versions.push(FileVersion {
         version,
@@ -70,15 +71,15 @@ pub(super) fn set(
     state.files.insert(key, file);
     let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", &name), ("version", &version)];
     record(state, &caller.identity, event(kind), payload);
-    let cause = format!("{} {name} version {version}", word(kind));
+    let cause = format!("{} {name} version {version}", kind_name(kind));
     for deployment in users(state, kind, name) {
         deploy::renew(state, caller, &deployment, &cause)?;
     }
     Ok(Outcome::Done)
 }
 
-/// Every node has all of them, so that there is an end to their number and size.
-fn check_room(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
+/// Enforces the limits on total count and size, which exist because every node stores all files.
+fn check_limits(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
     let others = state.files.iter().filter(|(other, _)| *other != key);
     let sizes = others.filter_map(|(_, file)| Some(file.newest()?.size));
     let (count, bytes) = sizes.fold((1, size), |(count, all), size| (count + 1, all + size));
@@ -86,23 +87,25 @@ fn check_room(state: &ClusterState, key: &str, size: u64) -> Result<(), Error> {
         return Ok(());
     }
     let message = format!(
-        "the cluster would have {count} secrets and configs with {bytes} bytes; at most \
-         {MAX_CLUSTER_FILES} with {MAX_CLUSTER_FILES_BYTES} bytes are allowed"
+        "the cluster would have {count} secrets and configs totalling {bytes} bytes; the limits \
+         are {MAX_CLUSTER_FILES} files and {MAX_CLUSTER_FILES_BYTES} bytes"
     );
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"))
 }
 
-/// Removes one that no deployment uses.
+/// Removes an unused cluster secret or config.
 ///
 /// # Errors
-/// `validation_failed` for an unknown one, or while deployments use it, which it names.
+///
+/// `validation_failed` if it does not exist or is in use. The error lists the deployments that use
+/// it.
 pub(super) fn remove(
     state: &mut ClusterState,
     caller: &EntryCaller,
     kind: FileKind,
     name: &str,
 ) -> Applied {
-    let (key, word) = (key(kind, name), word(kind));
+    let (key, word) = (key(kind, name), kind_name(kind));
     let refused = |message: String| Error::new(ErrorCode::ValidationFailed, message);
     if !state.files.contains_key(&key) {
         return Err(refused(format!("the cluster has no {word} \"{name}\"")).with("field", "name"));

@@ -1,18 +1,19 @@
-//! Who is told of incidents, and what they were told.
+//! Applies changes to incidents, receivers and their delivery state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::command::{Applied, Begun, Outcome};
-use crate::cluster::incidents::{Incident, MAX_RECEIVERS, Receiver, ReceiverKind, Told};
+use crate::cluster::command::{Applied, OpenedIncident, Outcome};
+use crate::cluster::incidents::{Incident, MAX_RECEIVERS, NotifiedState, Receiver, ReceiverKind};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, ReceiverName};
 use crate::time::Timestamp;
 
-/// Sets where messages go. A receiver whose address changes keeps what it knows.
+/// Adds or updates a receiver. Changing the address preserves the delivery state.
 ///
 /// # Errors
-/// `validation_failed` if there are too many.
+///
+/// `validation_failed` if there are too many receivers.
 pub(super) fn set_receiver(
     state: &mut ClusterState,
     identity: &Identity,
@@ -24,7 +25,7 @@ pub(super) fn set_receiver(
     let receivers = &mut state.notifications.receivers;
     let old = receivers.get(name);
     if old.is_none() && receivers.len() >= MAX_RECEIVERS {
-        let message = format!("the cluster has {MAX_RECEIVERS} receivers, which is the most");
+        let message = format!("the cluster already has {MAX_RECEIVERS} receivers, the maximum");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"));
     }
     let receiver = Receiver {
@@ -41,7 +42,7 @@ pub(super) fn set_receiver(
     Ok(Outcome::Done)
 }
 
-/// Removes a receiver, if there is one.
+/// Removes a receiver if it exists.
 pub(super) fn remove_receiver(state: &mut ClusterState, name: &ReceiverName) -> Applied {
     let notifications = &mut state.notifications;
     if notifications.receivers.remove(name).is_some() {
@@ -56,8 +57,12 @@ pub(super) fn remove_receiver(state: &mut ClusterState, name: &ReceiverName) -> 
     Ok(Outcome::Done)
 }
 
-/// Takes in what has begun and what is over. What is known already changes nothing.
-pub(super) fn take(state: &mut ClusterState, begun: &[Begun], over: &BTreeSet<u64>) -> Applied {
+/// Opens and resolves incidents. Duplicates are ignored.
+pub(super) fn update(
+    state: &mut ClusterState,
+    begun: &[OpenedIncident],
+    over: &BTreeSet<u64>,
+) -> Applied {
     let now = state.clock;
     let notifications = &mut state.notifications;
     for number in over {
@@ -86,13 +91,13 @@ pub(super) fn take(state: &mut ClusterState, begun: &[Begun], over: &BTreeSet<u6
     Ok(Outcome::Done)
 }
 
-/// Notes what a receiver was told, or why it was not. `of` is when the address was set that the
-/// message went to: what came of an older one does not count.
-pub(super) fn note(
+/// Records a delivery or its failure. `of` identifies the version of the address that was used;
+/// results for an older address are ignored.
+pub(super) fn record_delivery(
     state: &mut ClusterState,
     name: &ReceiverName,
     of: Timestamp,
-    told: &BTreeMap<u64, Told>,
+    told: &BTreeMap<u64, NotifiedState>,
     refusal: Option<&str>,
 ) -> Applied {
     let now = state.clock;
@@ -101,11 +106,11 @@ pub(super) fn note(
     let Some(receiver) = receiver.filter(|receiver| receiver.updated_at == of) else {
         return Ok(Outcome::Done);
     };
-    receiver.note(refusal, now);
+    receiver.record_delivery(refusal, now);
     if refusal.is_none() {
         for (number, told) in told {
             if let Some(incident) = notifications.incidents.get_mut(number) {
-                // Two leaders may have told it one after the other.
+                // Two successive leaders may both have notified the receiver.
                 let known = incident.told.entry(name.clone()).or_insert(*told);
                 *known = (*known).max(*told);
             }

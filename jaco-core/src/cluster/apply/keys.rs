@@ -1,4 +1,4 @@
-//! Replacing the CA and the state key, step by step.
+//! Applies the steps of CA and state key rotation.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::backup::destination::Destination;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::keys::{self, FormerCa, KeyStep, Request, Resealed, SealedRecord};
+use crate::cluster::keys::{self, KeyStep, PreviousCa, Request, Resealed, SealedRecord};
 use crate::cluster::state::{Cluster, ClusterState};
 use crate::error::Error;
 use crate::hash::sha256_hex;
@@ -15,10 +15,10 @@ use crate::id::Identity;
 
 fn cluster(state: &mut ClusterState) -> Result<&mut Cluster, Error> {
     let cluster = state.cluster.as_mut();
-    cluster.ok_or_else(|| Error::internal("there is no cluster"))
+    cluster.ok_or_else(|| Error::internal("the cluster is not initialized"))
 }
 
-/// Notes that an operator wants keys replaced; the leader does it.
+/// Records a request to rotate keys. The leader performs the rotation.
 pub(super) fn request(
     state: &mut ClusterState,
     by: &Identity,
@@ -40,7 +40,7 @@ pub(super) fn request(
     Ok(Outcome::Done)
 }
 
-/// Takes one step; one that was decided on another state does nothing.
+/// Applies a rotation step. A stale step is ignored.
 pub(super) fn step(state: &mut ClusterState, step: &KeyStep) -> Applied {
     match step {
         KeyStep::CaMade {
@@ -52,21 +52,21 @@ pub(super) fn step(state: &mut ClusterState, step: &KeyStep) -> Applied {
             let Some(request) = cluster.keys.new_ca.take() else {
                 return Ok(Outcome::Done);
             };
-            cluster.keys.former_cas.push(FormerCa {
+            cluster.keys.former_cas.push(PreviousCa {
                 cert: std::mem::replace(&mut cluster.ca_cert, cert.clone()),
                 cross: cross.clone(),
                 is_trusted: true,
                 is_leaked: request.is_leaked,
             });
             cluster.ca_key_sealed.clone_from(key_sealed);
-            // They name the CA that was.
+            // Unused join tokens pin the previous CA.
             let tokens = std::mem::take(&mut state.join_tokens).into_iter();
             state.join_tokens = tokens.filter(|(_, token)| token.used.is_some()).collect();
             let name = keys::ca_name(cert);
             audit(state, &request.by, EventType::CaRotated, &[("ca", &name)]);
         }
         KeyStep::CaSettled if keys::waits_for_ca(state).is_empty() => {
-            keys::settle(&mut cluster(state)?.keys);
+            keys::retire_previous_cas(&mut cluster(state)?.keys);
         }
         KeyStep::CaSettled => {}
         KeyStep::StateKeyMade { name } => {
@@ -96,7 +96,7 @@ pub(super) fn step(state: &mut ClusterState, step: &KeyStep) -> Applied {
     Ok(Outcome::Done)
 }
 
-/// Puts a value in the place of the same one under another key.
+/// Replaces an encrypted value with its re-encrypted form, unless it has changed since.
 fn reseal(state: &mut ClusterState, value: &Resealed) {
     let take = |sealed: &mut String| {
         if sha256_hex(sealed.as_bytes()) == value.was {

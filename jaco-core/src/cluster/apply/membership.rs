@@ -1,4 +1,4 @@
-//! Forming the cluster, and who is in it (spec 04).
+//! Applies cluster creation and membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::{addresses, certs, keys, tokens, volumes};
 
 pub(super) fn init(state: &mut ClusterState, identity: &Identity, init: &ClusterInit) -> Applied {
     if state.cluster.is_some() {
-        let message = "this node is part of a cluster already";
+        let message = "this node is already part of a cluster";
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
     state.cluster = Some(Cluster {
@@ -69,7 +69,7 @@ pub(super) fn lead(
         cluster.ipam_pool = ipam_pool;
         cluster.mesh_pool = mesh_pool;
     }
-    // One that does not know what became of its word says it again.
+    // A leader that did not receive the response repeats the command.
     if state.led_term != term {
         state.led_term = term;
         let payload: &[(&str, &dyn std::fmt::Display)] = &[("node", node), ("term", &term)];
@@ -86,13 +86,13 @@ pub(super) fn join(
     node: &NewNode,
 ) -> Applied {
     if state.nodes.contains_key(&node.name) {
-        let message = format!("a node named \"{}\" is a member already", node.name);
+        let message = format!("a node named \"{}\" is already a member", node.name);
         return Err(Error::new(ErrorCode::NodeAlreadyMember, message).with("node", &node.name));
     }
     tokens::use_join(state, token_hash, &node.name)?;
     let cluster = state.cluster.as_ref();
     let pool = cluster
-        .ok_or_else(|| Error::internal("a node joins no cluster"))?
+        .ok_or_else(|| Error::internal("replicated state has no cluster"))?
         .mesh_pool;
     let member = admit(state, node, pool)?;
     let payload: &[(&str, &dyn std::fmt::Display)] =
@@ -121,7 +121,7 @@ fn admit(state: &mut ClusterState, node: &NewNode, pool: MeshPool) -> Result<u64
         usage: None,
         traffic: None,
         received_at: None,
-        // Containers of an earlier membership may still run there.
+        // The node may still run containers from an earlier membership.
         returned: Some(state.index),
         published: 0,
         in_use: BTreeSet::new(),
@@ -131,8 +131,8 @@ fn admit(state: &mut ClusterState, node: &NewNode, pool: MeshPool) -> Result<u64
     Ok(member)
 }
 
-/// Calls a node something, or does not any more. What its configuration says cannot be removed
-/// here, only called otherwise.
+/// Sets and removes labels of a node. Labels from its `jacod.yaml` can be overridden here, but not
+/// removed.
 pub(super) fn label(
     state: &mut ClusterState,
     identity: &Identity,
@@ -147,7 +147,7 @@ pub(super) fn label(
     for (key, value) in set {
         if !is_label(key) || !(value.is_empty() || is_label(value)) {
             return invalid(format!(
-                "\"{key}={value}\" is not a label like zone=north-1"
+                "\"{key}={value}\" is not a valid label, such as zone=north-1"
             ));
         }
     }
@@ -181,13 +181,14 @@ pub(super) fn label(
     Ok(Outcome::Done)
 }
 
-/// Letters, digits and `._/-`, as constraints can name them.
+/// Returns true if `text` has only characters that constraints can refer to: letters, digits and
+/// `._/-`.
 fn is_label(text: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._/-".contains(c);
     !text.is_empty() && text.len() <= 128 && text.chars().all(allowed)
 }
 
-/// Begins to empty a node, or lets it take replicas again.
+/// Starts or cancels the drain of a node.
 pub(super) fn drain(state: &mut ClusterState, name: &NodeName, wanted: bool) -> Applied {
     let progressed_at = state.clock;
     update_node(state, name, |node| {
@@ -198,7 +199,7 @@ pub(super) fn drain(state: &mut ClusterState, name: &NodeName, wanted: bool) -> 
     })
 }
 
-/// Notes whether a node is heard of. What it ran before may still be there when it is again.
+/// Records whether a node is reachable. A node that returns may still run stale containers.
 pub(super) fn condition(
     state: &mut ClusterState,
     name: &NodeName,
@@ -217,8 +218,7 @@ pub(super) fn condition(
     })
 }
 
-/// Takes in what a node says of itself. That it cannot keep containers apart is an event, and so is
-/// an upgrade, whether it succeeded or failed.
+/// Stores a node's report. Loss of isolation and upgrades, successful or not, are audited.
 pub(super) fn report(state: &mut ClusterState, name: &NodeName, report: &NodeReport) -> Applied {
     let before = Arc::clone(state.node(name)?);
     let index = state.index;
@@ -240,7 +240,7 @@ pub(super) fn report(state: &mut ClusterState, name: &NodeName, report: &NodeRep
             &[("node", name), ("code", &code.as_str()), ("reason", reason)];
         record(state, &system, kind, payload);
     }
-    // What happened before it was a member is no event of this cluster.
+    // Upgrades from before the node joined are not events of this cluster.
     if let Some(before) = &before.report {
         record_upgrade(state, name, before, report);
     }
@@ -318,7 +318,7 @@ pub(super) fn remove(
         return Err(Error::new(ErrorCode::NodeHostsPinnedReplicas, message)
             .with("replicas", pinned.join(", ")));
     }
-    take_out(state, &node);
+    remove_member(state, &node);
     record(
         state,
         identity,
@@ -331,13 +331,13 @@ pub(super) fn remove(
     );
     if is_compromised {
         keys::request(state, identity, true, true, true)?;
-        certs::order_anew(state);
+        certs::reissue_all(state);
     }
     Ok(Outcome::Done)
 }
 
-/// Forgets a node with what ran there, and refuses its certificate from now on.
-fn take_out(state: &mut ClusterState, node: &Node) {
+/// Removes a node and its replicas, and revokes its certificate.
+fn remove_member(state: &mut ClusterState, node: &Node) {
     for replica in unfinished(state, &node.name) {
         forget_replica(state, &replica.deployment, &replica.id);
     }
@@ -352,15 +352,15 @@ fn take_out(state: &mut ClusterState, node: &Node) {
     }
 }
 
-/// Puts a new node in the place of all members.
+/// Replaces all members with a single new node.
 pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u64, Error> {
     let former: Vec<Arc<Node>> = state.nodes.values().cloned().collect();
     for node in &former {
-        take_out(state, node);
+        remove_member(state, node);
     }
     let cluster = state.cluster.as_ref();
     let pool = cluster
-        .ok_or_else(|| Error::internal("no cluster"))?
+        .ok_or_else(|| Error::internal("replicated state has no cluster"))?
         .mesh_pool;
     let member = admit(state, node, pool)?;
     let (local, kind) = (Identity::new("local"), EventType::RestoreCompleted);
@@ -376,17 +376,17 @@ fn is_stateful(state: &ClusterState, replica: &Replica) -> bool {
         .is_some_and(|service| keeps_data(state, &replica.deployment, &replica.service, service))
 }
 
-/// The replicas that go with their node. A job that is done stays so without it.
+/// Returns the replicas that are removed with the node. Completed jobs keep their records.
 fn unfinished(state: &ClusterState, node: &NodeName) -> Vec<Arc<Replica>> {
     let here = state.replicas().filter(|replica| replica.node == *node);
-    let here = here.filter(|replica| !outlives(state, replica));
+    let here = here.filter(|replica| !is_completed_job(state, replica));
     here.cloned().collect()
 }
 
-/// True for a job that is done and does not have to be done on every node.
-fn outlives(state: &ClusterState, replica: &Replica) -> bool {
+/// Returns true for a completed job whose record should survive the removal of its node.
+fn is_completed_job(state: &ClusterState, replica: &Replica) -> bool {
     service_of(state, replica).is_some_and(|service| {
-        // The next run needs the data of this one.
+        // The next run depends on this run's data.
         let leaves_data = replica.service.is_one_off() && service.is_stateful();
         replica.is_done(service) && service.placement != Placement::Global && !leaves_data
     })

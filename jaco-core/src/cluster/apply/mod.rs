@@ -1,7 +1,7 @@
-//! `apply`: the deterministic step of the state machine.
+//! The deterministic step function of the state machine.
 //!
-//! Invariants (`tests/cluster_props.rs`): a refused command changes only index and clock; equal
-//! logs give byte-identical states; nothing here reads a clock or draws random numbers.
+//! Invariants (`tests/cluster_props.rs`): a rejected command changes only the index and the clock;
+//! equal logs produce byte-identical states; nothing here reads a clock or uses randomness.
 
 mod addresses;
 mod backups;
@@ -36,16 +36,16 @@ use std::sync::Arc;
 
 use super::command::{Applied, Command, Entry, Observed, Outcome};
 use super::deployment::Observation;
-use super::state::{ClusterState, Written};
+use super::state::{ClusterState, CompletedWrite};
 use crate::access::Author;
 use crate::access::entry::{EntryCaller, authorize};
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName};
 
-/// How many outcomes are kept per caller; a write is repeated for seconds, not for hours.
+/// Number of outcomes kept per caller for deduplication. Retries arrive within seconds.
 const KEPT_WRITES: usize = 64;
 
-/// Applies one committed entry. A refused one changes only `index` and `clock`.
+/// Applies a committed entry. A rejected entry changes only `index` and `clock`.
 pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
     state.index = entry.index;
     let at = entry.proposal.at;
@@ -55,7 +55,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
     } else {
         state.clock.max(at)
     };
-    // Cloning shares structure, so that trying a command on a copy costs next to nothing.
+    // The state uses persistent data structures, so running the command on a copy is cheap.
     let mut next = state.clone();
     if next.cluster.is_none() && !matches!(entry.proposal.command, Command::ClusterInit(_)) {
         let message = "this node is not part of a cluster yet";
@@ -73,22 +73,22 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
         events::record_command(&mut next, &caller.identity, command);
     }
     if let Command::Once { id, .. } = &entry.proposal.command {
-        remember(&mut next, &caller.identity, id, &outcome);
+        store_outcome(&mut next, &caller.identity, id, &outcome);
     }
     if let Some(Author::Local { uid, user, .. }) = &entry.proposal.author {
-        name_user(&mut next, *uid, user);
+        add_local_user(&mut next, *uid, user);
     }
-    events::forget_repeated(&mut next, command);
-    if entry.proposal.command.moves_ground() {
+    events::drop_repeated(&mut next, command);
+    if entry.proposal.command.invalidates_plans() {
         next.ground = entry.index;
     }
     *state = next;
     Ok(outcome)
 }
 
-/// Keeps the outcome of a write in case it is repeated; drops the oldest one of the same caller.
-fn remember(state: &mut ClusterState, by: &Identity, id: &str, outcome: &Outcome) {
-    let written = Written {
+/// Stores the outcome of a write for retries, evicting the caller's oldest outcome if needed.
+fn store_outcome(state: &mut ClusterState, by: &Identity, id: &str, outcome: &Outcome) {
+    let written = CompletedWrite {
         by: by.clone(),
         index: state.index,
         outcome: outcome.clone(),
@@ -105,8 +105,8 @@ fn remember(state: &mut ClusterState, by: &Identity, id: &str, outcome: &Outcome
     }
 }
 
-/// Says in the entry's events which user of the host it was.
-fn name_user(state: &mut ClusterState, uid: u32, user: &str) {
+/// Adds the local user's uid and name to the audit events of the current entry.
+fn add_local_user(state: &mut ClusterState, uid: u32, user: &str) {
     let index = state.index;
     let events = state.audit.iter_mut().rev();
     for event in events.take_while(|event| event.index == index) {
@@ -210,13 +210,13 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             address_sealed,
         } => incidents::set_receiver(state, identity, name, *kind, address_sealed),
         Command::ReceiverRemove { name } => incidents::remove_receiver(state, name),
-        Command::Incidents { begun, over } => incidents::take(state, begun, over),
+        Command::Incidents { begun, over } => incidents::update(state, begun, over),
         Command::Notified {
             receiver,
             of,
             told,
             refusal,
-        } => incidents::note(state, receiver, *of, told, refusal.as_deref()),
+        } => incidents::record_delivery(state, receiver, *of, told, refusal.as_deref()),
         Command::Volume { id, access } => volumes::admit(state, identity, id, *access),
         Command::VolumeHeld { id, is_held } => volumes::hold(state, id, *is_held),
         Command::Exec {
@@ -230,7 +230,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
                 let message = format!("no replica \"{replica}\" in \"{deployment}\"");
                 Error::new(ErrorCode::ReplicaNotFound, message)
             })?;
-            deploy::may_enter(state, &replica, &caller.rights)?;
+            deploy::may_exec(state, &replica, &caller.rights)?;
             Ok(Outcome::Done)
         }
         Command::OneOff {
@@ -267,7 +267,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             index,
             in_use,
         } => records::update_node(state, node, |node| {
-            // A report that arrives after a newer one is obsolete.
+            // Ignore a report that arrives after a newer one.
             if *index >= node.published {
                 node.published = *index;
                 node.in_use.clone_from(in_use);
@@ -292,20 +292,20 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
     }
 }
 
-/// True when a replica is not what it was, as opposed to more being known of it.
-fn is_news(before: &Observation, after: &Observation) -> bool {
+/// Returns true if the replica's state, generation or container changed, not just the details.
+fn is_state_change(before: &Observation, after: &Observation) -> bool {
     let what = |seen: &Observation| (seen.state, seen.generation, seen.container_id.clone());
     what(before) != what(after)
 }
 
-/// Takes in what a node saw. A node speaks only of its own replicas.
+/// Stores a node's observations. Observations of replicas on other nodes are ignored.
 fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed]) -> Applied {
-    failed_runs::note(state, node, observations);
-    // What has run whole until now is remembered before it may be told to have failed.
+    failed_runs::record(state, node, observations);
+    // Record healthy revisions first, because these observations may report failures.
     let named: BTreeSet<_> = observations.iter().map(|seen| &seen.deployment).collect();
     for name in named {
         if let Some(deployment) = state.deployments.get_mut(name) {
-            rollouts::note_whole(Arc::make_mut(deployment), Some(state.clock));
+            rollouts::record_healthy_revision(Arc::make_mut(deployment), Some(state.clock));
         }
     }
     for seen in observations {
@@ -321,7 +321,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         }
         let mut replica = Arc::clone(replica);
         let changed = Arc::make_mut(&mut replica);
-        if is_news(&changed.observed, &seen.observation) {
+        if is_state_change(&changed.observed, &seen.observation) {
             changed.seen_at = state.clock;
         }
         changed.observed = seen.observation.clone();
@@ -337,7 +337,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         state
             .deployments
             .insert(seen.deployment.clone(), deployment);
-        volumes::note_unnamed(state, &replica);
+        volumes::record_unnamed(state, &replica);
     }
     Ok(Outcome::Done)
 }

@@ -1,4 +1,4 @@
-//! Networks that deployments share (spec 02, `external`).
+//! Networks shared between deployments (`external` in compose files).
 
 use super::addresses;
 use super::events::record;
@@ -14,10 +14,11 @@ fn scope(name: &str) -> Scope {
     Scope::new(&DeploymentName::new(""), &NetworkName::shared(name))
 }
 
-/// Makes one, if it is not there yet.
+/// Creates a shared network if it does not exist.
 ///
 /// # Errors
-/// `validation_failed` for a name that cannot be one, `subnet_pool_exhausted`.
+///
+/// `validation_failed` if the name is invalid, `subnet_pool_exhausted`.
 pub(super) fn create(state: &mut ClusterState, identity: &Identity, name: &str) -> Applied {
     if !is_name(name) {
         let message = format!(
@@ -28,19 +29,20 @@ pub(super) fn create(state: &mut ClusterState, identity: &Identity, name: &str) 
     }
     let scope = scope(name);
     if addresses::ensure_subnet(state, &scope)? {
-        note(state, identity, EventType::SubnetAllocated, &scope);
+        audit(state, identity, EventType::SubnetAllocated, &scope);
     }
     Ok(Outcome::Done)
 }
 
-/// Removes one that nobody uses.
+/// Removes an unused shared network.
 ///
 /// # Errors
-/// `unknown_network`; `validation_failed` while deployments use it, which it names.
+///
+/// `unknown_network`, or `validation_failed` with the deployments that still use it.
 pub(super) fn remove(state: &mut ClusterState, identity: &Identity, name: &str) -> Applied {
     let scope = scope(name);
     let Some(subnet) = state.subnets.get(&scope) else {
-        let message = format!("there is no shared network \"{name}\"");
+        let message = format!("shared network \"{name}\" does not exist");
         return Err(Error::new(ErrorCode::UnknownNetwork, message).with("network", name));
     };
     let users = users(state, &scope.network);
@@ -49,12 +51,12 @@ pub(super) fn remove(state: &mut ClusterState, identity: &Identity, name: &str) 
         let message = format!("network \"{name}\" is in use by: {users}");
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("used_by", users));
     }
-    note(state, identity, EventType::SubnetReleased, &scope);
+    audit(state, identity, EventType::SubnetReleased, &scope);
     addresses::release_subnet(state, &scope);
     Ok(Outcome::Done)
 }
 
-/// The deployments that are on a shared network, or have replicas there that still end.
+/// Returns the deployments that declare a shared network or still have replicas on it.
 pub(crate) fn users<'a>(state: &'a ClusterState, network: &NetworkName) -> Vec<&'a str> {
     let deployments = state.deployments.values();
     let users = deployments.filter(|deployment| {
@@ -65,7 +67,7 @@ pub(crate) fn users<'a>(state: &'a ClusterState, network: &NetworkName) -> Vec<&
     users.map(|deployment| deployment.name.as_str()).collect()
 }
 
-fn note(state: &mut ClusterState, identity: &Identity, event: EventType, scope: &Scope) {
+fn audit(state: &mut ClusterState, identity: &Identity, event: EventType, scope: &Scope) {
     let subnet = state.subnets.get(scope).map(ToString::to_string);
     let subnet = subnet.unwrap_or_default();
     let payload: &[(&str, &dyn std::fmt::Display)] = &[("network", scope), ("subnet", &subnet)];

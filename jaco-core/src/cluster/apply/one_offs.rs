@@ -1,4 +1,4 @@
-//! Begins and ends one-off containers: those that callers attach to, and the runs of schedules.
+//! Starts and ends one-off containers: attached ones (`jaco run`) and scheduled runs.
 
 use std::sync::Arc;
 
@@ -15,11 +15,12 @@ use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::schedule::Concurrency;
 use crate::time::Timestamp;
 
-/// Lets a caller have a container of a service. Whoever is in it can do all that the service can.
+/// Starts a one-off container of a service. The caller needs the rights that the service requires.
 ///
 /// # Errors
-/// `deployment_not_found`, `service_not_found`, `permission_denied`; `validation_failed` when the
-/// deployment has too many.
+///
+/// `deployment_not_found`, `service_not_found`, `permission_denied`, or `validation_failed` if the
+/// deployment has too many one-off containers.
 pub(super) fn begin(
     state: &mut ClusterState,
     caller: &EntryCaller,
@@ -31,7 +32,9 @@ pub(super) fn begin(
     let attended = deployment.one_offs.values();
     let attended = attended.filter(|one_off| one_off.attendant.is_some());
     if attended.count() >= MAX_ONE_OFFS {
-        let message = format!("deployment \"{name}\" has {MAX_ONE_OFFS} one-off containers");
+        let message = format!(
+            "deployment \"{name}\" already has {MAX_ONE_OFFS} one-off containers, the maximum"
+        );
         return Err(Error::new(ErrorCode::ValidationFailed, message));
     }
     let changed = Arc::make_mut(&mut deployment);
@@ -40,11 +43,12 @@ pub(super) fn begin(
     Ok(store_run(state, caller, deployment, replica))
 }
 
-/// Begins a run of a service that has a schedule.
+/// Starts a run of a scheduled service immediately.
 ///
 /// # Errors
-/// `deployment_not_found`, `service_not_found`, `permission_denied`; `validation_failed` when it
-/// has no schedule, or when its runs may not overlap and one has not ended.
+///
+/// `deployment_not_found`, `service_not_found`, `permission_denied`, or `validation_failed` if the
+/// service has no schedule or the run would overlap when that is forbidden.
 pub(super) fn run_now(
     state: &mut ClusterState,
     caller: &EntryCaller,
@@ -89,7 +93,7 @@ fn store_run(
     Outcome::OneOff { replica }
 }
 
-/// Begins the run of a service that is due, unless an earlier one is in its way.
+/// Starts a scheduled run that is due, unless an earlier run blocks it.
 pub(super) fn run_due(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -104,14 +108,14 @@ pub(super) fn run_due(
     if let Some(begun) = changed.scheduled.get_mut(service) {
         *begun = until;
         if begins {
-            // One that may not begin is left out.
+            // Skip the run if the concurrency policy rejects it.
             drop(add_run(state, changed, service));
         }
         state.deployments.insert(name.clone(), deployment);
     }
 }
 
-/// Nobody needs it any more. One that was not placed yet is forgotten at once.
+/// Marks a one-off container as no longer needed. If it was never placed, removes it immediately.
 pub(super) fn end(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaId) -> Applied {
     let index = state.index;
     if let Some(deployment) = state.deployments.get_mut(name) {
@@ -122,11 +126,11 @@ pub(super) fn end(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaI
     Ok(Outcome::Done)
 }
 
-fn end_all(deployment: &mut Deployment, is_meant: impl Fn(&OneOff) -> bool) {
+fn end_all(deployment: &mut Deployment, matches: impl Fn(&OneOff) -> bool) {
     let all = deployment.one_offs.iter();
-    let meant = all.filter(|(_, one_off)| is_meant(one_off));
-    let meant: Vec<ServiceName> = meant.map(|(name, _)| name.clone()).collect();
-    for name in meant {
+    let matching = all.filter(|(_, one_off)| matches(one_off));
+    let matching: Vec<ServiceName> = matching.map(|(name, _)| name.clone()).collect();
+    for name in matching {
         match deployment.one_offs.get_mut(&name) {
             Some(one_off) if one_off.is_placed => Arc::make_mut(one_off).is_over = true,
             _ => drop(deployment.one_offs.remove(&name)),
@@ -143,7 +147,7 @@ fn add_run(
     let spec = deployment.spec().services.get(service);
     let Some(schedule) = spec.and_then(|spec| spec.schedule.clone()) else {
         return invalid(format!(
-            "service \"{service}\" has no schedule; `jaco run` without --now runs it"
+            "service \"{service}\" has no schedule; use `jaco run` without --now"
         ));
     };
     let has_ended = |one_off: &OneOff| {
@@ -152,7 +156,7 @@ fn add_run(
     };
     let open = deployment.runs_of(service);
     let open: Vec<_> = open.filter(|run| !run.is_over && !has_ended(run)).collect();
-    // Where data is, the next run has to wait for its node anyway.
+    // A stateful run is never considered lost: the next run would have to wait for its node anyway.
     let is_lost = |run: &OneOff| {
         let replica = deployment.replicas.get(&run.replica);
         !run.spec.is_stateful() && replica.is_some_and(|replica| state.is_lost(&replica.node))
@@ -169,11 +173,11 @@ fn add_run(
     match schedule.concurrency {
         Concurrency::Forbid if !running.is_empty() => {
             let id = &running[0];
-            return invalid(format!("{id} has not ended, and its runs may not overlap"));
+            return invalid(format!("{id} is still running, and runs must not overlap"));
         }
         Concurrency::Allow if running.len() >= MAX_ONE_OFFS => {
             return invalid(format!(
-                "{MAX_ONE_OFFS} runs of \"{service}\" have not ended"
+                "{MAX_ONE_OFFS} runs of \"{service}\" are still running"
             ));
         }
         Concurrency::Replace => end_all(deployment, |it| running.contains(&it.replica)),

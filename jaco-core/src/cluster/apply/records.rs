@@ -1,4 +1,4 @@
-//! Changes of single records that several commands share.
+//! Record updates that several commands share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, Identity, NetworkName, NodeName, ReplicaId};
 
-/// Changes a node.
+/// Updates a node.
 ///
 /// # Errors
+///
 /// `node_not_found`.
 pub(super) fn update_node(
     state: &mut ClusterState,
@@ -28,8 +29,8 @@ pub(super) fn update_node(
     Ok(Outcome::Done)
 }
 
-/// Notes that a replica left a node that is being emptied.
-fn note_drained(state: &mut ClusterState, name: &NodeName) {
+/// Records drain progress after a replica has left the node.
+fn record_drain_progress(state: &mut ClusterState, name: &NodeName) {
     let now = state.clock;
     let Some(node) = state
         .nodes
@@ -43,7 +44,7 @@ fn note_drained(state: &mut ClusterState, name: &NodeName) {
     }
 }
 
-/// Changes a replica, if it still exists.
+/// Updates a replica if it still exists.
 pub(super) fn change_replica(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -59,14 +60,14 @@ pub(super) fn change_replica(
     }
 }
 
-/// Drops a replica's record, frees its addresses, and the subnet of a network without use.
+/// Removes a replica's record and releases its addresses and any subnet that is now unused.
 pub(super) fn forget_replica(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaId) {
     let replica = state
         .deployments
         .get(name)
         .and_then(|it| it.replicas.get(id));
     if let Some(replica) = replica.cloned() {
-        volumes::note_left(state, &replica);
+        volumes::record_last_use(state, &replica);
     }
     let Some(deployment) = state.deployments.get_mut(name) else {
         return;
@@ -77,19 +78,19 @@ pub(super) fn forget_replica(state: &mut ClusterState, name: &DeploymentName, id
     };
     deployment.one_offs.remove(&replica.service);
     if replica.number == 0 {
-        // The next one on that node has its name, and is not to be taken for it.
+        // The next global replica on this node gets the same id, so it needs a higher generation.
         let counter = deployment.counters.entry(replica.service.clone());
         let counter = counter.or_default();
         *counter = replica.generation.max(*counter);
     }
-    note_drained(state, &replica.node);
+    record_drain_progress(state, &replica.node);
     let held: BTreeMap<NetworkName, _> = replica.addresses.clone();
     addresses::release(state, name, held.into_keys(), id);
     release_unused_subnets(state, name);
     prune_revisions(state, name);
 }
 
-/// Frees each /24 of a deployment whose network is neither declared nor in use.
+/// Releases the subnets of a deployment's networks that are neither declared nor in use.
 pub(super) fn release_unused_subnets(state: &mut ClusterState, name: &DeploymentName) {
     let declared = state
         .deployments
@@ -116,7 +117,7 @@ pub(super) fn release_unused_subnets(state: &mut ClusterState, name: &Deployment
     }
 }
 
-/// Keeps the newest revisions, those that a replica still runs, and the one to go back to.
+/// Drops old revisions, except those that are in use and the last healthy one.
 pub(super) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
     let Some(deployment) = state.deployments.get(name) else {
         return;

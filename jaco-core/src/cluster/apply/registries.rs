@@ -1,4 +1,4 @@
-//! Credentials for private registries (spec 10).
+//! Credentials for private registries.
 
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::state::ClusterState;
@@ -7,10 +7,11 @@ use crate::id::Identity;
 use crate::images::registries::{RegistryCredential, RegistryName};
 use crate::manifest::bounds::MAX_REGISTRY_CREDENTIALS;
 
-/// Sets the credential of a registry.
+/// Stores the credentials for a registry.
 ///
 /// # Errors
-/// `validation_failed` if there are too many.
+///
+/// `validation_failed` if the cluster has credentials for too many registries.
 pub(super) fn log_in(
     state: &mut ClusterState,
     identity: &Identity,
@@ -21,8 +22,8 @@ pub(super) fn log_in(
     let is_new = !state.registries.contains_key(registry);
     if is_new && state.registries.len() >= MAX_REGISTRY_CREDENTIALS {
         let message = format!(
-            "the cluster has credentials for {MAX_REGISTRY_CREDENTIALS} registries, which is the \
-             most it takes"
+            "the cluster already has credentials for {MAX_REGISTRY_CREDENTIALS} registries, the \
+             maximum"
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "registry"));
     }
@@ -36,7 +37,7 @@ pub(super) fn log_in(
     Ok(Outcome::Done)
 }
 
-/// Removes the credential of a registry, if there is one.
+/// Removes the credentials for a registry, if any.
 pub(super) fn log_out(state: &mut ClusterState, registry: &RegistryName) -> Applied {
     state.registries.remove(registry);
     Ok(Outcome::Done)

@@ -1,4 +1,4 @@
-//! Rollouts: how they begin, and how they end (spec 05, Rolling updates).
+//! Starts and ends rollouts. See `docs/concepts/rollouts.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,9 +13,8 @@ use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind};
 use crate::time::Timestamp;
 
-/// Begins a rollout for each service whose running replicas differ from the present revision,
-/// and drops the ended ones of services that do not need one.
-/// Returns the rollouts that moved until now: the new revision supersedes them.
+/// Starts a rollout for each service whose replicas differ from the current revision, and drops
+/// finished rollouts. Returns the in-progress rollouts that the new revision supersedes.
 pub(super) fn begin(deployment: &mut Deployment, now: Timestamp) -> Vec<(ServiceName, Rollout)> {
     let spec = Arc::clone(deployment.spec());
     let outdated = |name: &ServiceName| is_outdated(deployment, &spec, name);
@@ -40,28 +39,30 @@ pub(super) fn begin(deployment: &mut Deployment, now: Timestamp) -> Vec<(Service
     superseded
 }
 
-/// Remembers the present revision if all of it runs and no rollout of it is open. With `at`, it
-/// must have run for `monitor` until then: one that starts again and again runs at times, too.
-pub(super) fn note_whole(deployment: &mut Deployment, at: Option<Timestamp>) {
-    if deployment.ran_whole != Some(deployment.current) && is_whole(deployment, at) {
+/// Records the current revision as healthy if all its replicas run and no rollout is open.
+///
+/// If `at` is set, the replicas must have run for `monitor` by then, because a replica in a crash
+/// loop also runs at times.
+pub(super) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Timestamp>) {
+    if deployment.ran_whole != Some(deployment.current) && is_fully_running(deployment, at) {
         deployment.ran_whole = Some(deployment.current);
     }
 }
 
-fn is_whole(deployment: &Deployment, at: Option<Timestamp>) -> bool {
+fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
     let is_open =
         |r: &Rollout| matches!(r.status, RolloutStatus::InProgress | RolloutStatus::Paused);
     if deployment.rollouts.values().any(is_open) {
         return false;
     }
     let services = &deployment.spec().services;
-    // This runs for every report of a node, so it stops as soon as too many replicas are down.
+    // This runs for every node report, so return early once too many replicas are down.
     let counted = services
         .values()
         .filter(|it| it.placement != Placement::Global);
     let needed: usize = counted.map(|service| service.replicas as usize).sum();
     let mut possible = deployment.replicas.len();
-    // How many replicas of each service there are, and how many of them are up.
+    // Total and healthy replica counts per service.
     let mut counts: BTreeMap<&ServiceName, (usize, usize)> = BTreeMap::new();
     for replica in deployment.replicas.values() {
         let service = services.get(&replica.service);
@@ -90,7 +91,7 @@ fn is_whole(deployment: &Deployment, at: Option<Timestamp>) -> bool {
     })
 }
 
-/// Ends the rollouts that move, and returns them as they end.
+/// Aborts the rollouts in progress and returns them.
 pub(super) fn abort(deployment: &mut Deployment) -> Vec<(ServiceName, Rollout)> {
     let moving = deployment
         .rollouts
@@ -103,8 +104,8 @@ pub(super) fn abort(deployment: &mut Deployment) -> Vec<(ServiceName, Rollout)> 
     moving.map(end).collect()
 }
 
-/// Begins to replace the replicas of these services, changed or not. The present revision was just
-/// made from the one before it.
+/// Starts rollouts that replace the replicas of `services` even though they are unchanged. The
+/// current revision must be a fresh copy of the previous one.
 pub(super) fn restart(deployment: &mut Deployment, services: &[ServiceName], now: Timestamp) {
     let from = deployment.current;
     for service in services {
@@ -121,7 +122,7 @@ pub(super) fn restart(deployment: &mut Deployment, services: &[ServiceName], now
     }
 }
 
-/// The ports that no serving replica of a service listens on.
+/// Returns the ports on which none of the service's serving replicas listens.
 fn silent_ports(deployment: &Deployment, service: &ServiceName) -> BTreeSet<u16> {
     let replicas = deployment.replicas_of(service);
     let serving = replicas.filter(|replica| replica.is_serving());
@@ -129,8 +130,8 @@ fn silent_ports(deployment: &Deployment, service: &ServiceName) -> BTreeSet<u16>
     silent.reduce(|all, one| &all & &one).unwrap_or_default()
 }
 
-/// True when replicas must be replaced, including those of a predecessor, and when the service
-/// takes traffic from a service that stays.
+/// Returns true if the service has replicas to replace, including those of a predecessor, or takes
+/// over traffic from a service that remains.
 fn is_outdated(deployment: &Deployment, spec: &DeploymentSpec, name: &ServiceName) -> bool {
     let wanted = &spec.services[name];
     let is_stale = |replica: &Arc<Replica>| {
@@ -145,8 +146,8 @@ fn is_outdated(deployment: &Deployment, spec: &DeploymentSpec, name: &ServiceNam
             || before.is_some_and(|before| takes_traffic(&before.spec, spec, name)))
 }
 
-/// A rollback runs no job again: what a job did under a later revision stays done. One that still
-/// runs is settled when it ends.
+/// Marks finished jobs as completed for the current revision, so that a rollback does not rerun
+/// them. A job that is still running is handled when it ends.
 pub(super) fn settle_jobs(deployment: &mut Deployment) {
     let (spec, current) = (Arc::clone(deployment.spec()), deployment.current);
     let jobs = spec.services.iter();
@@ -168,7 +169,7 @@ pub(super) fn settle_jobs(deployment: &mut Deployment) {
             let settled = Arc::make_mut(&mut replica);
             settled.revision = current;
             settled.spec_hash = job.spec_hash.clone();
-            // Reports on the old container that are still under way are ignored.
+            // Bump the generation so that in-flight reports about the old container are ignored.
             settled.generation += 1;
             settled.observed = Observation {
                 generation: settled.generation,
@@ -180,13 +181,13 @@ pub(super) fn settle_jobs(deployment: &mut Deployment) {
     }
 }
 
-/// True when applying the same files again is more than nothing: a rollout waits for it.
+/// Returns true if a rollout is paused, in which case reapplying the same files retries it.
 pub(super) fn wants_retry(deployment: &Deployment) -> bool {
     let paused = |rollout: &Rollout| rollout.status == RolloutStatus::Paused;
     deployment.rollouts.values().any(paused)
 }
 
-/// The very rollout that a step was decided on, while it moves.
+/// Returns the rollout that started at `started_at`, if it is still in progress.
 pub(super) fn moving<'a>(
     state: &'a mut ClusterState,
     name: &DeploymentName,
@@ -214,7 +215,7 @@ pub(super) fn end(
         rollout.cause = cause.cloned();
     }
     if let Some(deployment) = state.deployments.get_mut(name) {
-        note_whole(Arc::make_mut(deployment), None);
+        record_healthy_revision(Arc::make_mut(deployment), None);
     }
     let event = match status {
         RolloutStatus::Completed | RolloutStatus::RolledBack => EventType::RolloutCompleted,
@@ -223,15 +224,15 @@ pub(super) fn end(
     audit(state, event, name, service, cause);
 }
 
-/// Tells of rollouts that ended because another revision, or the deployment's end, came in their
-/// place: what failed them, if that is why.
+/// Records audit events for rollouts aborted by a new revision or a deletion, with the cause of the
+/// failure if there was one.
 pub(super) fn superseded(
     state: &mut ClusterState,
     name: &DeploymentName,
     ended: &[(ServiceName, Rollout)],
 ) {
     for (service, rollout) in ended {
-        // The cause of a rollback is that of the rollout before it.
+        // A rollback's cause belongs to the rollout that it reverts.
         let own = rollout.cause.clone().filter(|_| !rollout.is_rollback);
         let cause = own.unwrap_or_else(|| Cause {
             code: None,
@@ -248,7 +249,7 @@ pub(super) fn superseded(
     }
 }
 
-/// Holds a service of which too little would run; its rollout waits for the next apply.
+/// Holds a service that would drop below its minimum, and pauses its rollout until the next apply.
 pub(super) fn hold(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -264,7 +265,7 @@ pub(super) fn hold(
     deployment.held.insert(service.clone(), now);
     let cause = Cause {
         code: None,
-        message: format!("{running} would run, and at least {floor} must"),
+        message: format!("would leave {running} running; the minimum is {floor}"),
         details: BTreeMap::new(),
     };
     let rollout = deployment.rollouts.get_mut(service);

@@ -1,4 +1,4 @@
-//! Executes the scheduler's steps. A step whose basis has changed does nothing.
+//! Executes the scheduler's steps. Stale steps are ignored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,21 +14,22 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
 
-/// Executes a plan. Does nothing if the plan is late, a duplicate or from a former leader, and
-/// skips deployments that have changed since. The present leader plans again.
+/// Executes a plan, skipping deployments that have changed since it was made. Rejects a plan that
+/// is stale, a duplicate or from a previous leader; the current leader then plans again.
 pub(super) fn run_plan(state: &mut ClusterState, after: u64, steps: &[Step]) -> Applied {
     if after < state.ground {
         let ground = state.ground;
-        let message = format!("the plan made at index {after} is void since index {ground}");
+        let message =
+            format!("plan based on index {after} is stale: the state changed at index {ground}");
         return Err(Error::new(ErrorCode::NoLeader, message));
     }
-    let stands = |step: &&Step| {
+    let is_current = |step: &&Step| {
         let deployment = step.deployment();
         let deployment = deployment.and_then(|name| state.deployments.get(name));
         deployment.is_none_or(|deployment| deployment.ground <= after)
     };
-    let standing: Vec<&Step> = steps.iter().filter(stands).collect();
-    for step in standing {
+    let current: Vec<&Step> = steps.iter().filter(is_current).collect();
+    for step in current {
         run(state, step);
     }
     Ok(Outcome::Done)
@@ -43,9 +44,9 @@ fn run(state: &mut ClusterState, step: &Step) {
             node,
             volumes,
         } => {
-            // A step whose ground has changed places nothing.
+            // A stale step places nothing.
             if place(state, deployment, service, *revision, node).is_some() {
-                volumes::note(state, deployment, volumes, node);
+                volumes::record_placement(state, deployment, volumes, node);
             }
         }
         Step::Move {
@@ -123,13 +124,13 @@ fn run(state: &mut ClusterState, step: &Step) {
             replica,
         } => forget_replica(state, deployment, replica),
         Step::DrainTimeout { node } => {
-            let given_up = update_node(state, node, |node| {
+            let result = update_node(state, node, |node| {
                 if let Some(drain) = &mut node.drain {
                     drain.timed_out = true;
                 }
             });
-            // A node that left meanwhile needs nothing.
-            drop(given_up);
+            // The node may have been removed since the plan was made.
+            drop(result);
         }
         Step::Hold {
             deployment,
@@ -147,8 +148,8 @@ fn run(state: &mut ClusterState, step: &Step) {
     }
 }
 
-/// Replaces a replica that fails only on its node by one on another node. The old container is
-/// removed at once, since it serves nobody.
+/// Replaces a replica that fails only on its node with one on another node. The old container
+/// serves no traffic, so it is stopped without draining.
 fn relocate(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaId, to: &NodeName) {
     let Some(deployment) = state.deployments.get(name) else {
         return;
@@ -166,7 +167,7 @@ fn relocate(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaId, to:
         replica.fled_from = Some(old.node.clone());
     });
     change_replica(state, name, id, |replica| replica.phase = Phase::Stopping);
-    let reason = format!("{} alone fails it", old.node);
+    let reason = format!("failed only on {}", old.node);
     let payload: &[(&str, &dyn std::fmt::Display)] = &[
         ("replica", id),
         ("from", &old.node),
@@ -177,7 +178,7 @@ fn relocate(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaId, to:
     record(state, &system, EventType::RebalanceMoved, payload);
 }
 
-/// Makes a replica; its id, unless the step's ground has changed.
+/// Creates a replica and returns its id, or `None` if the step is stale.
 fn place(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -200,7 +201,7 @@ fn place(
         return None;
     }
     let networks = wanted.networks.keys().cloned();
-    // The plan saw a free address; if another step took it, the next plan says why not.
+    // If another step took the free address that the plan saw, the next plan reports the shortage.
     let addresses = addresses::allocate(state, name, networks, &id).ok()?;
     let replica = Replica {
         id: id.clone(),
@@ -230,8 +231,8 @@ fn place(
     Some(id)
 }
 
-/// The id, number and generation of a service's next replica. None for a one-off container that
-/// was placed already.
+/// Returns the id, number and generation of a service's next replica, or `None` for a one-off
+/// container that is already placed.
 fn next_id(
     deployment: &mut Deployment,
     service: &ServiceName,

@@ -1,4 +1,4 @@
-//! Operator and join tokens (spec 04, Join; spec 10).
+//! Issues, revokes and checks operator tokens and join tokens.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::cluster::token::{JoinToken, OperatorToken};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName};
 
-/// How long a token that counts no more is kept, so that its holder is told why.
+/// Retention of expired and revoked tokens, so that their holders get a specific error.
 const REVOKED_TOKEN_RETENTION: Duration = Duration::from_secs(30 * 86_400);
-/// Characters of a token's name.
+/// Maximum length of a token's name.
 const MAX_NAME: usize = 63;
-/// Tokens at once, those that count no more included.
+/// Maximum number of tokens, including expired and revoked ones.
 const MAX_TOKENS: usize = 10_000;
-/// Deployments that one token can be bound to.
+/// Maximum number of deployments that a token can be limited to.
 const MAX_DEPLOYMENTS: usize = 1_000;
 
 pub(super) fn issue(
@@ -33,33 +33,40 @@ pub(super) fn issue(
         Err(Error::new(ErrorCode::ValidationFailed, message).with("field", field))
     };
     if matches!(name.as_str(), "local" | "system" | "") {
-        let message = format!("\"{name}\" is not a name that a token can have");
+        let message = format!("\"{name}\" is not a valid token name");
         return invalid("name", message);
     }
     if caller.is_named {
         if !is_name(name.as_str()) {
             let message = format!(
-                "a token's name has at most {MAX_NAME} letters, digits and \"._@-\" and begins \
+                "token name must be at most {MAX_NAME} letters, digits and \"._@-\", and start \
                  with a letter or digit"
             );
             return invalid("name", message);
         }
         let bound = rights.deployments.as_ref();
         if bound.is_some_and(|bound| bound.is_empty() || bound.len() > MAX_DEPLOYMENTS) {
-            let message = format!("a token is bound to 1 to {MAX_DEPLOYMENTS} deployments");
+            let message =
+                format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
             return invalid("deployment", message);
         }
         let is_deployment = |name: &&DeploymentName| !crate::id::is_dns_label(name.as_str(), 40);
         if let Some(wrong) = bound.and_then(|bound| bound.iter().find(is_deployment)) {
-            return invalid("deployment", format!("\"{wrong}\" is no deployment's name"));
+            return invalid(
+                "deployment",
+                format!("\"{wrong}\" is not a valid deployment name"),
+            );
         }
         if rights.role == Role::Admin && bound.is_some() {
-            let message = "an admin token cannot be bound to deployments".to_owned();
+            let message = "an admin token cannot be limited to deployments".to_owned();
             return invalid("deployment", message);
         }
-        forget_ended(state);
+        prune_ended(state);
         if state.tokens.len() >= MAX_TOKENS {
-            return invalid("name", format!("there are {MAX_TOKENS} tokens already"));
+            return invalid(
+                "name",
+                format!("the cluster already has {MAX_TOKENS} tokens, the maximum"),
+            );
         }
     }
     let now = state.clock;
@@ -98,8 +105,8 @@ fn is_name(text: &str) -> bool {
         && text.chars().all(allowed)
 }
 
-/// Lets go of tokens that have not counted for long (spec 10).
-fn forget_ended(state: &mut ClusterState) {
+/// Removes tokens that expired or were revoked more than [`REVOKED_TOKEN_RETENTION`] ago.
+fn prune_ended(state: &mut ClusterState) {
     let now = state.clock;
     let is_kept = |token: &OperatorToken| {
         let ended = token.ended_at(now);
@@ -158,10 +165,10 @@ pub(crate) fn revoke_all(state: &mut ClusterState) {
     state.join_tokens.clear();
 }
 
-/// Whether nobody but the unix sockets would run the cluster without this token.
+/// Returns true if this is the last active admin token.
 fn is_last(state: &ClusterState, caller: &EntryCaller, hash: &str) -> bool {
     let counts = |token: &OperatorToken| {
-        // Before there were roles it was the last token of all that counted.
+        // Entries from before roles existed protect the last token of any role.
         let runs_the_cluster = token.rights.role == Role::Admin || !caller.is_named;
         token.is_active(state.clock) && runs_the_cluster
     };
@@ -177,7 +184,7 @@ pub(super) fn issue_join(
     ttl: Duration,
 ) -> Applied {
     if let Some(node) = node.filter(|node| state.nodes.contains_key(*node)) {
-        let message = format!("a node named \"{node}\" is a member already");
+        let message = format!("a node named \"{node}\" is already a member");
         return Err(Error::new(ErrorCode::NodeAlreadyMember, message).with("node", node));
     }
     let now = state.clock;
@@ -199,11 +206,12 @@ pub(super) fn issue_join(
     Ok(Outcome::Done)
 }
 
-/// Checks a join token for a host. The same rules hold before a certificate is signed and,
-/// here, when the node is admitted.
+/// Checks a join token for a host. Called both before its certificate is signed and when the node
+/// is admitted.
 ///
 /// # Errors
-/// `join_token_invalid` for one that is unknown, expired, used or bound to another host.
+///
+/// `join_token_invalid` if the token is unknown, expired, used or bound to another host.
 pub fn check_join<'a>(
     state: &'a ClusterState,
     hash: &str,
@@ -214,7 +222,7 @@ pub fn check_join<'a>(
         return refuse("this join token is unknown or has expired".to_owned());
     };
     if token.used.is_some() {
-        return refuse("this join token was used already".to_owned());
+        return refuse("this join token has already been used".to_owned());
     }
     if token.expires_at <= state.clock {
         return refuse(format!("this join token expired at {}", token.expires_at));

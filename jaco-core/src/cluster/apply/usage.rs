@@ -1,4 +1,4 @@
-//! What nodes use, and the moves that follow from it (spec 05, Rebalancing under pressure).
+//! Applies resource usage reports and the replica moves that follow from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::cluster::usage::{MeasuredUsage, NodeUsage, TRIGGER, blend, share};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId};
 use crate::manifest::spec::Resources;
 
-/// Takes in what a node used since it last said so. A node speaks only of its own replicas.
+/// Stores a node's usage since its last report. Usage of replicas on other nodes is ignored.
 pub(super) fn report(
     state: &mut ClusterState,
     name: &NodeName,
@@ -25,7 +25,7 @@ pub(super) fn report(
 ) -> Applied {
     let now = state.clock;
     let before = state.node(name)?.usage.filter(|usage| usage.counts(now));
-    // What was not heard of for too long begins anew.
+    // Restart the average if the previous report is too old.
     let passed = before.map(|before| now.since(before.at));
     let average = match (before, passed) {
         (Some(before), Some(passed)) => blend(before.average, used, passed),
@@ -59,15 +59,17 @@ pub(super) fn report(
     Ok(Outcome::Done)
 }
 
-/// Takes in what a node's ingress served. An interval without visitors ends what was known.
+/// Stores the traffic that a node's ingress served. An idle interval clears the stored traffic.
 pub(super) fn serve(state: &mut ClusterState, name: &NodeName, traffic: &Traffic) -> Applied {
     let traffic = Some(traffic).filter(|traffic| !traffic.routes.is_empty());
     update_node(state, name, |node| node.traffic = traffic.cloned())?;
     Ok(Outcome::Done)
 }
 
-/// Has another node hold a replica in the stead of one. Under pressure the averages of both nodes
-/// change at once by what moves: they would else show it minutes later, and more would follow.
+/// Marks a replica for replacement on another node.
+///
+/// For a move under pressure, the averages of both nodes are adjusted immediately. Otherwise they
+/// would lag by minutes and trigger further moves.
 pub(super) fn move_to(
     state: &mut ClusterState,
     name: &DeploymentName,
@@ -122,7 +124,7 @@ pub(super) fn move_to(
     record(state, &system, EventType::RebalanceMoved, &payload);
 }
 
-/// Tells why a replica stays on a node under pressure.
+/// Records why a replica stays on a node that is under pressure.
 pub(super) fn skip(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaId, reason: Skip) {
     let now = state.clock;
     change_replica(state, name, id, |replica| {
@@ -134,14 +136,14 @@ pub(super) fn skip(state: &mut ClusterState, name: &DeploymentName, id: &Replica
     record(state, &system, EventType::RebalanceSkipped, payload);
 }
 
-/// Changes a node; one that left meanwhile needs nothing.
+/// Updates a node if it is still a member.
 fn change(state: &mut ClusterState, name: &NodeName, change: impl FnOnce(&mut Node)) {
     if let Some(node) = state.nodes.get_mut(name) {
         change(Arc::make_mut(node));
     }
 }
 
-/// A share as people write it.
+/// Formats a value in thousandths as a decimal number.
 fn thousandths(share: u64) -> String {
     format!("{}.{:03}", share / 1_000, share % 1_000)
 }

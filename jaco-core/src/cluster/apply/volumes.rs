@@ -1,4 +1,4 @@
-//! Keeps account of where the data of deployments is.
+//! Tracks which nodes hold the volumes of each deployment.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName, is_dns_label};
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
 
-/// Notes that a node has volumes of a deployment.
-pub(super) fn note(
+/// Records that `node` holds the named volumes of a deployment.
+pub(super) fn record_placement(
     state: &mut ClusterState,
     deployment: &DeploymentName,
     names: &[String],
@@ -30,8 +30,8 @@ pub(super) fn note(
     state.volumes.insert(deployment.clone(), volumes);
 }
 
-/// Notes that a replica has used its volumes until now: no other copies are newer.
-pub(super) fn note_left(state: &mut ClusterState, replica: &Replica) {
+/// Records that a replica used its volumes until now, so no copy on another node is newer.
+pub(super) fn record_last_use(state: &mut ClusterState, replica: &Replica) {
     let Some(deployment) = state.deployments.get(&replica.deployment) else {
         return;
     };
@@ -53,15 +53,15 @@ pub(super) fn note_left(state: &mut ClusterState, replica: &Replica) {
     }
 }
 
-/// Notes the unnamed volumes that a node has made for a replica.
-pub(super) fn note_unnamed(state: &mut ClusterState, replica: &Replica) {
+/// Records the anonymous volumes that a node created for a replica.
+pub(super) fn record_unnamed(state: &mut ClusterState, replica: &Replica) {
     let known = state.volumes.get(&replica.deployment);
     let is_known = |key: &String| {
         let nodes = known.and_then(|volumes| volumes.get(key));
         nodes.is_some_and(|nodes| nodes.contains_key(&replica.node))
     };
     let new: Vec<String> = unnamed_keys(replica).filter(|key| !is_known(key)).collect();
-    note(state, &replica.deployment, &new, &replica.node);
+    record_placement(state, &replica.deployment, &new, &replica.node);
 }
 
 fn unnamed_keys(replica: &Replica) -> impl Iterator<Item = String> {
@@ -69,7 +69,7 @@ fn unnamed_keys(replica: &Replica) -> impl Iterator<Item = String> {
     paths.map(|path| unnamed_key(&replica.service, path))
 }
 
-/// Forgets the unnamed volumes of services that no revision has: their nodes remove them.
+/// Drops the anonymous volumes of services that are in no revision. Their nodes then remove them.
 pub(super) fn forget_unnamed(state: &mut ClusterState, name: &DeploymentName) {
     let services: BTreeSet<ServiceName> = match state.deployments.get(name) {
         Some(deployment) => {
@@ -86,14 +86,15 @@ pub(super) fn forget_unnamed(state: &mut ClusterState, name: &DeploymentName) {
     });
 }
 
-/// Notes that a node has a volume, or has it no more.
+/// Records whether a node holds a volume.
 ///
 /// # Errors
+///
 /// `node_not_found`.
 pub(super) fn hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) -> Applied {
     state.node(&id.node)?;
     if is_held {
-        note(
+        record_placement(
             state,
             &id.deployment,
             std::slice::from_ref(&id.volume),
@@ -107,10 +108,11 @@ pub(super) fn hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) -> Ap
     Ok(Outcome::Done)
 }
 
-/// Lets a caller have a volume. One that is in use can only be copied.
+/// Grants a caller access to a volume. A volume that is in use can only be backed up.
 ///
 /// # Errors
-/// `node_not_found`; `validation_failed`, which names the replicas that use it.
+///
+/// `node_not_found`, or `validation_failed` with the replicas that use the volume.
 pub(super) fn admit(
     state: &mut ClusterState,
     identity: &Identity,
@@ -140,7 +142,7 @@ pub(super) fn admit(
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("used_by", users));
     }
     if access == VolumeAccess::Restore {
-        check_new(state, id)?;
+        check_restore_target(state, id)?;
     }
     let payload: &[(&str, &dyn std::fmt::Display)] = &[
         ("deployment", &id.deployment),
@@ -151,8 +153,8 @@ pub(super) fn admit(
     Ok(Outcome::Done)
 }
 
-/// A volume may be filled before there is a deployment that has it.
-fn check_new(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
+/// Checks the limits for restoring a volume whose deployment does not exist yet.
+fn check_restore_target(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
     if state.deployments.contains_key(&id.deployment) {
         return Ok(());
     }
@@ -163,7 +165,7 @@ fn check_new(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
     if !is_dns_label(name.as_str(), 40) {
         return refuse(
             "deployment",
-            format!("no deployment can be called {name:?}"),
+            format!("{name:?} is not a valid deployment name"),
         );
     }
     let without = state.volumes.iter();
@@ -176,7 +178,7 @@ fn check_new(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
     refuse("volume", message)
 }
 
-/// The data on a node that leaves is lost to the cluster.
+/// Drops the volumes of a removed node, whose data is lost to the cluster.
 pub(super) fn forget_node(state: &mut ClusterState, gone: &NodeName) {
     let deployments: Vec<DeploymentName> = state.volumes.keys().cloned().collect();
     for deployment in deployments {
@@ -203,7 +205,7 @@ fn change(
     };
 }
 
-/// The replicas that mount a volume, those included whose containers are still stopping.
+/// Returns the replicas that mount a volume, including those that are still stopping.
 pub fn users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a ReplicaId> {
     let Some(deployment) = state.deployments.get(&id.deployment) else {
         return Vec::new();
@@ -220,15 +222,15 @@ pub fn users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a ReplicaId
     here.map(|replica| &replica.id).collect()
 }
 
-/// For how long a node acts on an entry that lets somebody have a volume.
-const GRANTED_FOR: Duration = Duration::from_secs(60);
+/// Validity of a volume access grant in the log.
+const GRANT_TTL: Duration = Duration::from_secs(60);
 
-/// Whether the log says that somebody may do this now. A node believes the log and not the member
-/// that asks it.
+/// Returns true if the audit log contains a recent grant for this access. A node trusts the log,
+/// not the member that makes the request.
 pub fn is_granted(state: &ClusterState, id: &VolumeId, access: VolumeAccess) -> bool {
-    let lately = |at| state.clock.since(at) < GRANTED_FOR;
+    let is_recent = |at| state.clock.since(at) < GRANT_TTL;
     let events = state.audit.iter().rev();
-    let mut events = events.take_while(|event| lately(event.at));
+    let mut events = events.take_while(|event| is_recent(event.at));
     events.any(|event| {
         let is = |key: &str, value: &str| event.payload.get(key).is_some_and(|it| it == value);
         event.kind == access.event()

@@ -1,67 +1,67 @@
-//! Where scheduled backups go.
+//! Destinations of scheduled backups.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a directory's path.
+/// Maximum length of a directory path, in bytes.
 const MAX_PATH: usize = 1_024;
 
-/// Directories that are emptied at a start of the daemon or of the host.
+/// Directories that are cleared when the daemon or the host restarts.
 const VOLATILE: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev"];
 
-/// Where backups go.
+/// The location to which backups are written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Destination {
-    /// An absolute path. Every member writes its own backups there, so that no lost node takes all
-    /// of them with it.
+    /// An absolute path. Every member writes its own backups there, so losing a node does not lose
+    /// all backups.
     Directory(String),
-    /// An S3-compatible store, which all members share. The one that leads writes there.
+    /// An S3-compatible bucket shared by all members. Only the leader writes to it.
     Bucket(Bucket),
 }
 
-/// A part of an S3-compatible store.
+/// A folder in an S3-compatible bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
     pub name: String,
-    /// Without slashes at its ends; empty for the top of the bucket.
+    /// The key prefix without leading or trailing slashes, or empty for the bucket's root.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub folder: String,
     pub region: String,
-    /// The store's URL; empty for Amazon's.
+    /// The URL of the object store, or empty for Amazon S3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub endpoint: String,
-    /// URLs have the bucket's name in their host, not in their path.
+    /// Use virtual-hosted URLs, with the bucket name in the host instead of the path.
     pub is_virtual_host: bool,
-    /// Names the user; no secret.
+    /// The access key id, which is not secret.
     pub access_key: String,
-    /// The user's secret key, sealed with the state key under [`SECRET_KEY`]; hex.
+    /// The secret key, encrypted with the state key under [`SECRET_KEY`] and hex-encoded.
     pub secret_key_sealed: String,
 }
 
-/// The name that the secret key of a store is sealed under.
+/// The record name under which the bucket's secret key is encrypted.
 pub const SECRET_KEY: &str = "backup-store";
 
 /// The reason why a destination cannot hold backups.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InvalidDestination {
-    #[error("the store is named as s3://<bucket>/<folder>")]
+    #[error("bucket must have the form s3://<bucket>/<folder>")]
     Bucket,
-    #[error("the region is a word such as eu-central-1")]
+    #[error("region must be a name such as eu-central-1")]
     Region,
-    #[error("the endpoint is a URL such as https://s3.example.com")]
+    #[error("endpoint must be a URL such as https://s3.example.com")]
     Endpoint,
-    #[error("a store needs an access key: --access-key")]
+    #[error("a bucket requires an access key; pass --access-key")]
     AccessKey,
-    #[error("{path:?} is no absolute path such as /var/backups/jaco")]
+    #[error("{path:?} is not an absolute path such as /var/backups/jaco")]
     Path { path: String },
-    #[error("backups in {top} would not last")]
+    #[error("{top} is cleared on restart; choose another directory")]
     Volatile { top: &'static str },
 }
 
 impl Destination {
-    /// Checks the form of the path or bucket.
+    /// Validates the syntax of the path or bucket.
     pub(super) fn check(&self) -> Result<(), InvalidDestination> {
         match self {
             Self::Directory(path) => check_path(path),
@@ -69,7 +69,7 @@ impl Destination {
         }
     }
 
-    /// Whether one backup there is enough for all members.
+    /// Returns true if all members share the destination, so that one backup is enough.
     pub fn is_shared(&self) -> bool {
         matches!(self, Self::Bucket(_))
     }
@@ -88,14 +88,14 @@ impl fmt::Display for Destination {
 }
 
 impl Bucket {
-    /// The bucket's name and the folder in `s3://<bucket>/<folder>`.
+    /// Parses `s3://<bucket>/<folder>` into the bucket name and the folder.
     pub fn parse(text: &str) -> Option<(String, String)> {
         let rest = text.strip_prefix("s3://")?.trim_end_matches('/');
         let (name, folder) = rest.split_once('/').unwrap_or((rest, ""));
         Some((name.to_owned(), folder.to_owned()))
     }
 
-    /// The store's URL.
+    /// Returns the URL of the object store.
     pub fn url(&self) -> String {
         match self.endpoint.as_str() {
             "" => format!("https://s3.{}.amazonaws.com", self.region),

@@ -1,9 +1,9 @@
-//! Backups that the cluster takes of itself: when one is due on which member, and which older ones
-//! go then (`docs/operations/backups.md`).
+//! Decides when a scheduled backup is due on a member, and which old backups to remove. See
+//! `docs/operations/backups.md`.
 //!
-//! Invariants (`tests/backups_props.rs`): whoever can write has a backup of each moment at which
-//! one was due; one replaces an older one only after it was restored for a test; nothing but
-//! backups of the same schedule is ever removed.
+//! Invariants (`tests/backups_props.rs`): a member that can write takes every backup that is due; a
+//! backup replaces an older one only after a test restore; only backups of the same schedule are
+//! ever removed.
 
 use std::time::Duration;
 
@@ -14,33 +14,34 @@ use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::time::Timestamp;
 
-/// Characters of a reason.
+/// Maximum length of a failure reason, in characters.
 const MAX_REASON: usize = 300;
-/// Bytes of the data directory's disk that a backup leaves alone.
+/// Disk space in the data directory that a backup must leave free.
 const SPARE_BYTES: u64 = 64 << 20;
-/// How the names of backups end.
-const ENDING: &str = ".backup";
-/// How the name of a file goes on that was not restored for a test yet.
+/// The file name extension of backups.
+const EXTENSION: &str = ".backup";
+/// The suffix of a backup that has not passed its test restore yet.
 pub const PARTIAL: &str = ".partial";
 
-/// A backup that a member has to take.
+/// A backup that is due on this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
     pub destination: Destination,
     /// The name of the new backup.
     pub name: String,
-    /// Of the one before; zero for the first.
+    /// The size of the previous backup, or zero if there is none.
     last_bytes: u64,
-    /// The state's clock.
+    /// The state's clock when the backup became due.
     at: Timestamp,
     node: NodeName,
-    /// What the names of this schedule's backups begin with.
+    /// The common name prefix of this schedule's backups.
     prefix: String,
     keep: usize,
     of: Timestamp,
 }
 
-/// The backup that this member has to take now. One for all is taken by the member that leads.
+/// Returns the backup that this member should take now. For a shared destination, only the leader
+/// takes it.
 pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> {
     let (schedule, now) = (state.backup_schedule.as_ref()?, state.clock);
     let is_shared = schedule.plan.destination.is_shared();
@@ -57,7 +58,7 @@ pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> 
     let failure = own.and_then(|own| own.failure.as_ref());
     let is_waiting = failure.is_some_and(|failure| {
         let wait = failure.next_attempt_at.since(now);
-        // One that is longer than any wait is from a clock that was wrong.
+        // A wait beyond the maximum back-off was computed with a wrong clock, so ignore it.
         wait > Duration::ZERO && wait <= MAX_RETRY_AFTER
     });
     if is_waiting
@@ -92,7 +93,7 @@ pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> 
             .filter_map(|it| Some(it.last.as_ref()?.bytes))
             .max()
             .unwrap_or(0),
-        name: format!("{prefix}{}{ENDING}", stamp(now)),
+        name: format!("{prefix}{}{EXTENSION}", stamp(now)),
         at: now,
         node: me.clone(),
         prefix,
@@ -101,7 +102,7 @@ pub fn due(state: &ClusterState, me: &NodeName, is_leader: bool) -> Option<Job> 
     })
 }
 
-/// `20261218T030000Z`: sorts by time, and needs no quotes anywhere.
+/// Formats a time as `20261218T030000Z`, which sorts chronologically and needs no quoting.
 fn stamp(at: Timestamp) -> String {
     let text = at.to_string();
     let digits = text.chars().take(19).filter(|c| !matches!(c, '-' | ':'));
@@ -109,17 +110,17 @@ fn stamp(at: Timestamp) -> String {
 }
 
 impl Job {
-    /// Bytes that have to be free in the data directory: for the backup on its way, the one that is
-    /// read back and the restored state, and for the log meanwhile.
+    /// Returns the bytes that must be free in the data directory: for the new backup, the copy that
+    /// is read back, the restored state, and log growth during the backup.
     pub fn room(&self) -> u64 {
         self.last_bytes
             .saturating_mul(3)
             .saturating_add(SPARE_BYTES)
     }
 
-    /// Of the names at the destination, those that an attempt has left there which broke off. This
-    /// is the only one.
-    pub fn leftovers<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
+    /// Returns the incomplete files among `names`. Only one attempt runs at a time, so all of them
+    /// are stale.
+    pub fn partial_files<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
         let names = names.iter().map(String::as_str);
         let is_left = |name: &&str| {
             let whole = name.strip_suffix(PARTIAL);
@@ -128,21 +129,21 @@ impl Job {
         names.filter(is_left).collect()
     }
 
-    /// Of the names at the destination, those of backups that are too many now that the new one is
-    /// there.
-    pub fn surplus<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
+    /// Returns the backups among `names` that exceed the retention count, once the new one is
+    /// stored.
+    pub fn expired<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
         let names = names.iter().map(String::as_str);
         let mut own: Vec<&str> = names.filter(|name| self.is_own(name)).collect();
-        // One that is newer than the new one has its name from a clock that was wrong.
+        // Names later than the new backup's came from a wrong clock, so they are removed first.
         own.sort_by_key(|name| (*name <= self.name.as_str(), *name));
         own.truncate(own.len().saturating_sub(self.keep));
         own
     }
 
-    /// Whether this member gave the name to a backup.
+    /// Returns true if `name` is a backup of this schedule and member.
     fn is_own(&self, name: &str) -> bool {
         let rest = name.strip_prefix(&self.prefix);
-        let stamp = rest.and_then(|rest| rest.strip_suffix(ENDING));
+        let stamp = rest.and_then(|rest| rest.strip_suffix(EXTENSION));
         stamp.is_some_and(|stamp| {
             let shape = stamp
                 .chars()
@@ -151,8 +152,8 @@ impl Job {
         })
     }
 
-    /// What to commit once it was taken, with its size and why older ones could not be removed; or
-    /// why it was not.
+    /// Returns the command that records the result. On success, `taken` holds the backup's size and
+    /// any error from removing old backups.
     pub fn outcome(&self, taken: Result<(u64, Option<String>), String>) -> Command {
         let short = |reason: String| reason.chars().take(MAX_REASON).collect();
         Command::Backups(BackupStep::Done {

@@ -1,8 +1,7 @@
-//! The schedule of backups that the cluster takes of itself, and what came of them
-//! (`docs/operations/backups.md`).
+//! The backup schedule and its results. See `docs/operations/backups.md`.
 //!
-//! Time is that of the state, which is the leader's: a member whose own clock is wrong takes
-//! neither more backups nor fewer.
+//! All times use the state's clock, which follows the leader, so clock skew on a member does not
+//! affect how many backups it takes.
 
 use std::time::Duration;
 
@@ -16,57 +15,60 @@ use crate::id::{Identity, NodeName};
 use crate::manifest::schedule;
 use crate::time::Timestamp;
 
-/// The shortest time between two backups.
+/// Minimum time between two backups.
 const MIN_INTERVAL: Duration = Duration::from_secs(10 * 60);
-/// Moments of a cron expression that are compared: more than it has in any two hours.
-const HASTY_WITHIN: usize = 150;
-/// The longest.
+/// Number of cron occurrences checked against [`MIN_INTERVAL`]; more than fit in two hours.
+const MIN_INTERVAL_CHECKED_RUNS: usize = 150;
+/// Maximum time between two backups.
 const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
-/// Backups that are kept at most.
+/// Maximum number of backups that can be retained.
 const MAX_KEPT: u32 = 1_000;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(20), MAX_RETRY_AFTER);
-/// The longest wait.
+/// Maximum delay before a failed backup is retried.
 pub(super) const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
-/// A record that is further ahead of the clock is from a leader whose clock was wrong.
-const WRONG_AFTER: Duration = Duration::from_secs(3_600);
-/// Where, when and how many, as an operator wants it.
+/// A record further than this in the future was written by a leader with a wrong clock.
+const MAX_FUTURE_RECORD: Duration = Duration::from_secs(3_600);
+/// The destination, frequency and retention of backups, as set by an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPlan {
     pub destination: Destination,
-    pub rhythm: Rhythm,
-    /// Backups that are kept: of each member, or of all in a store that they share.
+    pub rhythm: Recurrence,
+    /// Number of backups to keep: per member, or in total for a shared destination.
     pub keep: u32,
 }
 
-/// When backups are due.
+/// The times at which backups are due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Rhythm {
-    /// Seconds from one to the next.
+pub enum Recurrence {
+    /// A fixed interval in seconds.
     Every(u64),
-    /// Five fields, in UTC.
+    /// A five-field cron expression, in UTC.
     Cron(String),
 }
 
-/// The schedule of a cluster, and what came of it.
+/// The former name of [`Recurrence`].
+pub use Recurrence as Rhythm;
+
+/// The backup schedule of a cluster and its latest results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSchedule {
     pub plan: BackupPlan,
-    /// Also tells this schedule from those before it.
+    /// The time at which the schedule was set. Also distinguishes it from earlier schedules.
     pub set_at: Timestamp,
     pub by: Identity,
-    /// What the members did last.
+    /// The latest results of each member.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub members: OrdMap<NodeName, BackupAttempts>,
 }
 
-/// What a member did last.
+/// The latest backup results of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupAttempts {
-    /// Its newest backup.
+    /// The newest successful backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<SavedBackup>,
-    /// Set while the next one fails.
+    /// The failure of the latest attempt, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<BackupFailure>,
 }
@@ -74,73 +76,74 @@ pub struct BackupAttempts {
 /// The former name of [`BackupAttempts`].
 pub use BackupAttempts as Attempts;
 
-/// A backup that was read back and restored for a test.
+/// A backup that was read back and passed a test restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedBackup {
     pub name: String,
     pub bytes: u64,
-    /// The state's clock at the state that is in it.
+    /// The clock of the backed-up state.
     pub at: Timestamp,
-    /// Why older ones that should be gone are still there.
+    /// The error from removing expired backups, if that failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub surplus: Option<String>,
 }
 
-/// Why there is no newer backup.
+/// A failure to take a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFailure {
     pub reason: String,
-    /// In a row.
+    /// The number of consecutive failures.
     pub attempts: u32,
     pub next_attempt_at: Timestamp,
 }
 
-/// A change of the schedule, or what came of it.
+/// A change to the backup schedule, or the result of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BackupStep {
-    /// Sets it. The first backups are due at once.
+    /// Sets the schedule. The first backups are due immediately.
     Set(BackupPlan),
-    /// Ends it. Backups stay where they are.
+    /// Removes the schedule. Existing backups are kept.
     End,
-    /// What came of a backup that was due on a member.
+    /// Records the result of a scheduled backup on a member.
     Done {
         node: NodeName,
-        /// When the schedule was set that it was for.
+        /// The `set_at` of the schedule that the backup belongs to.
         of: Timestamp,
         outcome: Result<SavedBackup, String>,
     },
 }
 
 impl BackupPlan {
-    /// Refuses what cannot be carried out.
+    /// Validates the interval, retention count and destination.
     ///
     /// # Errors
+    ///
     /// `validation_failed`.
     pub fn check(&self) -> Result<(), Error> {
         let refused = |field: &str, message: String| {
             Err(Error::new(ErrorCode::ValidationFailed, message).with("field", field))
         };
         match &self.rhythm {
-            Rhythm::Every(seconds) => {
+            Recurrence::Every(seconds) => {
                 let interval = Duration::from_secs(*seconds);
                 if interval < MIN_INTERVAL || interval > MAX_INTERVAL {
-                    let message = "backups are taken every 10 minutes to 366 days";
+                    let message = "backup interval must be between 10 minutes and 366 days";
                     return refused("every", message.to_owned());
                 }
             }
-            Rhythm::Cron(cron) => {
+            Recurrence::Cron(cron) => {
                 if let Err(error) = schedule::check(cron) {
                     return refused("cron", error.to_string());
                 }
-                if is_hasty(cron) {
-                    let message = format!("{cron:?} comes more often than every 10 minutes");
+                if fires_too_often(cron) {
+                    let message = format!("{cron:?} fires more often than every 10 minutes");
                     return refused("cron", message);
                 }
             }
         }
         if self.keep == 0 || self.keep > MAX_KEPT {
-            let message = format!("1 to {MAX_KEPT} backups can be kept");
+            let message = format!("number of backups to keep must be between 1 and {MAX_KEPT}");
             return refused("keep", message);
         }
         if let Err(error) = self.destination.check() {
@@ -150,11 +153,11 @@ impl BackupPlan {
     }
 }
 
-/// Whether a cron expression comes twice within the shortest time. Its minutes and hours show that
-/// soon: a day has few hours in which it comes at all, or many.
-fn is_hasty(cron: &str) -> bool {
+/// Returns true if a cron expression fires twice within [`MIN_INTERVAL`]. Its minute and hour
+/// patterns repeat daily, so checking the first occurrences is enough.
+fn fires_too_often(cron: &str) -> bool {
     let mut last: Option<Timestamp> = None;
-    for _ in 0..HASTY_WITHIN {
+    for _ in 0..MIN_INTERVAL_CHECKED_RUNS {
         let Some(next) = schedule::next(cron, "UTC", last.unwrap_or_default()) else {
             return false;
         };
@@ -166,9 +169,9 @@ fn is_hasty(cron: &str) -> bool {
     false
 }
 
-impl Rhythm {
-    /// The first moment after `after` at which a backup is due. Every schedule has its own second
-    /// of the interval, that of `set_at`, so that delays do not add up.
+impl Recurrence {
+    /// Returns the first time after `after` at which a backup is due. Intervals are aligned to
+    /// `set_at`, so delays do not accumulate.
     fn next(&self, set_at: Timestamp, after: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(seconds) => {
@@ -182,18 +185,18 @@ impl Rhythm {
 }
 
 impl BackupSchedule {
-    /// When a member whose last backup is of this moment takes the next one.
+    /// Returns the time of a member's next backup, given the time of its last one.
     pub fn next(&self, last: Option<Timestamp>, now: Timestamp) -> Option<Timestamp> {
         match last {
-            Some(last) if last.since(now) <= WRONG_AFTER => {
+            Some(last) if last.since(now) <= MAX_FUTURE_RECORD => {
                 self.plan.rhythm.next(self.set_at, last)
             }
             _ => Some(now),
         }
     }
 
-    /// Whether a whole backup was left out since the last one.
-    pub fn is_late(&self, last: Timestamp, now: Timestamp) -> bool {
+    /// Returns true if at least one scheduled backup has been missed entirely since `last`.
+    pub fn is_overdue(&self, last: Timestamp, now: Timestamp) -> bool {
         let since = last.max(self.set_at).min(now);
         let rhythm = &self.plan.rhythm;
         let due = rhythm.next(self.set_at, since);
@@ -207,8 +210,8 @@ impl BackupAttempts {
         self.last.as_ref().map(|last| last.at)
     }
 
-    /// Notes what came of one.
-    pub(in crate::cluster) fn note(
+    /// Records the result of an attempt.
+    pub(in crate::cluster) fn record(
         &mut self,
         outcome: &Result<SavedBackup, String>,
         now: Timestamp,

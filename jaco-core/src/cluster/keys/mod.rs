@@ -1,12 +1,12 @@
-//! The cluster's own keys: the CA, which signs the certificates of members, and the state key,
-//! which seals stored data; and how both are replaced while the cluster runs (spec 10).
+//! Online rotation of the cluster's keys: the CA, which signs member certificates, and the state
+//! key, which encrypts stored data. See `docs/operations/security.md`.
 //!
-//! The old CA also signs the new one, so that members that have not heard of the new CA accept
-//! those that have. A new state key is sent from member to member, never through the log: otherwise
-//! anybody with the old key and a copy of the log would have it.
+//! The old CA cross-signs the new one, so members that have not seen the new CA yet still accept
+//! those that have. A new state key is sent directly between members, never through the log, where
+//! the old key and a copy of the log would reveal it.
 //!
-//! Invariants (`tests/keys_props.rs`): members always accept each other and can open all sealed
-//! values in the state; after a rotation nobody trusts or keeps the old key.
+//! Invariants (`tests/keys_props.rs`): members always accept each other and can decrypt every value
+//! in the state; after a rotation, no member trusts or keeps the old key.
 
 mod records;
 
@@ -19,103 +19,106 @@ use super::node::{Node, NodeCondition};
 use super::state::{Cluster, ClusterState};
 use crate::hash::{sha256_hex, unhex};
 use crate::time::Timestamp;
-pub use records::{FormerCa, HeldKeys, KeyStep, Keys, Request, Resealed, SealedRecord};
+pub use records::{HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord};
 
-/// How long a member's certificate is good for.
+/// The former name of [`PreviousCa`].
+pub use PreviousCa as FormerCa;
+
+/// The lifetime of a member's certificate.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
-/// The name under which the CA's key is sealed.
+/// The record name under which the CA's private key is encrypted.
 pub const CA_KEY: &str = "ca-key";
-/// CAs before the present one whose signature on their successor members go on showing.
+/// Number of previous CAs whose cross-signed certificates stay in the members' chains.
 const KEPT_CAS: usize = 3;
-/// Values that are sealed anew in one entry of the log.
-const RESEALED_AT_ONCE: usize = 200;
+/// Maximum number of values re-encrypted in one log entry.
+const RESEAL_BATCH_SIZE: usize = 200;
 
-/// A node's own view of its keys.
+/// A node's local view of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnKeys {
-    /// What it reports.
+    /// The key names that the node reports to the cluster.
     pub held: HeldKeys,
-    /// The certificates of the CAs that it trusts, PEM.
+    /// The PEM certificates of the CAs that the node trusts.
     pub trusted: Vec<String>,
-    /// What it shows after its own certificate, PEM.
+    /// The PEM chain that the node presents after its own certificate.
     pub chain: String,
-    /// From when to when its certificate is good.
+    /// The validity period of the node's certificate.
     pub valid: (Timestamp, Timestamp),
-    /// The state key with which everything on its disk is sealed; unknown after a start with
-    /// more than one key.
+    /// The state key that encrypts everything on disk. Unknown after starting with several keys.
     pub sealed_with: Option<String>,
-    /// The state holds values that the newest of its keys does not open.
+    /// True if the state holds values that the node's newest key cannot decrypt.
     pub has_stale: bool,
 }
 
-/// What a node does about its own keys next.
+/// An action that a node takes on its own keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyAction {
-    /// Get this key from another member.
+    /// Fetch this key from another member.
     Fetch(String),
-    /// Seal with this key from now on, and what is on the disk anew.
+    /// Encrypt with this key from now on, and re-encrypt the data on disk.
     SealWith(String),
-    /// Forget all state keys but the newest and this one, which is being handed round.
+    /// Delete all state keys except the newest and this one, which is being distributed.
     Forget(Option<String>),
-    /// Trust the CAs of the state, no others.
+    /// Trust exactly the CAs listed in the state.
     Trust,
-    /// Sign a new certificate for itself.
+    /// Sign a new certificate for this node.
     Certificate,
 }
 
-/// What the leader does about the keys of the cluster next.
+/// An action that the leader takes on the cluster's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Make a CA.
+    /// Generate a new CA.
     MakeCa,
-    /// Make a state key and keep it.
+    /// Generate and store a new state key.
     MakeStateKey,
-    /// Seal anew what the state holds.
+    /// Re-encrypt the values in the state.
     Reseal,
-    /// Commit this; nothing else is to be done for it.
+    /// Commit this step, which needs no other work.
     Commit(KeyStep),
 }
 
-/// Something sealed, and the name under which.
+/// An encrypted value in the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealedValue<'a> {
-    /// Where it is.
+    /// The location of the value in the state.
     pub place: SealedRecord,
-    /// What it is sealed for.
+    /// The record name under which the value is encrypted.
     pub name: String,
-    /// Hex.
+    /// The hex-encoded ciphertext.
     pub sealed: &'a str,
 }
 
-/// By what a CA is called: the hash of its certificate, PEM.
+/// Returns the name of a CA: the hash of its PEM certificate.
 pub fn ca_name(cert: &str) -> String {
     sha256_hex(cert.trim().as_bytes())
 }
 
-/// By what a state key is called. It has 256 random bits, so its hash gives nothing away.
+/// Returns the name of a state key, a prefix of its hash. The key has 256 random bits, so the hash
+/// reveals nothing.
 pub fn state_key_name(key: &[u8; 32]) -> String {
     sha256_hex(key)[..32].to_owned()
 }
 
-/// The state keys in the file that holds them, the newest first: lines of 64 hex digits.
+/// Parses a state key file: one key of 64 hex digits per line, newest first.
 pub fn state_keys_in(text: &str) -> Option<Vec<[u8; 32]>> {
     text.lines().map(key_in).collect()
 }
 
-/// A key of 64 hex digits.
+/// Parses a key of 64 hex digits.
 pub fn key_in(text: &str) -> Option<[u8; 32]> {
     unhex(text.trim())?.try_into().ok()
 }
 
-/// When a certificate is to be replaced: at two thirds of its life, and of the longest that one
-/// may have.
+/// Returns the time at which to renew a member certificate: after two thirds of its lifetime, which
+/// is capped at [`CERTIFICATE_LIFETIME`].
 pub fn renew_at((from, to): (Timestamp, Timestamp)) -> Timestamp {
     let life = to.since(from).min(CERTIFICATE_LIFETIME);
     from + life * 2 / 3
 }
 
 impl Cluster {
-    /// The CAs whose certificates members accept, PEM; the present one first.
+    /// Returns the PEM certificates of the CAs that members trust, the current one first.
     pub fn trusted_cas(&self) -> Vec<String> {
         let former = self.keys.former_cas.iter().filter(|ca| ca.is_trusted);
         let former = former.map(|ca| ca.cert.clone());
@@ -124,8 +127,8 @@ impl Cluster {
             .collect()
     }
 
-    /// What a member shows after its own certificate, PEM: how older CAs lead to the present one,
-    /// and that one last.
+    /// Returns the PEM chain that a member presents after its own certificate: the cross-signed
+    /// certificates, then the current CA.
     pub fn chain(&self) -> String {
         let crosses = self.keys.former_cas.iter().rev();
         let crosses: String = crosses.map(|ca| ca.cross.as_str()).collect();
@@ -133,8 +136,8 @@ impl Cluster {
     }
 }
 
-/// What a node must do about its own keys, in this order; empty if there is nothing to do.
-pub fn duties(cluster: &Cluster, own: &OwnKeys, now: Timestamp) -> Vec<KeyAction> {
+/// Returns the actions that a node must take on its own keys, in order.
+pub fn pending_key_actions(cluster: &Cluster, own: &OwnKeys, now: Timestamp) -> Vec<KeyAction> {
     let keys = &cluster.keys;
     let held = &own.held.state_keys;
     let named = (!keys.state_key.is_empty()).then(|| keys.state_key.clone());
@@ -161,7 +164,10 @@ pub fn duties(cluster: &Cluster, own: &OwnKeys, now: Timestamp) -> Vec<KeyAction
     duties
 }
 
-/// What the leader must do about the cluster's keys; empty while members still have work to do.
+/// The former name of [`pending_key_actions`].
+pub use pending_key_actions as duties;
+
+/// Returns the leader's next key rotation tasks. Empty while members are still catching up.
 pub fn tasks(state: &ClusterState, own: &OwnKeys) -> Vec<Task> {
     let Some(cluster) = &state.cluster else {
         return Vec::new();
@@ -199,7 +205,7 @@ pub fn tasks(state: &ClusterState, own: &OwnKeys) -> Vec<Task> {
     tasks
 }
 
-/// The members that do not show a certificate of the present CA yet.
+/// Returns the members that do not present a certificate from the current CA yet.
 pub fn waits_for_ca(state: &ClusterState) -> Vec<&Node> {
     let ca = state.cluster.as_ref().map(|it| ca_name(&it.ca_cert));
     let shows = |node: &&Node| {
@@ -214,7 +220,7 @@ pub fn waits_for_ca(state: &ClusterState) -> Vec<&Node> {
         .collect()
 }
 
-/// The members that can be reached and do not have the next state key yet.
+/// Returns the reachable members that do not have the next state key yet.
 pub fn waits_for_state_key(state: &ClusterState) -> Vec<&Node> {
     let next = state
         .cluster
@@ -233,7 +239,7 @@ pub fn waits_for_state_key(state: &ClusterState) -> Vec<&Node> {
         .collect()
 }
 
-/// Everything that the state holds sealed.
+/// Returns all encrypted values in the state.
 pub fn sealed_values(state: &ClusterState) -> impl Iterator<Item = SealedValue<'_>> {
     let value = |place, name, sealed| SealedValue {
         place,
@@ -305,8 +311,8 @@ pub fn sealed_values(state: &ClusterState) -> impl Iterator<Item = SealedValue<'
     ca.chain(credentials).chain(certificates)
 }
 
-/// The next entry that seals values of the state anew; `reseal` gives none for what the newest
-/// key sealed already.
+/// Returns the step that re-encrypts the next batch of values. `reseal` returns `None` for a value
+/// that is already encrypted with the newest key.
 pub fn resealed(
     state: &ClusterState,
     reseal: impl Fn(&str, &str) -> Option<String>,
@@ -318,12 +324,12 @@ pub fn resealed(
             place: value.place,
         })
     });
-    let again: Vec<Resealed> = again.take(RESEALED_AT_ONCE).collect();
+    let again: Vec<Resealed> = again.take(RESEAL_BATCH_SIZE).collect();
     (!again.is_empty()).then_some(KeyStep::Resealed(again))
 }
 
-/// Drops signatures of CAs that are of no use any more.
-pub(super) fn settle(keys: &mut Keys) {
+/// Stops trusting the previous CAs, and drops those that are leaked or too old.
+pub(super) fn retire_previous_cas(keys: &mut Keys) {
     keys.former_cas.retain(|ca| !ca.is_leaked);
     let surplus = keys.former_cas.len().saturating_sub(KEPT_CAS);
     keys.former_cas.drain(..surplus);

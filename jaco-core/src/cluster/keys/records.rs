@@ -1,119 +1,119 @@
-//! What the state and the log hold of the cluster's keys.
+//! Key rotation records in the state and the log.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Domain, Identity, ReceiverName};
 use crate::images::registries::RegistryName;
 
-/// What became of the keys since `cluster init`, and what an operator wants of them.
+/// The history of key rotations since `jaco cluster init`, and any pending requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Keys {
-    /// CAs before the present one, the oldest first.
+    /// The previous CAs, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub former_cas: Vec<FormerCa>,
-    /// Wants another CA.
+    pub former_cas: Vec<PreviousCa>,
+    /// A pending request to rotate the CA.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_ca: Option<Request>,
-    /// Wants another state key.
+    /// A pending request to rotate the state key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_state_key: Option<Request>,
-    /// The name of the key that members seal with; empty for the one of `cluster init`.
+    /// The name of the current state key, or empty for the initial one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_key: String,
-    /// The name of the key that is being handed round.
+    /// The name of the state key that is being distributed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_state_key: Option<String>,
 }
 
 impl Keys {
-    /// True for a cluster whose keys are those of `cluster init`.
+    /// Returns true if no rotation has ever been requested.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Somebody wants a key replaced.
+/// A request to rotate a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// Who.
+    /// The identity that requested the rotation.
     pub by: Identity,
-    /// Strangers may have the old key.
+    /// True if the old key may be compromised.
     #[serde(default)]
     pub is_leaked: bool,
 }
 
-/// A CA that was replaced.
+/// A CA that has been replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FormerCa {
-    /// Its certificate, PEM.
+pub struct PreviousCa {
+    /// The CA's PEM certificate.
     pub cert: String,
-    /// Its successor's certificate as signed by it, PEM.
+    /// The PEM certificate of its successor, cross-signed by this CA.
     pub cross: String,
-    /// While a member still shows a certificate of it.
+    /// True while any member still presents a certificate from this CA.
     pub is_trusted: bool,
-    /// Strangers may have its key, so that its signature is shown no longer than needed.
+    /// True if its key may be compromised. Its cross-signature is then dropped as soon as possible.
     pub is_leaked: bool,
 }
 
-/// What a node has of the keys, as it reports it.
+/// The keys that a node reports having.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldKeys {
     /// The name of the CA that signed its certificate; see [`super::ca_name`].
     pub ca: String,
-    /// The names of its state keys.
+    /// The names of the node's state keys.
     pub state_keys: Vec<String>,
 }
 
-/// One step of a rotation. Each says what it was decided on, so that a stale one does nothing.
+/// A step of a key rotation. Each step identifies its basis, so that a stale one is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyStep {
-    /// There is a new CA.
+    /// A new CA was created.
     CaMade {
         cert: String,
-        /// Sealed, hex.
+        /// The private key, encrypted and hex-encoded.
         key_sealed: String,
-        /// Its certificate as signed by the CA before.
+        /// The new certificate, cross-signed by the previous CA.
         cross: String,
     },
-    /// Every member shows a certificate of the present CA.
+    /// The CA rotation is complete: every member presents a certificate from the current CA.
     CaSettled,
-    /// The leader has a new state key.
+    /// The leader generated a new state key.
     StateKeyMade { name: String },
-    /// Every member that can be reached has this key.
+    /// Every reachable member has this key.
     StateKeyShared { name: String },
-    /// Values of the state, sealed with the newest key.
+    /// Values were re-encrypted with the newest key.
     Resealed(Vec<Resealed>),
 }
 
-/// A place in the state that holds something sealed.
+/// The location of an encrypted value in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SealedRecord {
-    /// The CA's key.
+    /// The private key of the CA.
     Ca,
-    /// The credentials of an account at a certificate authority, by the text of its key.
+    /// The credentials of an ACME account, by its formatted account key.
     AcmeAccount(String),
     /// The password for a registry.
     Registry(RegistryName),
-    /// The address of somebody who is told of incidents.
+    /// The address of a notification receiver.
     Receiver(ReceiverName),
-    /// The secret key of the store that backups go to.
+    /// The secret key of the backup bucket.
     BackupStore,
-    /// The key of a certificate that is ordered.
+    /// The private key of a pending certificate order.
     Order(Domain),
-    /// The key of a certificate that is served.
+    /// The private key of a served certificate.
     Served(Domain),
 }
 
-/// The same value, sealed with another key.
+/// A value re-encrypted with a newer key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// Where it is.
+    /// The location of the value in the state.
     pub place: SealedRecord,
-    /// Hex SHA-256 of the text that it replaces.
+    /// The hex SHA-256 of the ciphertext that this replaces.
     pub was: String,
-    /// Hex.
+    /// The new ciphertext, hex-encoded.
     pub sealed: String,
 }

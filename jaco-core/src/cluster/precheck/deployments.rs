@@ -1,6 +1,7 @@
-//! Rules for commands that change a deployment or enter its containers.
+//! Rules for commands that change a deployment or access its containers.
 //!
-//! `restart` and the scheduler are exempt, so that a revision of an earlier version keeps running.
+//! `restart` and the scheduler are exempt, so that revisions applied by earlier versions keep
+//! running.
 
 use super::host;
 use crate::access::{Rights, Role};
@@ -10,8 +11,8 @@ use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
 use crate::manifest::spec::DeploymentSpec;
 
-/// Published ports of all deployments together. Every node listens on each of them, and Linux does
-/// not use such a port for outgoing connections, which have about 28,000.
+/// Maximum number of published ports across all deployments. Every node listens on each of them,
+/// which takes them out of the roughly 28,000 ports that Linux has for outgoing connections.
 pub const MAX_CLUSTER_PORTS: usize = 5_000;
 
 /// Checks a command. A missing role, deployment or replica is left for `apply` to report.
@@ -49,10 +50,11 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
     checked.unwrap_or(Ok(()))
 }
 
-/// Checks a spec that a caller with these rights would make the current revision.
+/// Checks a spec that a caller with these rights is about to deploy.
 ///
 /// # Errors
-/// `permission_denied`; `validation_failed` beyond [`MAX_CLUSTER_PORTS`].
+///
+/// `permission_denied`, or `validation_failed` if it exceeds [`MAX_CLUSTER_PORTS`].
 pub fn check_revision(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -67,8 +69,8 @@ pub fn check_revision(
     check_port_count(state, spec)
 }
 
-/// Returns true if a command may publish ports. The leader checks and commits such commands one at
-/// a time: concurrent ones would each pass the limit, and exceed it together.
+/// Returns true if a command may publish ports. The leader serializes such commands, since
+/// concurrent ones could each pass the limit and exceed it together.
 pub fn may_publish_ports(command: &Command) -> bool {
     match command.plain() {
         Command::Apply { spec, .. } => port_count(spec) > 0,
@@ -77,7 +79,7 @@ pub fn may_publish_ports(command: &Command) -> bool {
     }
 }
 
-/// Refuses to join a shared network, where a service reaches those of other deployments.
+/// Rejects joining a shared network, which would give access to services of other deployments.
 fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let current = current_spec(state, &spec.name);
     let mut shared = spec.networks.keys().filter(|network| network.is_shared());

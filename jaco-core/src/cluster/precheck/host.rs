@@ -1,4 +1,4 @@
-//! Host access that needs the right `host` although `apply` accepts it.
+//! Host access that requires the `host` right, although `apply` does not enforce it.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::id::ServiceName;
 use crate::manifest::host_access::{HostAccessDemand, normal, prechecked_demands};
 use crate::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec};
 
-/// Checks services of a deployment for a caller without the right `host`.
+/// Checks the named services for a caller without the `host` right.
 pub(super) fn check<'a>(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -23,8 +23,8 @@ pub(super) fn check<'a>(
         if let Some(demand) = prechecked_demands(spec, service).first() {
             return Err(demand.refusal(name));
         }
-        // The engine resolves a path again after the node has checked it. In between, a container
-        // that can write to a parent directory could replace it with a link to anywhere.
+        // Docker resolves a path again after the node has checked it. In between, a container that
+        // can write to a parent directory could replace it with a symlink.
         let listed = listed_directories(state, service);
         for (path, is_writable) in binds(service) {
             let reason = if let Some(parent) = parents(&path).find(|it| listed.contains(*it)) {
@@ -47,7 +47,7 @@ pub(super) fn check<'a>(
     Ok(())
 }
 
-/// Checks a replica that a caller without the right `host` is about to enter.
+/// Checks a replica that a caller without the `host` right is about to access.
 pub(super) fn check_replica(
     state: &ClusterState,
     deployment: &Deployment,
@@ -77,7 +77,7 @@ pub(super) fn check_replica(
     Ok(())
 }
 
-/// Returns `workloads.allow_binds` of all nodes where a service may run.
+/// Returns the union of `workloads.allow_binds` on all nodes where the service can run.
 fn listed_directories(state: &ClusterState, service: &ServiceSpec) -> BTreeSet<String> {
     let nodes = state
         .nodes
@@ -91,8 +91,8 @@ fn listed_directories(state: &ClusterState, service: &ServiceSpec) -> BTreeSet<S
     listed.map(|path| normal(path)).collect()
 }
 
-/// Returns the directories above the binds of revisions that run without the right `host`. Earlier
-/// versions accepted paths below a listed directory.
+/// Returns the parent directories of the binds of revisions that run without the `host` right.
+/// Earlier versions accepted paths below a listed directory.
 fn parents_of_binds(state: &ClusterState) -> BTreeSet<String> {
     let revisions = state
         .deployments

@@ -1,4 +1,4 @@
-//! What a service is attached to: networks, another's network, services it waits for.
+//! Decodes `networks`, `network_mode` and `depends_on` of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ pub(crate) struct Attachment {
     pub(crate) interface_name: Option<String>,
 }
 
-/// `networks`: a list of names, or names with attachments.
+/// Decodes `networks`: a list of names, or a mapping from names to settings.
 pub(super) fn networks(view: View<'_>) -> Option<Vec<Positioned<Attachment>>> {
     let mut networks = Vec::new();
     let mut seen = BTreeSet::new();
@@ -46,7 +46,7 @@ fn attachment(view: View<'_>) -> Option<Attachment> {
     })
 }
 
-/// `network_mode`: absent, which `bridge` means too, `none`, `host` or `service:<name>`.
+/// Decodes `network_mode`: `none`, `host` or `service:<name>`. `bridge` is treated as unset.
 pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
     let text = string(view)?;
     match text.strip_prefix("service:") {
@@ -55,18 +55,17 @@ pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
         _ if text == "host" => Some(NetworkMode::Host),
         _ if text == "bridge" || text == "default" => {
             let message =
-                format!("network_mode {text} is ignored: JACO makes the networks of services");
+                format!("network_mode {text} is ignored: JACO manages the networks of services");
             view.findings.notice(view.at(), view.path, message);
             None
         }
         _ => view.invalid(format!(
-            "network_mode {text:?} is not supported; leave it out, or use none, host or \
-             service:<name>"
+            "network_mode {text:?} is not supported; omit it, or use none, host or service:<name>"
         )),
     }
 }
 
-/// `depends_on`: a list of services, or services with conditions.
+/// Decodes `depends_on`: a list of services, or a mapping from services to conditions.
 pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Positioned<Dependency>>> {
     let mut dependencies = BTreeMap::new();
     named(view, |name, view| {
@@ -106,7 +105,7 @@ fn dependency(view: View<'_>) -> Option<Dependency> {
     })
 }
 
-/// Visits names that come as a list, or as a mapping whose values say more.
+/// Visits each name in a list of names, or in a mapping from names to settings.
 fn named(view: View<'_>, mut visit: impl FnMut(String, View<'_>)) -> Option<()> {
     if view.node.as_sequence().is_some() {
         return view.each_item(|item| {
@@ -121,7 +120,7 @@ fn named(view: View<'_>, mut visit: impl FnMut(String, View<'_>)) -> Option<()> 
             value.expected::<()>("a mapping or null");
             return;
         }
-        // What is wrong about a name is wrong at the key, not at its value.
+        // Errors about a name should point at the key, not at its value.
         let mut node = value.node.clone();
         node.at = key_at;
         visit(
@@ -136,7 +135,7 @@ fn named(view: View<'_>, mut visit: impl FnMut(String, View<'_>)) -> Option<()> 
 
 fn placed<T>(name: String, view: View<'_>, value: T) -> Option<Positioned<T>> {
     // A name in a list is short for a mapping of settings.
-    view.findings.spend(Size::items(3), view.at())?;
+    view.findings.charge_budget(Size::items(3), view.at())?;
     Some(Positioned {
         name,
         path: view.path.to_string(),

@@ -1,4 +1,4 @@
-//! The keys of a service that make up its container.
+//! Decodes the service keys that configure its container.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::manifest::read::{
 use crate::manifest::size::Size;
 use crate::manifest::spec::{ContainerSpec, Hook, Limits, VolumeSpec};
 
-/// The label that lets a service ask for privileges; its value must be exactly `true`.
+/// The label that allows a service to request privileges. Its value must be exactly `true`.
 pub(crate) const ALLOW_PRIVILEGED: &str = "jaco.io/allow-privileged";
 
-/// Takes every container key of a service.
+/// Decodes all container keys of a service.
 pub(super) fn container(
     service: &str,
     fields: &mut Fields<'_>,
@@ -33,7 +33,7 @@ pub(super) fn container(
     ContainerSpec {
         image: image(service, fields),
         digest: None,
-        // Empty, they clear what the image says.
+        // An empty value clears the image's default.
         command: fields.take_text("command", words::command),
         entrypoint: fields.take_text("entrypoint", words::command),
         environment: fields.take_or_default("environment", environment),
@@ -109,7 +109,7 @@ fn image(service: &str, fields: &mut Fields<'_>) -> String {
     })
 }
 
-/// `deploy.resources` wins over the legacy keys, each on its own.
+/// Decodes resource limits. Each value in `deploy.resources` overrides its legacy key.
 fn limits(fields: &mut Fields<'_>, deploy: &DeploySection) -> Limits {
     let cpus = fields.take("cpus", thousandths);
     let memory = fields.take("mem_limit", bytes);
@@ -126,8 +126,8 @@ fn limits(fields: &mut Fields<'_>, deploy: &DeploySection) -> Limits {
 }
 
 fn hook(view: View<'_>) -> Option<Hook> {
-    // The spec has all keys and values of a hook, written or not.
-    view.findings.spend(Size::items(10), view.at())?;
+    // Charge for all fields of a hook, since the spec stores them even if they are omitted.
+    view.findings.charge_budget(Size::items(10), view.at())?;
     let mut fields = view.fields()?;
     let hook = Hook {
         command: fields
@@ -142,8 +142,10 @@ fn hook(view: View<'_>) -> Option<Hook> {
     Some(hook)
 }
 
-/// Where a service asks for privileges without the label that it needs for them. `jaco.yaml` may
-/// still stand in for the label; the other half of the gate is a right of the caller (spec 10).
+/// Returns the key with which a service requests privileges without the required label.
+///
+/// `jaco.yaml` can grant them instead of the label. In either case, the caller also needs the
+/// right.
 pub(super) fn unlabelled_privilege(
     service: &str,
     fields: &Fields<'_>,

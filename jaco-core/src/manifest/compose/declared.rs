@@ -1,4 +1,4 @@
-//! The top-level `networks`, `volumes`, `secrets` and `configs`.
+//! Decodes the top-level `networks`, `volumes`, `secrets` and `configs`.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -11,43 +11,43 @@ use crate::manifest::read::{Fields, View, boolean, key_values, non_empty, string
 use crate::manifest::spec::{NetworkSpec, VolumeSpec};
 use crate::manifest::yaml::At;
 
-/// Entries of one section.
+/// Maximum number of entries in one section.
 const MAX_DECLARED: usize = 4 * MAX_SERVICES;
 
-/// What services may refer to by name.
+/// The top-level declarations that services can refer to by name.
 pub(crate) struct Declared<'a> {
     pub(crate) networks: BTreeMap<String, NetworkSpec>,
     pub(crate) volumes: BTreeMap<String, VolumeSpec>,
     pub(crate) secrets: BTreeMap<String, FileSource>,
     pub(crate) configs: BTreeMap<String, FileSource>,
     pub(crate) contents: &'a dyn ContentSource,
-    /// Whose the engine's volumes are: keys of volumes, and paths of binds that are volumes.
+    /// The volume key or bind path that owns each volume name, for detecting collisions.
     pub(super) volume_names: RefCell<BTreeMap<String, String>>,
-    /// Folders that start empty, each with a service that only reads it.
-    pub(super) only_read: RefCell<Vec<Positioned<String>>>,
-    /// The number of host ports that the services so far publish.
+    /// Initially empty folders that a service mounts read-only, each with a pending notice.
+    pub(super) read_only_empty_folders: RefCell<Vec<Positioned<String>>>,
+    /// The number of host ports published by the services decoded so far.
     pub(super) ports: Cell<usize>,
 }
 
-/// Where a secret's or config's content is said to be.
+/// The declared source of a secret or config.
 #[derive(Clone)]
 pub(crate) struct FileSource {
     pub(crate) origin: Origin,
     pub(crate) path: String,
     pub(crate) at: At,
-    /// The hash of its content, once a service has used it; `None` after a violation.
+    /// The hash of its content, computed on first use. Holds `None` if reading it failed.
     pub(super) hash: OnceCell<Option<String>>,
 }
 
-/// One of the three kinds of source.
+/// The kind of source of a secret or config.
 #[derive(Clone)]
 pub(crate) enum Origin {
     File(String),
     Variable(String),
     Inline(String),
-    /// One of the cluster; named like its key unless it says otherwise.
+    /// A cluster secret or config. Its name defaults to the key.
     Cluster(Option<String>),
-    /// Refused already; whoever uses it need not be refused again.
+    /// The declaration was already rejected, so its uses need no further error.
     Unusable,
 }
 
@@ -61,7 +61,7 @@ impl<'a> Declared<'a> {
             networks: fields.take_or_default("networks", nullable_map("network", network)),
             volumes,
             volume_names: RefCell::new(names),
-            only_read: RefCell::default(),
+            read_only_empty_folders: RefCell::default(),
             ports: Cell::default(),
             secrets: fields.take_or_default("secrets", file_sources("secret")),
             configs: fields.take_or_default("configs", file_sources("config")),
@@ -70,8 +70,8 @@ impl<'a> Declared<'a> {
     }
 }
 
-/// A mapping whose null values mean defaults: `volumes: {data: }`. What cannot be decoded is
-/// still declared.
+/// Decodes a mapping in which null means the default, as in `volumes: {data: }`. An invalid entry
+/// still counts as declared.
 fn nullable_map<T: Default>(
     kind: &'static str,
     decode: impl Fn(View<'_>) -> Option<T>,
@@ -89,7 +89,7 @@ fn file_sources(kind: &'static str) -> impl Fn(View<'_>) -> Option<BTreeMap<Stri
     named(kind, move |view| file_source(view, kind))
 }
 
-/// A mapping whose keys become names in the engine and the kernel (spec 10, Bounds).
+/// Decodes a mapping whose keys must be valid as names in Docker and the kernel.
 fn named<T>(
     kind: &'static str,
     decode: impl Fn(View<'_>) -> T,
@@ -118,11 +118,11 @@ fn network(view: View<'_>) -> Option<NetworkSpec> {
         if is_name(&name) {
             Some(name)
         } else {
-            view.expected("the name of a network that `jaco network create` made")
+            view.expected("the name of a network created with `jaco network create`")
         }
     };
     let network = NetworkSpec {
-        // Without a name it is called as its key (`assemble`).
+        // Without a name, `assemble` uses the key.
         shared: external(&mut fields, name).map(Option::unwrap_or_default),
         internal: fields.take_or_default("internal", boolean),
         labels: fields.take_or_default("labels", key_values),
@@ -147,8 +147,8 @@ fn volume(view: View<'_>) -> Option<VolumeSpec> {
     Some(volume)
 }
 
-/// Takes `external: true` with its `name`, or the older `external: {name: …}`. Returns the name, if
-/// any, of something external.
+/// Decodes `external: true` with `name`, or the older `external: {name: …}`. Returns `Some` with
+/// the optional name if the resource is external.
 fn external(
     fields: &mut Fields<'_>,
     name: impl Fn(View<'_>) -> Option<String>,
@@ -207,7 +207,7 @@ fn origin(view: View<'_>, kind: &str) -> Option<Origin> {
     }
 }
 
-/// A source that is named but cannot be used still counts as named.
+/// Decodes a source. An invalid one still counts as present, to avoid a second error.
 fn source(origin: fn(String) -> Origin) -> impl Fn(View<'_>) -> Option<Origin> {
     move |view| Some(non_empty(view).map_or(Origin::Unusable, origin))
 }

@@ -1,4 +1,4 @@
-//! `deploy`: how many, where, with what resources, and how updates roll.
+//! Decodes `deploy`: replica count, placement, resources and update strategy.
 
 use std::time::Duration;
 
@@ -15,25 +15,25 @@ use crate::manifest::spec::{
 };
 use crate::manifest::yaml::At;
 
-/// A service's `deploy`, or what its absence means.
+/// The `deploy` section of a service, or its defaults.
 #[derive(Default)]
 pub(crate) struct DeploySection {
     pub(crate) mode: Mode,
     pub(crate) replicas: Option<(u32, At)>,
-    pub(crate) limits: Amounts,
-    pub(crate) reservations: Amounts,
-    /// Accelerators of `resources.reservations.devices`.
+    pub(crate) limits: ResourceAmounts,
+    pub(crate) reservations: ResourceAmounts,
+    /// GPUs requested in `resources.reservations.devices`.
     pub(crate) devices: Vec<GpuRequest>,
     pub(crate) update: UpdateConfig,
     pub(crate) rollback: Option<UpdateConfig>,
     pub(crate) restart: RestartPolicy,
     pub(crate) constraints: Vec<Constraint>,
-    /// Node labels over whose values replicas spread, the first first.
+    /// Node labels over whose values the replicas are spread, in order of priority.
     pub(crate) spread_over: Vec<String>,
     pub(crate) max_replicas_per_node: Option<u32>,
 }
 
-/// `deploy.mode`.
+/// The value of `deploy.mode`.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
     #[default]
@@ -53,9 +53,9 @@ impl Mode {
     }
 }
 
-/// One side of `deploy.resources`.
+/// The `limits` or `reservations` of `deploy.resources`.
 #[derive(Default)]
-pub(crate) struct Amounts {
+pub(crate) struct ResourceAmounts {
     pub(crate) cpu_millis: Option<u64>,
     pub(crate) memory_bytes: Option<u64>,
     pub(crate) pids: Option<i64>,
@@ -110,7 +110,7 @@ pub(super) fn deploy(view: View<'_>) -> Option<DeploySection> {
     Some(deploy)
 }
 
-/// `scale` of a service: another name for `deploy.replicas`.
+/// Decodes `scale`, an alias for `deploy.replicas`.
 pub(super) fn scale(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     let scale = replicas(view)?;
     let (replicas, _) = *deploy.replicas.get_or_insert((scale, view.at()));
@@ -126,7 +126,7 @@ fn resources(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     let mut fields = view.fields()?;
     deploy.limits = fields.take_or_default("limits", |view| {
         let mut fields = view.fields()?;
-        let limits = Amounts {
+        let limits = ResourceAmounts {
             cpu_millis: fields.take("cpus", thousandths),
             memory_bytes: fields.take("memory", bytes),
             pids: fields.take("pids", integer(-1, i64::MAX)),
@@ -136,7 +136,7 @@ fn resources(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     });
     deploy.reservations = fields.take_or_default("reservations", |view| {
         let mut fields = view.fields()?;
-        let reservations = Amounts {
+        let reservations = ResourceAmounts {
             cpu_millis: fields.take("cpus", thousandths),
             memory_bytes: fields.take("memory", bytes),
             pids: None,
@@ -149,7 +149,7 @@ fn resources(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     Some(())
 }
 
-/// `update_config` and `rollback_config`, which differ in their default failure action.
+/// Decodes `update_config` or `rollback_config`, which differ only in the default failure action.
 fn rollout(view: View<'_>, on_failure: FailureAction) -> Option<UpdateConfig> {
     let defaults = UpdateConfig::default();
     let mut fields = view.fields()?;
@@ -194,7 +194,7 @@ fn restart_policy(view: View<'_>) -> Option<RestartPolicy> {
     Some(policy)
 }
 
-/// `restart` of a service: the short form of `deploy.restart_policy`.
+/// Decodes `restart`, the short form of `deploy.restart_policy`.
 pub(super) fn restart(view: View<'_>, policy: &mut RestartPolicy) -> Option<()> {
     let text = string(view)?;
     let (word, attempts) = match text.split_once(':') {
@@ -203,7 +203,7 @@ pub(super) fn restart(view: View<'_>, policy: &mut RestartPolicy) -> Option<()> 
     };
     let condition = match (word, attempts) {
         ("always" | "unless-stopped", None) => return Some(()),
-        // YAML takes an unquoted `no` for a word or for false.
+        // YAML may parse an unquoted `no` as a string or as false.
         ("no" | "false", None) => RestartCondition::Never,
         ("on-failure", None | Some(Some(_))) => RestartCondition::OnFailure,
         _ => {
@@ -231,7 +231,7 @@ fn placement(view: View<'_>, deploy: &mut DeploySection) -> Option<()> {
     Some(())
 }
 
-/// `{spread: node.labels.zone}`.
+/// Decodes a preference such as `{spread: node.labels.zone}`.
 fn preference(view: View<'_>) -> Option<String> {
     let mut fields = view.fields()?;
     let label = fields.require("spread", |view| {
@@ -245,7 +245,8 @@ fn preference(view: View<'_>) -> Option<String> {
     label
 }
 
-/// `node.hostname == db-1` and the like; nothing for one that says nothing here.
+/// Decodes a constraint such as `node.hostname == db-1`. Returns `None` if it has no effect in
+/// JACO.
 fn constraint(view: View<'_>) -> Option<Constraint> {
     let text = string(view)?;
     let split = |operator| text.split_once(operator).map(|(l, r)| (l.trim(), r.trim()));
@@ -284,7 +285,7 @@ fn constraint(view: View<'_>) -> Option<Constraint> {
     })
 }
 
-/// How a rollback rolls when nothing is said: as an update does, but it never rolls back again.
+/// Returns the default rollback settings: those of an update, except that a failure pauses it.
 pub(crate) fn default_rollback() -> UpdateConfig {
     UpdateConfig {
         failure_action: FailureAction::Pause,

@@ -1,4 +1,4 @@
-//! The `secrets` and `configs` of a service.
+//! Decodes the `secrets` and `configs` of a service.
 
 use super::declared::{FileSource, Origin};
 use super::mount_request::{MountRequest, request};
@@ -26,7 +26,7 @@ impl FileMounts<'_> {
         self.file(view, FileKind::Config, sources, |name| format!("/{name}"))
     }
 
-    /// One entry of `secrets` or `configs`: a name, or the long form.
+    /// Decodes an entry of `secrets` or `configs`, in the short or long form.
     fn file(
         &self,
         view: View<'_>,
@@ -91,7 +91,7 @@ impl FileMounts<'_> {
             }
             Origin::Variable(name) => contents.variable(name).map_err(|error| error.to_string()),
             Origin::Inline(text) => Ok(contents.inline(text)),
-            // Known only to the cluster.
+            // The cluster fills in the hash when the deployment is applied.
             Origin::Cluster(_) => Ok(String::new()),
             Origin::Unusable => return None,
         };

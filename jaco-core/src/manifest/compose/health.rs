@@ -1,4 +1,4 @@
-//! `healthcheck`.
+//! Decodes the `healthcheck` of a service.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use crate::manifest::read::{View, boolean, count, duration, list, string};
 use crate::manifest::spec::Healthcheck;
 use crate::manifest::yaml::Value;
 
-/// A health check and its `start_interval`; `disable: true` and a test of `NONE` are the same.
+/// Decodes a health check and its `start_interval`. `disable: true` is equivalent to a test of
+/// `NONE`.
 pub(super) fn healthcheck(view: View<'_>) -> Option<(Healthcheck, Option<Duration>)> {
     let mut fields = view.fields()?;
     let disable = fields.take_or_default("disable", boolean);

@@ -1,5 +1,5 @@
-//! A compose document, typed: each service on its own, with the place of whatever a rule
-//! across services may have to point at.
+//! Decodes a compose document into typed services, keeping the source locations that cross-service
+//! rules need for their errors.
 
 mod attach;
 mod container;
@@ -41,22 +41,22 @@ use crate::id::ServiceName;
 /// A decoded compose document.
 #[derive(Default)]
 pub(crate) struct Compose {
-    /// In file order.
+    /// The services, in file order.
     pub(crate) services: Vec<ComposeService>,
     pub(crate) networks: BTreeMap<String, NetworkSpec>,
-    /// `engine_name` is still empty unless the file sets it.
+    /// The declared volumes. `engine_name` is empty unless the file sets it.
     pub(crate) volumes: BTreeMap<String, VolumeSpec>,
 }
 
-/// One service as compose has it.
+/// A service as declared in the compose file.
 pub(crate) struct ComposeService {
     pub(crate) name: ServiceName,
     pub(crate) container: ContainerSpec,
-    /// The key by which it asks for privileges, when it does not carry the label for them.
+    /// The key with which it requests privileges, if it lacks the required label.
     pub(crate) unlabelled_privilege: Option<Positioned<()>>,
     pub(crate) deploy: DeploySection,
     pub(crate) network_mode: NetworkMode,
-    /// Where `network_mode` stands, when the service sets it.
+    /// The location of `network_mode`, if the service sets it.
     pub(crate) network_mode_at: Option<At>,
     pub(crate) networks: Vec<Positioned<attach::Attachment>>,
     pub(crate) ports: Vec<Positioned<PublishedPort>>,
@@ -64,7 +64,7 @@ pub(crate) struct ComposeService {
     pub(crate) pull_policy: PullPolicy,
 }
 
-/// Decodes a whole document.
+/// Decodes a compose document.
 pub(crate) fn compose(view: View<'_>, contents: &dyn ContentSource) -> Option<Compose> {
     let mut fields = view.fields()?;
     let declared = Declared::take(&mut fields, contents);
@@ -90,19 +90,19 @@ fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<ComposeServic
             );
             view.findings.invalid(at, view.path, message);
         }
-        // Messages repeat the name.
+        // Truncate the name, because many messages repeat it.
         let name = &name[..name.floor_char_boundary(128)];
         services.extend(service(name, view, declared));
     })?;
-    tell_of_folders_that_stay_empty(&services, declared, view.findings);
+    warn_about_empty_folders(&services, declared, view.findings);
     if services.is_empty() && !view.findings.has_violations() {
         return view.invalid("the compose file declares no services");
     }
     Some(services)
 }
 
-/// A folder that starts empty is fine where another service writes to it.
-fn tell_of_folders_that_stay_empty(
+/// Warns about initially empty folders that are mounted read-only and that no service writes to.
+fn warn_about_empty_folders(
     services: &[ComposeService],
     declared: &Declared<'_>,
     findings: &Findings,
@@ -113,7 +113,7 @@ fn tell_of_folders_that_stay_empty(
         _ => None,
     });
     let written: BTreeSet<&String> = written.collect();
-    for folder in declared.only_read.borrow().iter() {
+    for folder in declared.read_only_empty_folders.borrow().iter() {
         if !written.contains(&folder.name) {
             findings.notice(folder.at, &folder.path, &*folder.value);
         }
@@ -142,7 +142,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
         pull_policy: fields.take_or_default("pull_policy", pull_policy),
         deploy,
     };
-    resolved_by_the_client(&mut fields);
+    reject_unresolved_keys(&mut fields);
     for (key, note) in classify::IGNORED_SERVICE_KEYS {
         fields.ignore(key, note);
     }
@@ -150,9 +150,9 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
     Some(service)
 }
 
-/// Keys that mean something only next to the project's files. The client removes them, so a
-/// daemon that still sees one talks to a client that is too old.
-fn resolved_by_the_client(fields: &mut Fields<'_>) {
+/// Rejects keys that only the client can resolve, since they refer to project files. If the daemon
+/// sees one, the client is too old.
+fn reject_unresolved_keys(fields: &mut Fields<'_>) {
     fields.take("env_file", |view| {
         let message = "env_file reached the daemon unresolved; the client must read it";
         view.refuse::<()>(ErrorCode::EnvFileUnresolved, message, &[])
@@ -183,7 +183,7 @@ fn pull_policy(view: View<'_>) -> Option<PullPolicy> {
     ])(view)
 }
 
-/// A path under a service, for rules that run after decoding.
+/// Returns the key path of `rest` under a service, for rules that run after decoding.
 pub(crate) fn service_path(service: &ServiceName, rest: &str) -> String {
     let services = Path::Key(&Path::Root, "services");
     format!("{}.{rest}", Path::Key(&services, service.as_str()))

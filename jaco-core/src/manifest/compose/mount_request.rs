@@ -1,4 +1,4 @@
-//! A mount of any kind, with the place that asks for it.
+//! A mount of any kind, with the source location that requests it.
 
 use crate::manifest::paths;
 use crate::manifest::read::View;
@@ -6,7 +6,7 @@ use crate::manifest::size::Size;
 use crate::manifest::spec::{Mount, MountSource};
 use crate::manifest::yaml::At;
 
-/// The keys and values that the spec has for a mount, and for each file in it.
+/// Number of items charged to the size budget for each mount and each file in it.
 const ITEMS: usize = 8;
 
 pub(super) struct MountRequest {
@@ -32,7 +32,7 @@ pub(super) fn request(
             size = size + Size::items(ITEMS) + Size::bytes(bytes);
         }
     }
-    view.findings.spend(size, view.at())?;
+    view.findings.charge_budget(size, view.at())?;
     Some(MountRequest {
         mount: Mount {
             target: paths::without_slash(target),

@@ -1,4 +1,4 @@
-//! Whatever is visible under a path of the container: volumes, binds, tmpfs, secrets, configs.
+//! Decodes the mounts of a service: volumes, binds, tmpfs, secrets and configs.
 
 use super::Declared;
 use super::file_mounts::FileMounts;
@@ -12,7 +12,7 @@ use crate::manifest::size::Size;
 use crate::manifest::spec::{BindSource, FileEntry, FileKind, FileTree, Mount, MountSource};
 use crate::manifest::{nested_keys, paths};
 
-/// All mounts of a service, in target order.
+/// Returns all mounts of a service, sorted by target.
 pub(super) fn mounts(
     service: &str,
     is_read_only: bool,
@@ -25,18 +25,18 @@ pub(super) fn mounts(
         declared,
     };
     let files = FileMounts { service, declared };
-    let mut asked = fields.take_or_default("volumes", list(|view| context.volume(view)));
-    asked.extend(fields.take_or_default("tmpfs", tmpfs_list));
-    asked.extend(fields.take_or_default("secrets", list(|view| files.secret(view))));
-    asked.extend(fields.take_or_default("configs", list(|view| files.config(view))));
-    asked.sort_by(|a, b| a.mount.target.cmp(&b.mount.target));
-    asked.dedup_by(|a, b| a.mount == b.mount);
-    for pair in asked
+    let mut requests = fields.take_or_default("volumes", list(|view| context.volume(view)));
+    requests.extend(fields.take_or_default("tmpfs", tmpfs_list));
+    requests.extend(fields.take_or_default("secrets", list(|view| files.secret(view))));
+    requests.extend(fields.take_or_default("configs", list(|view| files.config(view))));
+    requests.sort_by(|a, b| a.mount.target.cmp(&b.mount.target));
+    requests.dedup_by(|a, b| a.mount == b.mount);
+    for pair in requests
         .windows(2)
         .filter(|pair| pair[0].mount.target == pair[1].mount.target)
     {
         let message = format!(
-            "service {service:?} mounts two things at {:?}",
+            "service {service:?} has more than one mount at {:?}",
             pair[1].mount.target
         );
         fields
@@ -44,12 +44,12 @@ pub(super) fn mounts(
             .findings
             .invalid(pair[1].at, &pair[1].path, message);
     }
-    asked.into_iter().map(|asked| asked.mount).collect()
+    requests.into_iter().map(|request| request.mount).collect()
 }
 
 struct MountContext<'a> {
     service: &'a str,
-    /// `read_only` of the service.
+    /// The service's `read_only` setting.
     is_read_only: bool,
     declared: &'a Declared<'a>,
 }
@@ -68,7 +68,7 @@ const KINDS: &[(&str, MountKind)] = &[
     ("tmpfs", MountKind::Tmpfs),
 ];
 
-/// The options of a `volumes` entry, whichever form they came in.
+/// The options of a `volumes` entry, from either the short or the long form.
 #[derive(Default)]
 struct Options {
     read_only: bool,
@@ -87,7 +87,7 @@ impl MountContext<'_> {
         }
     }
 
-    /// `[SOURCE:]TARGET[:OPTIONS]`.
+    /// Decodes the short form, `[SOURCE:]TARGET[:OPTIONS]`.
     fn short(&self, view: View<'_>) -> Option<MountRequest> {
         let text = non_empty(view)?;
         let parts: Vec<&str> = text.split(':').collect();
@@ -174,7 +174,8 @@ impl MountContext<'_> {
         // The hash and the host access of each service cover the definitions of its volumes.
         let names = volume.engine_name.len() + volume.driver.as_ref().map_or(0, String::len);
         let size = Size::of_pairs(volume.labels.iter().chain(&volume.driver_opts));
-        view.findings.spend(size + Size::bytes(names), view.at())?;
+        view.findings
+            .charge_budget(size + Size::bytes(names), view.at())?;
         Some(MountSource::Volume {
             key: key.to_owned(),
             nocopy: options.nocopy,
@@ -182,18 +183,18 @@ impl MountContext<'_> {
         })
     }
 
-    /// A relative bind: a node has no project directory, so its files travel along, or it is a
-    /// volume.
+    /// Decodes a relative bind. Nodes have no project directory, so it becomes either bundled files
+    /// or a volume.
     fn relative(&self, view: View<'_>, path: &str, read_only: &mut bool) -> Option<MountSource> {
         if path.starts_with('~') && !paths::is_in_home(path) {
-            return view.invalid(format!("bind {path:?}: write ~/ or an absolute path"));
+            return view.invalid(format!("bind {path:?}: use ~/ or an absolute path"));
         }
         let files = match self.declared.contents.bind(path, *read_only) {
             Ok(Some(files)) => files,
             Ok(None) => {
                 if paths::is_in_home(path) {
                     view.notice(format!(
-                        "bind {path:?} is a volume that starts empty; write an absolute path to \
+                        "bind {path:?} is a volume that starts empty; use an absolute path to \
                          mount a directory of the node"
                     ));
                 } else if *read_only {
@@ -201,12 +202,15 @@ impl MountContext<'_> {
                         "bind {path:?} starts empty, and {:?} only reads it: check the path",
                         self.service
                     );
-                    self.declared.only_read.borrow_mut().push(Positioned {
-                        name: paths::join_explicit("", path),
-                        path: view.path.to_string(),
-                        at: view.at(),
-                        value: message,
-                    });
+                    self.declared
+                        .read_only_empty_folders
+                        .borrow_mut()
+                        .push(Positioned {
+                            name: paths::join_explicit("", path),
+                            path: view.path.to_string(),
+                            at: view.at(),
+                            value: message,
+                        });
                 }
                 return self.data(view, path);
             }
@@ -216,7 +220,7 @@ impl MountContext<'_> {
             kind: FileKind::Bind,
             files: files.into_iter().map(root_owned).collect(),
         };
-        // The engine copies no file into a read-only container.
+        // Docker cannot copy files into a read-only container.
         if !*read_only && self.is_read_only && tree.is_file() {
             *read_only = true;
             let service = self.service;

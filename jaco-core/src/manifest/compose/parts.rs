@@ -1,11 +1,11 @@
-//! The structured values of container keys: limits, logging, devices, hosts, platform.
+//! Decodes structured values of container keys: ulimits, logging, devices, hosts and platform.
 
 use crate::manifest::read::{Fields, View, integer, key_values, list, non_empty, string, strings};
 use crate::manifest::size::Size;
 use crate::manifest::spec::{Device, GpuRequest, Logging, Ulimit};
 use crate::manifest::yaml::Value;
 
-/// One limit for both, or a soft and a hard one; -1 is unlimited.
+/// Decodes a single limit, or separate soft and hard limits. -1 means unlimited.
 pub(super) fn ulimit(view: View<'_>) -> Option<Ulimit> {
     let limit = integer(-1, i64::MAX);
     if view.node.as_mapping().is_none() {
@@ -35,11 +35,11 @@ pub(super) fn logging(view: View<'_>) -> Option<Logging> {
     Some(logging)
 }
 
-/// `HOST[:CONTAINER[:PERMISSIONS]]`, a CDI name, or the long form.
+/// Decodes `HOST[:CONTAINER[:PERMISSIONS]]`, a CDI name, or the long form.
 pub(super) fn device(view: View<'_>) -> Option<Device> {
     const READ_WRITE_MKNOD: &str = "rwm";
-    // The keys and values of the long form.
-    view.findings.spend(Size::items(6), view.at())?;
+    // Charge for the keys and values of the long form.
+    view.findings.charge_budget(Size::items(6), view.at())?;
     if view.node.as_mapping().is_some() {
         let mut fields = view.fields()?;
         let host = fields.require("source", non_empty);
@@ -62,7 +62,7 @@ pub(super) fn device(view: View<'_>) -> Option<Device> {
     })
 }
 
-/// `all`, or a list of requests.
+/// Decodes `gpus`: either `all` or a list of requests.
 pub(super) fn gpus(view: View<'_>) -> Option<Vec<GpuRequest>> {
     match &view.node.value {
         Value::Scalar(scalar) if scalar.text == "all" => Some(vec![GpuRequest {
@@ -83,10 +83,10 @@ pub(super) fn gpus(view: View<'_>) -> Option<Vec<GpuRequest>> {
     }
 }
 
-/// One request, of `gpus` or of `deploy.resources.reservations.devices`.
+/// Decodes a request in `gpus` or `deploy.resources.reservations.devices`.
 pub(super) fn gpu(view: View<'_>) -> Option<GpuRequest> {
     // Even `{}` becomes a request with all its keys and values.
-    view.findings.spend(Size::items(10), view.at())?;
+    view.findings.charge_budget(Size::items(10), view.at())?;
     let mut fields = view.fields()?;
     let mut request = GpuRequest {
         driver: fields.take("driver", string),
@@ -112,15 +112,15 @@ fn gpu_count(view: View<'_>) -> Option<i64> {
     }
 }
 
-/// `host:address` and `host=address` entries, or a mapping; in host order, so that each
-/// spelling gives the same.
+/// Decodes a list of `host:address` or `host=address` entries, or a mapping. The result is sorted
+/// by host, so all forms produce the same spec.
 pub(super) fn extra_hosts(view: View<'_>) -> Option<Vec<String>> {
     let mut hosts: Vec<(String, String)> = Vec::new();
     if view.node.as_mapping().is_some() {
         view.each_entry(|host, _, value| {
             let fits = |_: &String| {
                 view.findings
-                    .spend(Size::bytes(host.len()), value.at())
+                    .charge_budget(Size::bytes(host.len()), value.at())
                     .is_some()
             };
             for address in strings(value).into_iter().flatten().take_while(fits) {
@@ -149,7 +149,8 @@ pub(super) fn extra_hosts(view: View<'_>) -> Option<Vec<String>> {
     Some(joined.collect())
 }
 
-/// A namespace mode. Those of another container are out: which one would be chance.
+/// Decodes a namespace mode. Sharing another container's namespace is not supported, since the
+/// choice of replica would be arbitrary.
 pub(super) fn namespace(known: &'static [&'static str]) -> impl Fn(View<'_>) -> Option<String> {
     move |view| {
         let text = string(view)?;
@@ -161,7 +162,7 @@ pub(super) fn namespace(known: &'static [&'static str]) -> impl Fn(View<'_>) -> 
     }
 }
 
-/// `os/arch[/variant]`; the architecture by the engine's name for it.
+/// Decodes a platform of the form `os/arch[/variant]`.
 pub(super) fn platform(view: View<'_>) -> Option<String> {
     let text = string(view)?;
     let mut parts = text.split('/');
@@ -176,7 +177,7 @@ pub(super) fn platform(view: View<'_>) -> Option<String> {
     Some(text)
 }
 
-/// The engine's name of an architecture.
+/// Normalizes an architecture to Docker's name for it.
 pub(super) fn architecture(text: &str) -> String {
     match text {
         "x86_64" | "x86-64" => "amd64",
@@ -186,12 +187,12 @@ pub(super) fn architecture(text: &str) -> String {
     .to_owned()
 }
 
-/// The architecture of a platform that [`platform`] has accepted.
+/// Returns the architecture of a platform that [`platform`] has accepted.
 pub(crate) fn platform_architecture(platform: &str) -> String {
     architecture(platform.split('/').nth(1).unwrap_or_default())
 }
 
-/// `uid` or `gid`: a number, zero by default.
+/// Decodes a numeric `uid` or `gid`, which defaults to zero.
 pub(super) fn owner(fields: &mut Fields<'_>, key: &'static str) -> u32 {
     let owner = fields.take(key, integer(0, i64::from(u32::MAX)));
     owner

@@ -1,4 +1,4 @@
-//! `ports`: short and long forms, ranges, TCP and UDP.
+//! Decodes `ports`: short and long forms, ranges, TCP and UDP.
 
 use std::cell::Cell;
 use std::fmt;
@@ -14,10 +14,9 @@ use crate::manifest::read::{Fields, Path, View, choice, port, string};
 use crate::manifest::spec::{Protocol, PublishedPort};
 use crate::manifest::yaml::YamlNode;
 
-/// Every host port that a service opens. A bare container port is documentation and opens
-/// nothing.
+/// Returns the host ports that a service publishes. A bare container port publishes nothing.
 ///
-/// `count` is the number of ports in the deployment so far; a range is added before it is expanded.
+/// `count` is the deployment's running total of ports. A range is counted before it is expanded.
 pub(super) fn ports(
     service: &str,
     view: View<'_>,
@@ -29,7 +28,7 @@ pub(super) fn ports(
             return;
         };
         // The same port on an IPv4 and an IPv6 address is one published port.
-        let identity = spelled(entry.host, entry.container, entry.protocol);
+        let identity = short_form(entry.host, entry.container, entry.protocol);
         match ports.get(&identity) {
             Some(known) if known.first().is_some_and(|it| it.value.is_local) && !entry.is_local => {
             }
@@ -56,13 +55,13 @@ fn entry(view: View<'_>) -> Option<PortEntry> {
     }
 }
 
-/// What an entry publishes, whichever form it has: where files merge, it is there once.
+/// Returns a form-independent key for a port entry, to deduplicate entries when files are merged.
 pub(crate) fn port_identity(node: &YamlNode) -> Option<String> {
     let entry = readable_entry(node)?;
-    Some(spelled(entry.host, entry.container, entry.protocol))
+    Some(short_form(entry.host, entry.container, entry.protocol))
 }
 
-/// Port 80 or 443, where an entry publishes it, and the container port behind it.
+/// Returns the host and container port if an entry publishes port 80 or 443.
 pub(crate) fn web_port(node: &YamlNode) -> Option<(u16, u16)> {
     let entry = readable_entry(node)?;
     let host = entry.host?;
@@ -73,7 +72,7 @@ pub(crate) fn web_port(node: &YamlNode) -> Option<(u16, u16)> {
     Some((web, container))
 }
 
-/// Checks if an entry publishes on a loopback address only.
+/// Returns true if an entry publishes only on a loopback address.
 pub(crate) fn is_loopback_port(node: &YamlNode) -> bool {
     readable_entry(node).is_some_and(|entry| entry.is_local)
 }
@@ -86,9 +85,9 @@ fn readable_entry(node: &YamlNode) -> Option<PortEntry> {
     })
 }
 
-/// One entry, in either form.
+/// A `ports` entry, in either form.
 struct PortEntry {
-    /// As it is written, or as the short form would be.
+    /// The entry as written, or its equivalent short form.
     text: String,
     host: Option<Range>,
     container: Range,
@@ -97,7 +96,7 @@ struct PortEntry {
     is_local: bool,
 }
 
-/// Inclusive.
+/// An inclusive range of ports.
 #[derive(Clone, Copy)]
 struct Range {
     first: u16,
@@ -163,19 +162,19 @@ impl PortEntry {
     }
 }
 
-/// Ports of a host that are never a service's, and whose they are. Those of a cluster that was set
-/// up with others are known where its state is.
+/// Host ports that services cannot publish, each with the reason. Non-default ports of a cluster
+/// are checked when the deployment is applied.
 const RESERVED: [(u16, &str); 7] = [
-    (80, "80 and 443 belong to JACO's HTTP/S ingress"),
-    (443, "80 and 443 belong to JACO's HTTP/S ingress"),
-    (22, "22 belongs to the host's SSH server"),
-    (53, "53 belongs to the DNS of the containers"),
-    (7000, "7000 and 7001 belong to JACO's daemons"),
-    (7001, "7000 and 7001 belong to JACO's daemons"),
-    (51820, "51820 belongs to the mesh"),
+    (80, "80 and 443 are used by JACO's HTTP/S ingress"),
+    (443, "80 and 443 are used by JACO's HTTP/S ingress"),
+    (22, "22 is used by the host's SSH server"),
+    (53, "53 is used by the containers' DNS server"),
+    (7000, "7000 and 7001 are used by JACO's daemons"),
+    (7001, "7000 and 7001 are used by JACO's daemons"),
+    (51820, "51820 is used by the mesh"),
 ];
 
-/// Whose a port of the host is, when it is never a service's.
+/// Returns the reason why a host port is reserved, if it is.
 pub(crate) fn reserved_for(port: u16) -> Option<&'static str> {
     let reserved = RESERVED.iter().find(|(reserved, _)| *reserved == port);
     reserved.map(|(_, owner)| *owner)
@@ -207,7 +206,7 @@ fn short(view: View<'_>) -> Option<PortEntry> {
     }
 }
 
-/// In any case, as the engine takes it.
+/// Decodes a protocol, ignoring case as Docker does.
 fn protocol(text: &str, view: View<'_>) -> Option<Protocol> {
     match &*text.to_ascii_lowercase() {
         "tcp" => Some(Protocol::Tcp),
@@ -216,8 +215,8 @@ fn protocol(text: &str, view: View<'_>) -> Option<Protocol> {
     }
 }
 
-/// Whether a host address is the loopback of each node. A port opens on every node, so that an
-/// address of one host can mean nothing.
+/// Returns true for a loopback address. Host-specific addresses are rejected, because a port is
+/// published on every node.
 fn is_local(text: &str, view: View<'_>) -> Option<bool> {
     let bare = text.trim_start_matches('[').trim_end_matches(']');
     match bare.parse::<IpAddr>() {
@@ -225,8 +224,8 @@ fn is_local(text: &str, view: View<'_>) -> Option<bool> {
         Ok(address) if address.is_unspecified() => Some(false),
         Err(_) if text.is_empty() => Some(false),
         _ => view.invalid(format!(
-            "{text:?} is an address of one host, but JACO opens a published port on every node; \
-             leave it out, or use 127.0.0.1 for the loopback of each node"
+            "{text:?} is an address of one host, but JACO publishes a port on every node; omit \
+             it, or use 127.0.0.1 for the loopback of each node"
         )),
     }
 }
@@ -264,7 +263,7 @@ fn long(view: View<'_>) -> Option<PortEntry> {
         last: target,
     };
     Some(PortEntry {
-        text: spelled(published, container, protocol),
+        text: short_form(published, container, protocol),
         host: published,
         container,
         protocol,
@@ -273,20 +272,22 @@ fn long(view: View<'_>) -> Option<PortEntry> {
     })
 }
 
-/// Told at the beginning of a connection, which UDP has not.
+/// Decodes `x-jaco-proxy-protocol`. The header starts a connection, so it requires TCP.
 fn proxy_protocol(fields: &mut Fields<'_>, protocol: Option<Protocol>) -> bool {
-    let told = fields.take("x-jaco-proxy-protocol", |view| {
+    let enabled = fields.take("x-jaco-proxy-protocol", |view| {
         choice(&[("v2", ())])(view)?;
         match protocol {
-            Some(Protocol::Udp) => view.invalid("the PROXY protocol is for TCP ports".to_owned()),
+            Some(Protocol::Udp) => {
+                view.invalid("the PROXY protocol is supported only for TCP ports".to_owned())
+            }
             _ => Some(()),
         }
     });
-    told.is_some()
+    enabled.is_some()
 }
 
-/// The short form of an entry.
-fn spelled(host: Option<Range>, container: Range, protocol: Protocol) -> String {
+/// Formats an entry in the short form.
+fn short_form(host: Option<Range>, container: Range, protocol: Protocol) -> String {
     let host = host.map(|host| format!("{host}:")).unwrap_or_default();
     match protocol {
         Protocol::Tcp => format!("{host}{container}"),

@@ -13,7 +13,7 @@ pub(super) fn tmpfs_options(view: View<'_>) -> Option<(Option<u64>, Option<u32>)
     Some(options)
 }
 
-/// The `tmpfs` key: one or more `PATH[:OPTIONS]`.
+/// Decodes the `tmpfs` key: one or more `PATH[:OPTIONS]` entries.
 pub(super) fn tmpfs_list(view: View<'_>) -> Option<Vec<MountRequest>> {
     match &view.node.value {
         Value::Scalar(_) => Some(vec![tmpfs(view)?]),

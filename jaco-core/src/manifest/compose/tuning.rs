@@ -7,7 +7,7 @@ use crate::manifest::read::{
 };
 use crate::manifest::spec::{BlockIo, Limits, Tuning};
 
-/// Takes the keys. Combinations that every engine rejects are refused here, before a rollout.
+/// Decodes the tuning keys. Combinations that Docker always rejects fail here, before a rollout.
 pub(super) fn tuning(fields: &mut Fields<'_>, limits: &Limits) -> Tuning {
     let instead_of_cpus = |view: View<'_>| {
         let value = microseconds(view)?;
@@ -28,7 +28,7 @@ pub(super) fn tuning(fields: &mut Fields<'_>, limits: &Limits) -> Tuning {
         blkio_config: fields.take_or_default("blkio_config", block_io),
         device_cgroup_rules: fields.take_or_default("device_cgroup_rules", list(device_rule)),
         storage_opt: fields.take_or_default("storage_opt", key_values),
-        // Added when the names of the networks are known.
+        // Filled in once the network names are known.
         interface_names: BTreeMap::new(),
     }
 }

@@ -1,23 +1,24 @@
-//! Commands: a list of words, or one string split the way a shell would.
+//! Decodes commands: a list of words, or a string that is split as a shell would.
 
 use crate::manifest::read::{View, list, string};
 use crate::manifest::size::Size;
 use crate::manifest::yaml::Value;
 
-/// `command`, `entrypoint` and the commands of hooks.
+/// Decodes `command`, `entrypoint` or the command of a hook.
 pub(super) fn command(view: View<'_>) -> Option<Vec<String>> {
     match &view.node.value {
         Value::Scalar(_) => {
             let words = split(&string(view)?)
                 .or_else(|| view.invalid(format!("{} has an unclosed quote", view.name())))?;
-            view.findings.spend(Size::items(words.len()), view.at())?;
+            view.findings
+                .charge_budget(Size::items(words.len()), view.at())?;
             Some(words)
         }
         _ => list(string)(view),
     }
 }
 
-/// Splits at blanks outside quotes; `None` when a quote or a backslash is left open.
+/// Splits at whitespace outside quotes. Returns `None` for an unclosed quote or trailing backslash.
 fn split(text: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -60,7 +61,7 @@ mod tests {
     use super::split;
 
     #[test]
-    fn words_split_as_in_a_shell() {
+    fn words_are_split_like_a_shell() {
         let check = |text: &str, expect: &[&str]| {
             assert_eq!(split(text).unwrap(), expect, "{text}");
         };

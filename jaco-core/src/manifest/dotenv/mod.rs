@@ -1,7 +1,7 @@
-//! Env files: the `.env` grammar of compose (spec 02, Client-side resolution).
+//! Parses env files using compose's `.env` grammar.
 //!
-//! `KEY=value`, `KEY: value`, `export KEY=value`, comments, literal single quotes, double
-//! quotes with escapes, quoted values over several lines, and `${EARLIER}` back references.
+//! Supports `KEY=value`, `KEY: value`, `export KEY=value`, comments, literal single quotes, double
+//! quotes with escapes, multi-line quoted values, and `${EARLIER}` back references.
 
 use std::cell::Cell;
 
@@ -10,21 +10,21 @@ use indexmap::IndexMap;
 use super::interpolate::{self, interpolate};
 use crate::manifest::bounds::MAX_EXPANDED;
 
-/// Keys and values in file order; a repeated key keeps its first place and last value.
+/// Variables in file order. A repeated key keeps its first position and its last value.
 pub type Variables = IndexMap<String, String>;
 
-/// What is wrong with an env file, and where (from 1).
+/// A syntax error in an env file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
 pub struct DotenvError {
-    /// The line of the key or quote at fault.
+    /// The line of the offending key or quote, starting at 1.
     pub line: usize,
-    /// What is wrong. Never holds a value, which may be a secret.
+    /// The description. Never contains a value, which may be a secret.
     pub reason: String,
 }
 
-/// Reads an env file. References are looked up in the file so far, then in `outer`. A name without
-/// `=` has its value from `outer`, or is not set.
+/// Parses an env file. References resolve to earlier lines, then to `outer`. A name without `=`
+/// inherits its value from `outer`, or stays unset.
 pub fn parse(text: &str, outer: &Variables) -> Result<Variables, DotenvError> {
     parse_with(
         text,
@@ -33,7 +33,7 @@ pub fn parse(text: &str, outer: &Variables) -> Result<Variables, DotenvError> {
     )
 }
 
-/// Like [`parse`]; adds the bytes that references copy to `copied`.
+/// Parses like [`parse`], and adds the number of bytes copied by references to `copied`.
 pub(crate) fn parse_with<'v>(
     text: &str,
     outer: &dyn Fn(&str) -> Option<&'v str>,
@@ -61,7 +61,7 @@ pub(crate) fn parse_with<'v>(
             (raw, Quote::None) => fill(&raw, line, lookup).map(Some),
         }?;
         if copied.get() > MAX_EXPANDED {
-            let reason = format!("the values of the file exceed {MAX_EXPANDED} bytes");
+            let reason = format!("the values in the file exceed {MAX_EXPANDED} bytes");
             return Err(DotenvError { line, reason });
         }
         variables.extend(value.map(|value| (name, value)));
@@ -69,7 +69,7 @@ pub(crate) fn parse_with<'v>(
     Ok(variables)
 }
 
-/// Reads an env file of `format: raw`: values are what stands after the `=`.
+/// Parses an env file with `format: raw`, in which everything after the `=` is the value.
 pub fn parse_raw(text: &str) -> Result<Variables, DotenvError> {
     let mut variables = Variables::new();
     for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
@@ -86,7 +86,7 @@ pub fn parse_raw(text: &str) -> Result<Variables, DotenvError> {
     Ok(variables)
 }
 
-/// How a value is written.
+/// The quoting style of a value.
 #[derive(Clone, Copy)]
 enum Quote {
     None,
@@ -125,8 +125,8 @@ impl<'t> Reader<'t> {
         self.here += bytes;
     }
 
-    /// The next key with its line; leaves the reader behind its `=`, or before the line's end
-    /// when the key stands alone.
+    /// Reads the next key. Leaves the reader after its `=`, or at the end of the line if it has
+    /// none.
     fn key(&mut self) -> Result<Option<DotenvKey>, DotenvError> {
         self.skip_blank_and_comments();
         let line = self.line;
@@ -168,7 +168,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The raw value behind an `=`, up to the end of its line or its closing quote.
+    /// Reads the raw value after an `=`, up to the end of the line or the closing quote.
     fn value(&mut self) -> Result<(String, Quote), DotenvError> {
         let rest = self.rest();
         let blank = rest.len() - rest.trim_start_matches([' ', '\t']).len();
@@ -241,7 +241,7 @@ fn fill<'v>(
     lookup: impl Fn(&str) -> Option<&'v str>,
 ) -> Result<String, DotenvError> {
     let filled = interpolate(raw, lookup).map_err(|fault| {
-        // The template's text may hold a secret, so an invalid one is named without it.
+        // Do not quote an invalid template, since it may contain a secret.
         let reason = match fault.error {
             interpolate::TemplateError::Invalid(_) => {
                 "invalid template in the value; write $$ for a literal $".to_owned()
@@ -253,12 +253,12 @@ fn fill<'v>(
     Ok(filled.text)
 }
 
-/// The escapes of double quotes, before references are filled in: `\$` becomes `$$`, which
-/// stands for one `$`. An unknown escape stays as it is written.
+/// Resolves the escapes in a double-quoted value before interpolation. `\$` becomes `$$`, which
+/// interpolates to one `$`. Unknown escapes are left unchanged.
 fn unescape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut characters = text.chars();
-    // Whether `out` ends in a `$` that is not doubled yet and would take the next one for its own.
+    // True if `out` ends in an undoubled `$`, which would pair with the next one.
     let mut single = false;
     while let Some(character) = characters.next() {
         if character != '\\' {

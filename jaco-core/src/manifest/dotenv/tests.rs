@@ -1,4 +1,4 @@
-//! The grammar by example.
+//! Examples of the env file grammar.
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn check_error(text: &str, expect: &str) {
 }
 
 #[test]
-fn plain_lines_comments_and_export() {
+fn parses_plain_lines_comments_and_export() {
     check("A=1\nB = two words \n", &[("A", "1"), ("B", "two words")]);
     check(
         "# note\n\n  export A=1\nexport\tB=2",
@@ -31,7 +31,7 @@ fn plain_lines_comments_and_export() {
 }
 
 #[test]
-fn a_name_alone_is_inherited_or_unset() {
+fn bare_name_is_inherited_or_unset() {
     check(
         "A\nB=\nC= # note\nD # note\nOUTER",
         &[("B", ""), ("C", ""), ("OUTER", "o")],
@@ -57,7 +57,7 @@ fn double_quotes_have_escapes_and_references() {
 }
 
 #[test]
-fn references_reach_back_and_outward() {
+fn references_resolve_to_earlier_and_outer_values() {
     check(
         "A=1\nB=${A}${OUTER}\nC=${D:-d}",
         &[("A", "1"), ("B", "1o"), ("C", "d")],
@@ -67,7 +67,7 @@ fn references_reach_back_and_outward() {
 }
 
 #[test]
-fn regression_dollars_that_begin_no_variable_stay() {
+fn regression_dollar_without_variable_is_literal() {
     check(
         "A=pass__$85858\nB=abc$",
         &[("A", "pass__$85858"), ("B", "abc$")],
@@ -80,7 +80,7 @@ fn regression_dollars_that_begin_no_variable_stay() {
 }
 
 #[test]
-fn mistakes_are_named_by_line_and_without_values() {
+fn dotenv_errors_have_lines_and_no_values() {
     check_error("A=1\n=2", "line 2: a line starts without a variable name");
     check_error(
         "A B=2",
@@ -102,7 +102,7 @@ fn mistakes_are_named_by_line_and_without_values() {
 }
 
 #[test]
-fn the_raw_format_takes_values_as_they_stand() {
+fn raw_format_keeps_values_verbatim() {
     let got = parse_raw("A='q' # x\n# note\nB=$A\n").unwrap();
     assert_eq!(got["A"], "'q' # x");
     assert_eq!(got["B"], "$A");

@@ -1,7 +1,7 @@
-//! The typed reader over a tree: one line per key, every mistake collected.
+//! A typed reader for YAML trees that collects all violations instead of stopping at the first.
 //!
-//! A decoder is a function `fn(View<'_>) -> Option<T>`; `None` means that it has recorded a
-//! violation. [`Fields`] takes keys out of a mapping and refuses what nobody took.
+//! A decoder is a function `fn(View<'_>) -> Option<T>`, where `None` means that it has recorded a
+//! violation. [`Fields`] consumes the keys of a mapping and rejects those that remain.
 
 mod scalars;
 pub(in crate::manifest) mod schedule;
@@ -18,8 +18,8 @@ use super::nested_keys::Section;
 use super::yaml::{At, Mapping, Value, YamlEntry, YamlNode};
 use crate::error::ErrorCode;
 
-/// Where a node stands in the document's structure; written as `services.web.ports[0]`.
-/// Links to its parent on the stack, so that a path costs nothing until it is printed.
+/// The key path of a node, such as `services.web.ports[0]`. Each segment links to its parent on the
+/// stack, so a path is not allocated until it is printed.
 #[derive(Clone, Copy)]
 pub(crate) enum Path<'a> {
     Root,
@@ -38,7 +38,7 @@ impl fmt::Display for Path<'_> {
     }
 }
 
-/// A node together with its path and the list that takes its mistakes.
+/// A node with its key path and the collector for its violations.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub(crate) node: &'a YamlNode,
@@ -51,7 +51,8 @@ impl<'a> View<'a> {
         self.node.at
     }
 
-    /// Records a `validation_failed` here; `None`, to be returned.
+    /// Records a `validation_failed` at this node. Always returns `None`, for use as a decoder's
+    /// result.
     pub(crate) fn invalid<T>(&self, message: impl Into<String>) -> Option<T> {
         self.refuse(ErrorCode::ValidationFailed, message, &[])
     }
@@ -69,12 +70,12 @@ impl<'a> View<'a> {
         None
     }
 
-    /// Records that the node is not of the wanted kind.
+    /// Records that the node has the wrong type or form.
     pub(crate) fn expected<T>(&self, what: &str) -> Option<T> {
         self.invalid(format!("{} must be {what}", self.name()))
     }
 
-    /// How messages call this place.
+    /// Returns the name of this node for messages.
     pub(crate) fn name(&self) -> String {
         match self.path {
             Path::Root => "the document".to_owned(),
@@ -82,7 +83,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The mapping here, to take keys from.
+    /// Returns a reader for the keys of this mapping.
     pub(crate) fn fields(self) -> Option<Fields<'a>> {
         match &self.node.value {
             Value::Mapping(mapping) => Some(Fields {
@@ -110,12 +111,12 @@ impl<'a> View<'a> {
         (count <= limit).then_some(self)
     }
 
-    /// Records a notice here.
+    /// Records a notice at this node.
     pub(crate) fn notice(&self, message: impl Into<String>) {
         self.findings.notice(self.at(), self.path, message);
     }
 
-    /// Visits each pair of the mapping here.
+    /// Visits each entry of this mapping.
     pub(crate) fn each_entry(self, mut visit: impl FnMut(&'a str, At, View<'_>)) -> Option<()> {
         let Value::Mapping(mapping) = &self.node.value else {
             return self.expected("a mapping");
@@ -131,7 +132,7 @@ impl<'a> View<'a> {
         Some(())
     }
 
-    /// Visits each item of the sequence here.
+    /// Visits each item of this sequence.
     pub(crate) fn each_item(self, mut visit: impl FnMut(View<'_>)) -> Option<()> {
         let Value::Sequence(items) = &self.node.value else {
             return self.expected("a list");
@@ -156,17 +157,17 @@ impl<'a> View<'a> {
     }
 }
 
-/// A mapping whose keys are taken one by one.
+/// A mapping whose keys are consumed one at a time.
 pub(crate) struct Fields<'a> {
     pub(crate) view: View<'a>,
     mapping: &'a Mapping,
     taken: Vec<bool>,
-    /// The keys that were asked for and are not there.
+    /// The requested keys that the mapping lacks, as candidates for spelling suggestions.
     absent: Vec<&'static str>,
 }
 
 impl<'a> Fields<'a> {
-    /// Decodes the value of a key; absent, null and empty text are the same (spec 02, Compose).
+    /// Decodes the value of a key. A null or an empty string counts as absent.
     pub(crate) fn take<T>(
         &mut self,
         key: &'static str,
@@ -181,7 +182,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// Like [`Fields::take`] for a key whose empty text means something.
+    /// Decodes like [`Fields::take`], but passes an empty string to the decoder.
     pub(crate) fn take_text<T>(
         &mut self,
         key: &'static str,
@@ -196,7 +197,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// Like [`Fields::take`], or the type's default.
+    /// Decodes like [`Fields::take`], and falls back to the type's default.
     pub(crate) fn take_or_default<T: Default>(
         &mut self,
         key: &'static str,
@@ -205,7 +206,7 @@ impl<'a> Fields<'a> {
         self.take(key, decode).unwrap_or_default()
     }
 
-    /// Like [`Fields::take`], with a violation at the mapping when the key is absent.
+    /// Decodes like [`Fields::take`], and records a violation if the key is absent.
     pub(crate) fn require<T>(
         &mut self,
         key: &'static str,
@@ -221,7 +222,7 @@ impl<'a> Fields<'a> {
         self.take(key, decode)
     }
 
-    /// Decodes the value of a key, null included.
+    /// Decodes the value of a key, even if it is null.
     pub(crate) fn take_raw<T>(
         &mut self,
         key: &'static str,
@@ -232,13 +233,13 @@ impl<'a> Fields<'a> {
         decode(self.view.child(&self.mapping.entries[index].value, &path))
     }
 
-    /// Where a key stands; the mapping itself when it is absent.
+    /// Returns the location of a key's value, or of the mapping if the key is absent.
     pub(crate) fn at(&self, key: &str) -> At {
         let entry = self.mapping.entry(key);
         entry.map_or(self.view.at(), |entry| entry.value.at)
     }
 
-    /// Takes a key that has no effect, with a notice, unless it was taken before.
+    /// Consumes a key that has no effect and records a notice, unless it was already consumed.
     pub(crate) fn ignore(&mut self, key: &str, note: &str) {
         if let Some(index) = self.index(key).filter(|index| !self.taken[*index]) {
             self.taken[index] = true;
@@ -249,12 +250,12 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Refuses each key that is left, but for `x-*`.
+    /// Rejects all remaining keys except `x-*` extensions.
     pub(crate) fn close(self) {
         self.close_with(|_| None);
     }
 
-    /// Like [`Fields::close`], with the section's reasons for keys that JACO does not honour.
+    /// Closes like [`Fields::close`], using the section's explanations for unsupported keys.
     pub(crate) fn close_section(mut self, section: &Section) {
         for (key, note) in section.ignored {
             self.ignore(key, note);
@@ -262,21 +263,25 @@ impl<'a> Fields<'a> {
         self.close_with(|key| KeyRefusal::unsupported(section.refused, key));
     }
 
-    /// Refuses each key that is left.
+    /// Rejects all remaining keys, including extensions.
     pub(crate) fn close_without_extensions(self) {
-        self.left()
+        self.remaining()
             .for_each(|entry| self.refuse(entry, &self.unknown(&entry.key)));
     }
 
-    /// Like [`Fields::close`]; `explain` may know more of a key than that it is unknown.
+    /// Closes like [`Fields::close`]. `explain` can supply a more specific reason than "unknown
+    /// key".
     pub(crate) fn close_with(self, explain: impl Fn(&str) -> Option<KeyRefusal>) {
-        for entry in self.left().filter(|entry| !entry.key.starts_with("x-")) {
+        for entry in self
+            .remaining()
+            .filter(|entry| !entry.key.starts_with("x-"))
+        {
             let refusal = explain(&entry.key).unwrap_or_else(|| self.unknown(&entry.key));
             self.refuse(entry, &refusal);
         }
     }
 
-    fn left(&self) -> impl Iterator<Item = &'a YamlEntry> {
+    fn remaining(&self) -> impl Iterator<Item = &'a YamlEntry> {
         let entries = self.mapping.entries.iter().zip(&self.taken);
         entries
             .filter(|(_, taken)| !**taken && !self.view.findings.is_stopped())
@@ -295,14 +300,14 @@ impl<'a> Fields<'a> {
             code: ErrorCode::ValidationFailed,
             message: format!("unknown key {key:?}"),
             details: Vec::new(),
-            meant: similar.min().map(|(_, name)| name.to_owned()),
+            suggestion: similar.min().map(|(_, name)| name.to_owned()),
         }
     }
 
     fn refuse(&self, entry: &YamlEntry, refusal: &KeyRefusal) {
         let path = Path::Key(self.view.path, &entry.key);
         let mut message = format!("{} at {path}", refusal.message);
-        if let Some(name) = &refusal.meant {
+        if let Some(name) = &refusal.suggestion {
             message += &format!("; did you mean {name:?}?");
         }
         let details = refusal
@@ -330,30 +335,30 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Why a key is refused.
+/// The reason why a key is rejected.
 pub(crate) struct KeyRefusal {
     pub(crate) code: ErrorCode,
-    /// Without the path, which is added.
+    /// The message, to which the key path is appended.
     pub(crate) message: String,
     pub(crate) details: Vec<(&'static str, String)>,
-    /// The key that it may be a misspelling of.
-    pub(crate) meant: Option<String>,
+    /// The known key that this one may be a misspelling of.
+    pub(crate) suggestion: Option<String>,
 }
 
 impl KeyRefusal {
-    /// Returns the refusal of a key that a table lists with its reason.
+    /// Returns the rejection for `key` if `table` lists it.
     pub(crate) fn unsupported(table: &[(&str, &str)], key: &str) -> Option<Self> {
         let (_, note) = table.iter().find(|(name, _)| *name == key)?;
         Some(Self {
             code: ErrorCode::ValidationFailed,
             message: format!("unsupported key {key:?} ({note})"),
             details: Vec::new(),
-            meant: None,
+            suggestion: None,
         })
     }
 }
 
-/// A list of decoded items.
+/// Returns a decoder for a list of items.
 pub(crate) fn list<T>(
     decode: impl Fn(View<'_>) -> Option<T>,
 ) -> impl Fn(View<'_>) -> Option<Vec<T>> {
@@ -364,7 +369,7 @@ pub(crate) fn list<T>(
     }
 }
 
-/// A mapping of decoded values.
+/// Returns a decoder for a mapping of values.
 pub(crate) fn map<T>(
     decode: impl Fn(View<'_>) -> Option<T>,
 ) -> impl Fn(View<'_>) -> Option<BTreeMap<String, T>> {
@@ -377,7 +382,7 @@ pub(crate) fn map<T>(
     }
 }
 
-/// One string, or a list of them.
+/// Decodes a single string or a list of strings.
 pub(crate) fn strings(view: View<'_>) -> Option<Vec<String>> {
     match &view.node.value {
         Value::Scalar(_) => Some(vec![string(view)?]),
@@ -385,7 +390,7 @@ pub(crate) fn strings(view: View<'_>) -> Option<Vec<String>> {
     }
 }
 
-/// `KEY: value` pairs or a list of `KEY=value`; a key without a value is the empty string.
+/// Decodes `KEY: value` pairs or a list of `KEY=value`. A missing value is the empty string.
 pub(crate) fn key_values(view: View<'_>) -> Option<BTreeMap<String, String>> {
     let mut pairs = BTreeMap::new();
     each_pair(view, |key, value, _| {
@@ -394,7 +399,7 @@ pub(crate) fn key_values(view: View<'_>) -> Option<BTreeMap<String, String>> {
     Some(pairs)
 }
 
-/// Like [`key_values`] for environment variables: a name without a value is not set.
+/// Decodes environment variables like [`key_values`], except that a name without a value is unset.
 pub(crate) fn environment(view: View<'_>) -> Option<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
     each_pair(view, |name, value, view| match value {

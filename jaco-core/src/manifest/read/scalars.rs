@@ -1,6 +1,6 @@
-//! Decoders of single values: text, numbers, sizes, durations, choices.
+//! Decoders for scalars: text, numbers, sizes, durations and choices.
 //!
-//! Numbers and booleans may be quoted, as compose allows: an interpolated value is text.
+//! As in compose, numbers and booleans can be quoted, because an interpolated value is always text.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use super::View;
 use crate::manifest::yaml::scalar::{parse_bool, parse_int};
 use crate::manifest::yaml::{Scalar, Value, YamlNode};
 
-/// The text of a scalar, as it is spelled.
+/// Decodes any scalar as the text that was written.
 pub(crate) fn string(view: View<'_>) -> Option<String> {
     text(view, "a string").map(str::to_owned)
 }
 
-/// Text that is not empty.
+/// Decodes a string that is not blank.
 pub(crate) fn non_empty(view: View<'_>) -> Option<String> {
     match string(view)? {
         text if text.trim().is_empty() => view.invalid(format!("{} is empty", view.name())),
@@ -26,7 +26,7 @@ pub(crate) fn boolean(view: View<'_>) -> Option<bool> {
     parsed.or_else(|| view.expected("a boolean"))
 }
 
-/// An integer in a range.
+/// Returns a decoder for an integer in an inclusive range.
 pub(crate) fn integer(min: i64, max: i64) -> impl Fn(View<'_>) -> Option<i64> {
     move |view| {
         let parsed = parse_int(text(view, "an integer")?);
@@ -41,29 +41,29 @@ pub(crate) fn integer(min: i64, max: i64) -> impl Fn(View<'_>) -> Option<i64> {
     }
 }
 
-/// An integer from zero up to the type's end.
+/// Decodes a non-negative integer that fits in a `u32`.
 pub(crate) fn count(view: View<'_>) -> Option<u32> {
     integer(0, i64::from(u32::MAX))(view).and_then(|value| u32::try_from(value).ok())
 }
 
-/// A port number.
+/// Decodes a port number from 1 to 65535.
 pub(crate) fn port(view: View<'_>) -> Option<u16> {
     integer(1, 65535)(view).and_then(|value| u16::try_from(value).ok())
 }
 
-/// `10s`, `1m30s`, `1.5h`; a bare `0` too.
+/// Decodes a duration such as `10s`, `1m30s`, `1.5h` or `0`.
 pub(crate) fn duration(view: View<'_>) -> Option<Duration> {
     let parsed = parse_duration(text(view, DURATION)?);
     parsed.or_else(|| view.expected(DURATION))
 }
 
-/// `64m`, `1.5gb`, or a number of bytes.
+/// Decodes a size such as `64m` or `1.5gb`, or a number of bytes.
 pub(crate) fn bytes(view: View<'_>) -> Option<u64> {
     let parsed = parse_bytes(text(view, SIZE)?);
     parsed.or_else(|| view.expected(SIZE))
 }
 
-/// `0.5` cores and the like, in thousandths.
+/// Decodes a decimal number, such as `0.5` cores, as thousandths.
 pub(crate) fn thousandths(view: View<'_>) -> Option<u64> {
     let parsed = parse_decimal(text(view, "a number")?, 1000);
     parsed.or_else(|| view.expected("a number of at least 0"))
@@ -73,7 +73,7 @@ pub(crate) fn mode(view: View<'_>) -> Option<u32> {
     parse_mode(view.node).or_else(|| view.expected("permission bits such as 0440"))
 }
 
-/// Reads permission bits: `0440` and `"440"` are octal, other integers are decimal.
+/// Parses permission bits. `0440` and `"440"` are octal, and other integers are decimal.
 pub(crate) fn parse_mode(node: &YamlNode) -> Option<u32> {
     let Value::Scalar(Scalar { text, quoted }) = &node.value else {
         return None;
@@ -89,7 +89,7 @@ pub(crate) fn parse_mode(node: &YamlNode) -> Option<u32> {
         .filter(|mode| *mode <= 0o7777)
 }
 
-/// One of a few words.
+/// Returns a decoder that maps a fixed set of keywords to values.
 pub(crate) fn choice<T: Copy>(words: &[(&str, T)]) -> impl Fn(View<'_>) -> Option<T> {
     move |view| {
         let listed = || {
@@ -120,7 +120,7 @@ fn text<'a>(view: View<'a>, what: &str) -> Option<&'a str> {
     }
 }
 
-/// Reads a sum of amounts with units, in any order, as compose does.
+/// Parses a sum of amounts with units, in any order, as compose does.
 pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);
@@ -151,7 +151,7 @@ pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
     (!text.is_empty()).then(|| Duration::from_nanos(total))
 }
 
-/// Reads a size; units are powers of 1024 and case does not matter, as in compose.
+/// Parses a size. As in compose, units are case-insensitive powers of 1024.
 pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
     let end = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')
@@ -168,7 +168,7 @@ pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
     parse_decimal(amount, 1024_u64.pow(power))
 }
 
-/// `text × scale`, exact in decimal, rounded down below one.
+/// Returns `text × scale` rounded down, using exact decimal arithmetic.
 pub(crate) fn parse_decimal(text: &str, scale: u64) -> Option<u64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let all_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
@@ -180,7 +180,7 @@ pub(crate) fn parse_decimal(text: &str, scale: u64) -> Option<u64> {
     } else {
         whole.parse().ok()?
     };
-    // Digits beyond the twelfth cannot change a result that is kept.
+    // Digits beyond the twelfth are too small to affect the result.
     let fraction = &fraction[..fraction.len().min(12)];
     let numerator: u128 = if fraction.is_empty() {
         0
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations() {
+    fn durations_are_parsed() {
         let check = |text: &str, millis: Option<u64>| {
             assert_eq!(
                 parse_duration(text),
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes() {
+    fn sizes_are_parsed() {
         assert_eq!(parse_bytes("64m"), Some(64 << 20));
         assert_eq!(parse_bytes("1.5GB"), Some(3 << 29));
         assert_eq!(parse_bytes("2 KiB"), Some(2048));

@@ -9,15 +9,15 @@ use crate::manifest::jaco::{self, BindChoice};
 use crate::manifest::paths;
 use crate::manifest::yaml::YamlNode;
 
-/// By path, as far as services agree.
+/// The bind kinds set in `jaco.yaml`, by path.
 #[derive(Default)]
-pub(super) struct Choices {
+pub(super) struct BindOverrides {
     by_path: BTreeMap<String, BindChoice>,
-    asked: RefCell<BTreeSet<String>>,
+    used: RefCell<BTreeSet<String>>,
 }
 
-impl Choices {
-    /// Reads them. Services that mount the same path have to say the same of it.
+impl BindOverrides {
+    /// Reads the overrides. Services that mount the same path must agree on its kind.
     pub(super) fn new(jaco: Option<&YamlNode>, findings: &Findings) -> Self {
         let mut choices = Self::default();
         for choice in jaco.map(jaco::binds).unwrap_or_default() {
@@ -33,17 +33,18 @@ impl Choices {
     }
 
     pub(super) fn of(&self, path: &str) -> Option<BindKind> {
-        self.asked.borrow_mut().insert(path.to_owned());
+        self.used.borrow_mut().insert(path.to_owned());
         self.by_path.get(path).map(|choice| choice.kind)
     }
 
-    /// Says which of them are about nothing. A service whose profile is off may be meant.
-    pub(super) fn tell_unused(&self, findings: &Findings) {
-        let asked = self.asked.borrow();
+    /// Records a notice for each override that matches no bind. This is not an error, since it may
+    /// belong to an inactive service.
+    pub(super) fn warn_about_unused_binds(&self, findings: &Findings) {
+        let used = self.used.borrow();
         let unused = self
             .by_path
             .iter()
-            .filter(|(path, _)| !asked.contains(*path));
+            .filter(|(path, _)| !used.contains(*path));
         for (path, choice) in unused {
             let message = format!("no active service has the bind {path:?}");
             findings.notice(choice.at, "services", message);

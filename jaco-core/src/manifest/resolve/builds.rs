@@ -1,4 +1,4 @@
-//! Services with `build:`: nodes never build, so the client does it before it sends anything.
+//! Services with `build:`. Nodes never build images, so the client builds them before applying.
 
 use std::collections::BTreeMap;
 
@@ -10,31 +10,31 @@ use crate::manifest::read::{
 use crate::manifest::yaml::{Mapping, YamlEntry, YamlNode};
 use crate::manifest::{nested_keys, paths};
 
-/// What becomes of services that are built.
+/// The treatment of services with `build:`.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Builds<'a> {
-    /// Each needs an `image:` as well, which nodes can get.
+    /// Nothing is built, so each service also needs an `image:` that nodes can pull.
     #[default]
     Refused,
-    /// They are checked as if they were built.
+    /// The services are validated as if they had been built.
     Assumed,
-    /// The images that they were built as, by service.
+    /// The services were built as these images, by service name.
     Done(&'a BTreeMap<String, String>),
 }
 
-/// One image to be built.
+/// An image to build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Build {
     pub service: String,
-    /// What the service calls the result.
+    /// The service's `image:`, if it has one.
     pub image: Option<String>,
-    /// A folder, or an address that the builder fetches.
+    /// A directory, or a URL that the builder fetches.
     pub context: String,
-    /// Below the context.
+    /// The path of the Dockerfile, relative to the context.
     pub dockerfile: Option<String>,
-    /// The text of one, in place of a file.
+    /// The text of a Dockerfile, used instead of a file.
     pub dockerfile_inline: Option<String>,
-    /// Without a value, the builder takes that of its environment.
+    /// The build arguments. For an empty value, the builder uses its own environment.
     pub args: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
     pub target: Option<String>,
@@ -45,7 +45,7 @@ pub struct Build {
     pub no_cache: bool,
 }
 
-/// Decodes every `build:` of a document; `base` is where its folders count from.
+/// Decodes every `build:` in a document. Relative contexts are resolved against `base`.
 pub(super) fn decode(document: &YamlNode, base: &str, findings: &Findings) -> Vec<Build> {
     let mut builds = Vec::new();
     for YamlEntry { key, value, .. } in document.section("services") {
@@ -106,8 +106,8 @@ fn build(view: View<'_>) -> Option<Build> {
     Some(build)
 }
 
-/// Puts the images in the place of what they were built from. Services without a `build:` that use
-/// the `image:` of one that has it get the built image too.
+/// Sets `image:` to the built image for each service with `build:`, and for other services that
+/// refer to the same `image:`.
 pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
     let built = match builds {
         Builds::Done(images) => built_by_name(document, images),
@@ -142,7 +142,7 @@ pub(super) fn fill(document: &mut YamlNode, builds: Builds<'_>) {
     }
 }
 
-/// The built images by what the compose file calls them.
+/// Maps each `image:` in the compose file to the image that was built for it.
 fn built_by_name(
     document: &YamlNode,
     images: &BTreeMap<String, String>,
@@ -156,7 +156,7 @@ fn built_by_name(
 
 fn set_built(service: &mut Mapping, image: &str, at: At) {
     service.set("image", at, YamlNode::text(image, at));
-    // No registry has what was only given to the nodes.
+    // An image that was pushed directly to the nodes cannot be pulled.
     if crate::images::push::repository_with_registry(image).is_none() {
         service.set("pull_policy", at, YamlNode::text("never", at));
     }

@@ -1,5 +1,5 @@
 //! Reads `env_file` into `environment`, and `label_file` into `labels`. Values in the compose file
-//! win, then those of the later file.
+//! take precedence, followed by later files.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(super) fn resolve(document: &mut YamlNode, loader: &Loader<'_>, variables: &
                 || YamlNode::new(Value::Mapping(Mapping::default()), entry.value.at),
                 |own| merge::pairs(own.value),
             );
-            // Anything else is reported when it is decoded.
+            // Any other type is reported during decoding.
             if let Some(own) = own.as_mapping_mut() {
                 let read = read_all(view, own, loader, variables).into_iter();
                 let read = read.map(|(name, value)| YamlEntry::new(name, value));

@@ -1,4 +1,4 @@
-//! Reads one env file within the limits, and reports a failure where the file is named.
+//! Reads an env file within the size limits, and reports errors at the key that refers to it.
 
 use std::cell::Cell;
 
@@ -8,12 +8,12 @@ use crate::manifest::yaml::At;
 use crate::manifest::{decode_text, dotenv};
 use crate::ports::{FileError, ProjectFiles};
 
-/// The least that opening a file costs, in bytes, so that a list of empty files is limited too.
+/// Bytes charged for opening a file, so that a long list of empty files is limited too.
 const OPEN_COST: usize = 512;
 
-/// An env file, and the place that names it.
+/// An env file, and the location that refers to it.
 pub(super) struct EnvText {
-    /// As [`ProjectFiles`] takes it.
+    /// The path to pass to [`ProjectFiles`].
     pub(super) path: String,
     pub(super) is_required: bool,
     pub(super) is_raw: bool,
@@ -44,20 +44,20 @@ impl EnvText {
             let message = format!("load environment file {}: {reason}", self.path);
             findings.invalid(self.at, &self.key, message);
         };
-        findings.spend(Size::bytes(OPEN_COST), self.at)?;
+        findings.charge_budget(Size::bytes(OPEN_COST), self.at)?;
         let bytes = match files.read(&self.path) {
             Err(FileError::NotFound) if !self.is_required => Vec::new(),
             read => read.inspect_err(|error| report(error)).ok()?,
         };
         let size = Size::bytes(bytes.len());
         let text = decode_text(bytes).inspect_err(|error| report(error));
-        findings.spend(size, self.at)?;
+        findings.charge_budget(size, self.at)?;
         let (mut text, copied) = (text.ok()?, Cell::new(0));
         // Otherwise a file whose lines end in CR alone would be one long value.
         if !text.contains('\n') {
             text = text.replace('\r', "\n");
         }
-        findings.spend(Size::items(text.lines().count()), self.at)?;
+        findings.charge_budget(Size::items(text.lines().count()), self.at)?;
         let parsed = if self.is_raw {
             dotenv::parse_raw(&text)
         } else {
@@ -65,7 +65,7 @@ impl EnvText {
         };
         let variables = parsed.inspect_err(|error| report(error)).ok();
         let count = variables.as_ref().map_or(0, dotenv::Variables::len);
-        findings.spend(Size::items(count) + Size::bytes(copied.get()), self.at)?;
+        findings.charge_budget(Size::items(count) + Size::bytes(copied.get()), self.at)?;
         variables
     }
 }

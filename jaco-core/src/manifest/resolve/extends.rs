@@ -1,4 +1,4 @@
-//! `extends`: a service starts from another one, of the same file or of another.
+//! Resolves `extends`, with which a service inherits from another in the same or a different file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use crate::manifest::paths;
 use crate::manifest::read::{Path, View, non_empty};
 use crate::manifest::yaml::{At, YamlEntry, YamlNode};
 
-/// How many services may stand between one and its last base.
+/// Maximum length of a chain of `extends`.
 const MAX_CHAIN: usize = 32;
 
-/// The document, already filled in, with each `extends` merged. `name` is the file's path as
-/// seen from the first file's directory.
+/// Merges every `extends` in an interpolated document. `name` is the file's path relative to the
+/// first compose file's directory.
 pub(super) fn resolve(
     mut document: YamlNode,
     name: &str,
@@ -49,7 +49,7 @@ fn copies<'a>(
     findings: &Findings,
 ) -> BTreeMap<String, YamlNode> {
     services
-        .take_while(|it| findings.spend(it.value.size(), it.key_at).is_some())
+        .take_while(|it| findings.charge_budget(it.value.size(), it.key_at).is_some())
         .map(|it| (it.key.clone(), it.value.clone()))
         .collect()
 }
@@ -59,7 +59,7 @@ struct ExtendsResolver<'a> {
     variables: &'a FileVariables,
 }
 
-/// What `extends` says.
+/// The base service that an `extends` refers to.
 struct Base {
     service: String,
     file: Option<String>,
@@ -67,19 +67,20 @@ struct Base {
     path: String,
 }
 
-/// Where bases are looked up.
+/// The file in which base services are looked up.
 #[derive(Clone, Copy)]
 struct ExtendedFile<'a> {
     services: &'a BTreeMap<String, YamlNode>,
-    /// The text, when variables are still to be filled in: only services that are used are.
+    /// The file's text, if it is not interpolated yet. Only the services that are used are
+    /// interpolated.
     unfilled: Option<&'a str>,
 }
 
-/// File and service, for every service from the first to the current one.
+/// The file and name of each service in the chain, from the first to the current one.
 type Chain = Vec<(String, String)>;
 
 impl ExtendsResolver<'_> {
-    /// The service laid over its base, and that over its own.
+    /// Merges a service over its base, recursively.
     fn service(
         &self,
         mut service: YamlNode,
@@ -127,7 +128,7 @@ impl ExtendsResolver<'_> {
         })
     }
 
-    /// The base with its own bases merged, its paths as seen from the extending file.
+    /// Returns the fully merged base service, with its paths rebased onto the extending file.
     fn find(&self, base: &Base, from: ExtendedFile<'_>, chain: &mut Chain) -> Option<YamlNode> {
         let current = chain
             .last()
@@ -172,17 +173,14 @@ impl ExtendsResolver<'_> {
         let step = (path, base.service.clone());
         if chain.contains(&step) || chain.len() >= MAX_CHAIN {
             let message = if chain.contains(&step) {
-                format!(
-                    "extends: service {:?} extends itself in a circle",
-                    base.service
-                )
+                format!("extends: service {:?} extends itself (cycle)", base.service)
             } else {
                 format!("extends: more than {MAX_CHAIN} services in a chain")
             };
             findings.invalid(base.at, &base.path, message);
             return None;
         }
-        findings.spend(service.size(), base.at)?;
+        findings.charge_budget(service.size(), base.at)?;
         chain.push(step);
         let mut service = service.clone();
         if let Some(text) = file.unfilled {
@@ -192,9 +190,9 @@ impl ExtendsResolver<'_> {
         }
         let resolved = self.service(service, file, &base.service, chain);
         chain.pop();
-        // Each further link of a chain merges all of it again.
+        // Charge again, because each further link of the chain merges the entire result.
         if chain.len() > 1 {
-            findings.spend(resolved.size(), base.at)?;
+            findings.charge_budget(resolved.size(), base.at)?;
         }
         Some(resolved)
     }

@@ -1,4 +1,4 @@
-//! Interpolation of a whole tree, with errors that point into the original file.
+//! Interpolates a YAML tree, with errors that point into the original file.
 
 use super::variables::FileVariables;
 use crate::error::Span;
@@ -8,7 +8,7 @@ use crate::manifest::read::Path;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{At, Scalar, Value, YamlEntry, YamlNode};
 
-/// Fills in every scalar value; keys stay as they are.
+/// Interpolates every scalar value. Keys are left unchanged.
 pub(super) fn fill(
     node: &mut YamlNode,
     text: &str,
@@ -38,7 +38,7 @@ impl Filler<'_> {
             Value::Scalar(scalar) if !scalar.text.contains('$') => {}
             Value::Scalar(_) if !self.variables.are_known() => node.value = Value::Unknown,
             Value::Scalar(scalar) => match self.scalar(&scalar.text, node.at, path) {
-                // What a variable brings is text: a value of `~` does not make a null.
+                // An interpolated value is always text, so `~` does not become a null.
                 Some(text) => *scalar = Scalar::quoted(text),
                 None => node.value = Value::Unknown,
             },
@@ -65,16 +65,16 @@ impl Filler<'_> {
         }
     }
 
-    /// Looks up a variable, and counts the copy.
+    /// Looks up a variable and charges its size to the budget.
     fn value(&self, name: &str, at: At) -> Option<&str> {
         let value = self.variables.get(name)?;
-        self.findings.spend(Size::bytes(value.len()), at)?;
+        self.findings.charge_budget(Size::bytes(value.len()), at)?;
         Some(value)
     }
 
     fn scalar(&self, text: &str, at: At, path: &Path<'_>) -> Option<String> {
         self.findings
-            .spend(Size::items(text.matches('$').count()), at)?;
+            .charge_budget(Size::items(text.matches('$').count()), at)?;
         match interpolate(text, |name| self.value(name, at)) {
             Ok(filled) => {
                 for name in filled
@@ -113,8 +113,8 @@ impl Filler<'_> {
         }
     }
 
-    /// Where the `$` at fault stands in the file. YAML may have folded lines and removed
-    /// escapes, but it keeps the order of the `$`: the n-th of the text is the n-th of the source.
+    /// Returns the position of the offending `$` in the file. YAML may fold lines and remove
+    /// escapes, but the n-th `$` of the value is still the n-th of the source.
     fn locate(&self, text: &str, at: At, fault: &Fault) -> At {
         let nth = text[..fault.offset].matches('$').count();
         let (start, end) = (index(at.span.start), index(at.span.end));
@@ -140,7 +140,7 @@ impl Filler<'_> {
     }
 }
 
-/// Whether a path is `services.<name>.environment`.
+/// Returns true if `path` is `services.<name>.environment`.
 fn is_environment(path: &Path<'_>) -> bool {
     match path {
         Path::Key(Path::Key(Path::Key(Path::Root, section), _), key) => {

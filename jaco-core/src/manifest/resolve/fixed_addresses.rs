@@ -1,5 +1,5 @@
-//! `ipv4_address` has no effect: a replica's address depends on its node. That is harmless unless
-//! something relies on the address, so each mention of it in a service is refused.
+//! Rejects uses of a fixed address. `ipv4_address` is ignored because JACO assigns addresses, which
+//! is harmless unless a service refers to that address elsewhere.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `include`: the sections of other compose files, with their paths seen from this one.
+//! Resolves `include`: merges other compose files and rebases their paths onto this one.
 
 use std::collections::BTreeSet;
 
@@ -17,9 +17,9 @@ use crate::manifest::paths;
 use crate::manifest::read::{Path, View, list, non_empty, strings};
 use crate::manifest::yaml::{At, Value, YamlEntry, YamlNode, to_value};
 
-/// How deep includes may nest.
+/// Maximum nesting depth of includes.
 const MAX_DEPTH: usize = 16;
-/// The sections that an included file may add to.
+/// The sections that an included file can add to.
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
 /// Merges the document over the files that it includes. `name` is the file's path.
@@ -46,17 +46,17 @@ type Sections = IndexMap<String, IndexMap<String, YamlEntry>>;
 struct Includer<'a> {
     loader: &'a Loader<'a>,
     keys: &'a mut Vec<KeyUse>,
-    /// The files from the first to the current one, as the port takes them.
+    /// The stack of files being included, as paths for `ProjectFiles`.
     open: Vec<String>,
-    /// Files whose keys are in the list already.
+    /// Files whose keys have already been added to `keys`.
     classified: BTreeSet<String>,
-    /// How many files were included so far.
+    /// The number of files included so far.
     count: usize,
 }
 
 /// One entry of `include`.
 struct Included {
-    /// Later ones are laid over earlier ones.
+    /// The files to include. Later ones override earlier ones.
     paths: Vec<String>,
     project_directory: Option<String>,
     env_files: Vec<String>,
@@ -65,7 +65,7 @@ struct Included {
 }
 
 impl Includer<'_> {
-    /// `directory` is the file's, as seen from the first file's.
+    /// Resolves the includes of one file. `directory` is relative to the first file's directory.
     fn document(
         &mut self,
         mut document: YamlNode,
@@ -99,7 +99,7 @@ impl Includer<'_> {
         merge::document(included, document)
     }
 
-    /// An included file with what it includes itself, seen from the including one.
+    /// Loads an entry's files and their own includes, with paths rebased onto the including file.
     fn load(
         &mut self,
         included: &Included,
@@ -115,15 +115,15 @@ impl Includer<'_> {
             let seen = paths::join(from, path);
             let located = self.loader.locate(&seen);
             self.count += 1;
-            let is_circle = self.open.contains(&located);
-            if is_circle || self.open.len() >= MAX_DEPTH || self.count > MAX_INCLUDES {
-                let message = match is_circle {
+            let is_cycle = self.open.contains(&located);
+            if is_cycle || self.open.len() >= MAX_DEPTH || self.count > MAX_INCLUDES {
+                let message = match is_cycle {
                     _ if self.count > MAX_INCLUDES + 1 => continue,
                     _ if self.count > MAX_INCLUDES => {
                         format!("include: more than {MAX_INCLUDES} files")
                     }
-                    true => format!("include: {located} includes itself in a circle"),
-                    false => format!("include: more than {MAX_DEPTH} files deep"),
+                    true => format!("include: {located} includes itself (cycle)"),
+                    false => format!("include: nested more than {MAX_DEPTH} files deep"),
                 };
                 self.loader
                     .findings
@@ -135,7 +135,7 @@ impl Includer<'_> {
                 continue;
             };
             let findings = self.loader.findings;
-            findings.spend(loaded.document.size(), included.at)?;
+            findings.charge_budget(loaded.document.size(), included.at)?;
             let mut document = loaded.document.clone();
             if self.classified.insert(located.clone()) {
                 self.keys.extend(classify::keys(&document));
@@ -148,7 +148,7 @@ impl Includer<'_> {
             let mut document = extends::resolve(document, &seen, self.loader, &variables);
             self.open.pop();
             let project = included.project_directory.as_deref();
-            // Paths in all files of an entry start at the first one.
+            // Paths in all files of an entry are relative to the first file.
             let project = project.unwrap_or(paths::parent(&included.paths[0]));
             rebase(&mut document, BaseDirectory::new(project, findings));
             merged = Some(match merged {
@@ -159,7 +159,7 @@ impl Includer<'_> {
         merged
     }
 
-    /// Variables of the including file win over those that the entry names for itself.
+    /// Returns the variables for an entry. Those of the including file override its own env files.
     fn variables(&self, included: &Included, from: &str, outer: &FileVariables) -> FileVariables {
         let mut own = dotenv::Variables::new();
         let by_default = included.default_env_file(from);
@@ -182,7 +182,7 @@ impl Includer<'_> {
         outer.or(own)
     }
 
-    /// Adds an included file. Where files differ the earlier one wins, as in docker compose.
+    /// Adds an included file. If files conflict, the earlier one wins, as in docker compose.
     fn add(&self, sections: &mut Sections, other: YamlNode) -> Option<()> {
         let Value::Mapping(other) = other.value else {
             return None;
@@ -200,8 +200,8 @@ impl Includer<'_> {
                 };
                 self.loader
                     .findings
-                    .spend(earlier.value.size(), entry.key_at)?;
-                // Two files that include a third one both bring what it declares.
+                    .charge_budget(earlier.value.size(), entry.key_at)?;
+                // Identical entries come from two files that include the same third one.
                 if to_value(&earlier.value) != to_value(&entry.value) {
                     let over = std::mem::replace(&mut earlier.value, YamlNode::null(entry.key_at));
                     earlier.value = merge::entry(&section.key, entry.value, over);
@@ -213,7 +213,8 @@ impl Includer<'_> {
 }
 
 impl Included {
-    /// Returns the `.env` of another folder, for an entry that names no `env_file`.
+    /// Returns the `.env` of the included project, if the entry has no `env_file` and is in another
+    /// folder.
     fn default_env_file(&self, from: &str) -> Option<String> {
         let first = self.paths.first().map(|path| paths::parent(path));
         let path = paths::join(self.project_directory.as_deref().or(first)?, ".env");
@@ -221,7 +222,7 @@ impl Included {
     }
 }
 
-/// A path, or `{path, project_directory, env_file}`.
+/// Decodes a path, or `{path, project_directory, env_file}`.
 fn included(view: View<'_>) -> Option<Included> {
     let mut included = Included {
         paths: Vec::new(),

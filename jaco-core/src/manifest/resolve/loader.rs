@@ -1,4 +1,4 @@
-//! Opens the files that a compose file names, and fills in their variables.
+//! Loads the files that a compose file refers to, and interpolates their variables.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::manifest::size::Size;
 use crate::manifest::yaml::{self, At, YamlNode};
 use crate::ports::ProjectFiles;
 
-/// A compose file other than the first, its variables not filled in yet.
+/// An additional compose file, parsed but not interpolated yet.
 pub(super) struct Loaded {
     pub(super) text: String,
     pub(super) document: YamlNode,
@@ -22,7 +22,7 @@ pub(super) struct Loaded {
     pub(super) services: OnceCell<BTreeMap<String, YamlNode>>,
 }
 
-/// Reads and remembers. Paths that it takes count from the first compose file's directory.
+/// A caching loader. Paths are relative to the first compose file's directory.
 pub(super) struct Loader<'a> {
     pub(super) files: &'a dyn ProjectFiles,
     pub(super) findings: &'a Findings,
@@ -40,12 +40,12 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// A path as the port takes it.
+    /// Converts a relative path to the form that `ProjectFiles` accepts.
     pub(super) fn locate(&self, path: &str) -> String {
         paths::join(self.base, path)
     }
 
-    /// Fills the variables into a tree that stands at `path` of the file that `text` is.
+    /// Interpolates the tree at `path` of the file whose source is `text`.
     pub(super) fn fill(
         &self,
         node: &mut YamlNode,
@@ -56,7 +56,7 @@ impl<'a> Loader<'a> {
         fill::fill(node, text, variables, path, self.findings);
     }
 
-    /// The file at a path; `None` when its failure has been reported, now or before.
+    /// Loads the file at `path`. Returns `None` on failure, which is reported only once.
     pub(super) fn load(&self, path: &str, by: (At, &str)) -> Option<Rc<Loaded>> {
         if let Some(known) = self.loaded.borrow().get(path) {
             return known.clone();
@@ -72,7 +72,7 @@ impl<'a> Loader<'a> {
         let located = self.locate(path);
         let text = match self.files.read(&located) {
             Ok(bytes) => {
-                self.findings.spend(Size::bytes(bytes.len()), at)?;
+                self.findings.charge_budget(Size::bytes(bytes.len()), at)?;
                 decode_text(bytes).map_err(|error| error.to_string())
             }
             Err(error) => Err(error.to_string()),

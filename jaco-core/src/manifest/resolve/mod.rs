@@ -1,8 +1,8 @@
-//! The client's side: turns the user's files into everything that a daemon needs (spec 02).
+//! Client-side resolution: turns the user's files into a self-contained bundle for the daemon.
 //!
-//! In order: variables from the `environment:` file, `include`, `extends`, profiles, env files,
-//! then secrets, configs and binds while the document is decoded. Whatever is wrong is reported
-//! and the rest goes on, so that one run tells everything.
+//! The steps are: variables from the `environment:` file, `include`, `extends`, profiles and env
+//! files, then secrets, configs and binds while the document is decoded. Resolution continues after
+//! an error, so one run reports all violations.
 
 mod binds;
 mod builds;
@@ -35,59 +35,61 @@ use super::yaml::{self, YamlEntry, YamlNode};
 use super::{merge, paths};
 use crate::error::{Error, ErrorCode, Report};
 use crate::ports::ProjectFiles;
-use binds::Choices;
+use binds::BindOverrides;
 pub use builds::{Build, Builds};
 use loader::Loader;
-use reading::Reading;
+use reading::ProjectReader;
 use recording::RecordingFiles;
 use variables::FileVariables;
 
-/// A manifest's text.
+/// The name and text of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its path as the user named it; relative paths inside count from its directory.
+    /// The path as the user specified it. Relative paths in the file are resolved against its
+    /// directory.
     pub name: String,
-    /// The YAML.
+    /// The YAML source.
     pub text: String,
 }
 
-/// What to resolve.
+/// The input of [`resolve`].
 #[derive(Clone, Copy, Debug)]
 pub struct ResolveRequest<'a> {
-    /// `jaco.yaml`.
+    /// The `jaco.yaml` file.
     pub jaco: &'a Source,
-    /// The compose file.
+    /// The first compose file.
     pub compose: &'a Source,
-    /// Further compose files, each merged over what comes before it.
+    /// Additional compose files, each merged over the preceding ones.
     pub overrides: &'a [Source],
     /// False when the compose file came from standard input.
     pub compose_has_base_dir: bool,
-    /// The profiles that are on; without any, those of `COMPOSE_PROFILES`.
+    /// The enabled profiles. If empty, `COMPOSE_PROFILES` is used.
     pub profiles: &'a [String],
-    /// Refuses to send files from outside the project, and variables of the process.
+    /// If true, sending files from outside the project or process environment variables is an
+    /// error.
     pub strict: bool,
-    /// What becomes of services with `build:`.
+    /// The treatment of services with `build:`.
     pub builds: Builds<'a>,
 }
 
-/// What came of it. The last three are there when the report is empty.
+/// The result of [`resolve`]. `bundle`, `spec` and `document` are set only if the report is empty.
 #[derive(Clone, Debug)]
 pub struct Resolved {
-    /// Every violation of both files.
+    /// All violations in the manifests.
     pub report: Report,
     /// The compose keys that the files use, with their classes.
     pub keys: Vec<KeyUse>,
-    /// What has no effect, or not the one that it may seem to have.
+    /// Notices about settings that have no effect, or an unexpected one.
     pub notices: Vec<Notice>,
-    /// To be sent.
+    /// The bundle to send to the daemon.
     pub bundle: Option<Bundle>,
-    /// What a daemon will make of the bundle.
+    /// The spec that the daemon will derive from the bundle.
     pub spec: Option<DeploymentSpec>,
-    /// The compose files as one that needs no other.
+    /// The compose files merged into one self-contained document.
     pub document: Option<Document>,
 }
 
-/// Reads, merges, fills in, checks.
+/// Reads, merges, interpolates and validates the manifests.
 pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolved {
     let findings = Findings::default();
     let mut keys = Vec::new();
@@ -108,10 +110,11 @@ pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolv
     }
 }
 
-/// Returns the compose files that `COMPOSE_FILE` lists in the `environment:` file, if any. Mistakes
+/// Returns the compose files that `COMPOSE_FILE` lists in the `environment:` file, if any. Errors
 /// in either file are left for [`resolve`] to report.
 ///
 /// # Errors
+///
 /// `validation_failed` for more than 32 files.
 pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<String>, Error> {
     let findings = Findings::default();
@@ -126,11 +129,12 @@ pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<Stri
     Ok(variables.compose_files().map(locate).collect())
 }
 
-/// Writes a `jaco.yaml` for the compose files. It begins as `request.jaco` does; `domain` is for
-/// what they publish without naming one.
+/// Generates a `jaco.yaml` for the compose files, starting with the text of `request.jaco`.
+/// `domain` is used for published services that specify no domain.
 ///
 /// # Errors
-/// Every violation of the compose files as far as they were read.
+///
+/// Returns the violations found while reading the compose files.
 pub fn starter(
     request: &ResolveRequest<'_>,
     domain: Option<&str>,
@@ -142,10 +146,10 @@ pub fn starter(
     match documents.and_then(|it| Some((it.compose?, it.variables))) {
         Some((compose, variables)) if !findings.has_violations() => {
             let has_base = request.compose_has_base_dir;
-            let choices = Choices::default();
+            let choices = BindOverrides::default();
             let reading =
-                Reading::new(files, &request.compose.name, has_base, &variables, &choices);
-            // What else is wrong with the file is for `validate` to say.
+                ProjectReader::new(files, &request.compose.name, has_base, &variables, &choices);
+            // Leave any other errors for `jaco validate` to report.
             let decoded = super::compose::compose(
                 View {
                     node: &compose,
@@ -162,10 +166,12 @@ pub fn starter(
                 privileged.any(|service| service.name.as_str() == name)
             };
             let head = &super::starter::named(&request.jaco.text, variables.project_name());
-            let undecided = reading.undecided.borrow();
+            let binds_without_kind = reading.binds_without_kind.borrow();
             let binds = |path: &str| {
                 let bind = paths::join_explicit("", path);
-                undecided.get(&bind).map(|word| (bind.clone(), *word))
+                binds_without_kind
+                    .get(&bind)
+                    .map(|word| (bind.clone(), *word))
             };
             Ok(super::starter::write(
                 &compose,
@@ -179,10 +185,11 @@ pub fn starter(
     }
 }
 
-/// What the compose files want built.
+/// Returns the images that the compose files require to be built.
 ///
 /// # Errors
-/// Every violation of the compose files as far as they were read.
+///
+/// Returns the violations found while reading the compose files.
 pub fn builds(
     request: &ResolveRequest<'_>,
     files: &dyn ProjectFiles,
@@ -199,12 +206,12 @@ pub fn builds(
     builds.filter(|_| report.is_empty()).ok_or(report)
 }
 
-/// Both documents; either is absent if it could not be parsed.
+/// Both parsed documents. A document that failed to parse is `None`.
 struct Documents {
     jaco: Option<YamlNode>,
-    /// The compose files as one that needs no other.
+    /// The compose files merged into one self-contained document.
     compose: Option<YamlNode>,
-    /// The services whose profiles are off.
+    /// The services whose profiles are not enabled.
     off: Vec<YamlEntry>,
     variables: FileVariables,
     /// The first compose file.
@@ -226,7 +233,7 @@ fn documents(
     for (file, source) in manifests {
         let bytes = source.text.len();
         if bytes > MAX_MANIFEST {
-            let message = format!("the file has {bytes} bytes; at most {MAX_MANIFEST} are read");
+            let message = format!("file has {bytes} bytes; at most {MAX_MANIFEST} are allowed");
             findings.invalid_file(file, message);
             return None;
         }
@@ -250,14 +257,14 @@ fn documents(
         keys.extend(classify::keys(&document));
         Some(filled(request, source, document, &loader, &variables, keys))
     });
-    // One that does not parse has been reported; the others are checked all the same.
+    // Collect eagerly, so that the other files are still checked if one fails to parse.
     let parsed: Vec<Option<YamlNode>> = parsed.collect();
     if findings.is_stopped() {
         return None;
     }
-    let is_whole = parsed.iter().all(Option::is_some);
+    let all_parsed = parsed.iter().all(Option::is_some);
     let merged = parsed.into_iter().flatten().reduce(merge::document);
-    let (compose, off) = match merged.filter(|_| is_whole) {
+    let (compose, off) = match merged.filter(|_| all_parsed) {
         Some(mut document) => {
             merge::drop_resets(&mut document);
             let profiles = variables.profiles(request.profiles);
@@ -289,8 +296,8 @@ fn resolve_parts(
     let inactive = inactive.collect();
     let has_base = request.compose_has_base_dir;
     let variables = &documents.variables;
-    let choices = Choices::new(documents.jaco.as_ref(), findings);
-    let reading = Reading::new(files, &request.compose.name, has_base, variables, &choices);
+    let choices = BindOverrides::new(documents.jaco.as_ref(), findings);
+    let reading = ProjectReader::new(files, &request.compose.name, has_base, variables, &choices);
     if let Some(compose) = &documents.compose {
         fixed_addresses::check(compose, findings);
     }
@@ -301,9 +308,9 @@ fn resolve_parts(
         &reading,
         findings,
     )?;
-    choices.tell_unused(findings);
-    for message in files.told() {
-        let refusal = || format!("{message}; --strict refuses that");
+    choices.warn_about_unused_binds(findings);
+    for message in files.messages() {
+        let refusal = || format!("{message}; --strict does not allow this");
         if request.strict {
             findings.invalid_file(documents.file, refusal());
         } else {
@@ -321,7 +328,7 @@ fn resolve_parts(
     Some((bundle, spec, Document::new(compose, documents.off)))
 }
 
-/// The document of one file, with its variables filled in and everything that it points at merged.
+/// Interpolates the document of one file, and merges its `include` and `extends`.
 fn filled(
     request: &ResolveRequest<'_>,
     source: &Source,

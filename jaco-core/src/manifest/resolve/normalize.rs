@@ -1,4 +1,4 @@
-//! Rewrites spellings that need the rest of the merged document to be understood.
+//! Normalizes settings that can only be interpreted in the fully merged document.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::manifest::merge::volume_target;
 use crate::manifest::read::Path;
 use crate::manifest::yaml::{Value, YamlEntry, YamlNode, to_value};
 
-/// Keeps one mount for each target, and refers to containers of the file by their services.
+/// Keeps one mount per target, and rewrites `container:<name>` references to `service:<name>`.
 pub(super) fn normalize(document: &mut YamlNode, findings: &Findings) {
     let containers = document.section("services").iter().filter_map(|entry| {
         let name = entry.value.get("container_name")?.as_text()?;

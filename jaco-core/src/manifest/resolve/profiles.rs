@@ -1,11 +1,11 @@
-//! Profiles: a service that names some runs only when one of them is on.
+//! Compose profiles. A service that lists profiles runs only if one of them is enabled.
 
 use std::collections::BTreeSet;
 
 use crate::manifest::findings::{Findings, listed};
 use crate::manifest::yaml::{YamlEntry, YamlNode};
 
-/// Removes the services that are off from the document, and returns them.
+/// Removes the inactive services from the document and returns them.
 pub(super) fn select(
     document: &mut YamlNode,
     on: &BTreeSet<&str>,

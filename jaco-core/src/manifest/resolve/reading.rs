@@ -1,10 +1,10 @@
-//! The contents of secrets, configs and binds, read from the project and remembered.
+//! Reads the contents of secrets, configs and binds from the project into the bundle.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::binds::Choices;
+use super::binds::BindOverrides;
 use super::variables::FileVariables;
 use crate::hash::sha256_hex;
 use crate::manifest::bounds::MAX_CONTENTS;
@@ -14,9 +14,9 @@ use crate::manifest::paths;
 use crate::manifest::spec::Content;
 use crate::ports::{FileError, ListedFile, ProjectFiles};
 
-/// The largest source, in bytes.
+/// Maximum size of one source, in bytes.
 const MAX_BYTES: u64 = 1024 * 1024;
-/// How many files one source may hold, since empty ones weigh nothing.
+/// Maximum number of files in one source, since empty files do not count toward the size limit.
 const MAX_FILES: usize = 4096;
 
 const ADVICE: &str =
@@ -24,31 +24,31 @@ const ADVICE: &str =
 
 type Listing = Result<Rc<[ListedFile]>, FileError>;
 
-/// Reads through the port; each source once.
-pub(super) struct Reading<'a> {
+/// A content source that reads each project file once, through `ProjectFiles`.
+pub(super) struct ProjectReader<'a> {
     files: &'a dyn ProjectFiles,
     base: &'a str,
     has_base: bool,
     variables: &'a FileVariables,
-    choices: &'a Choices,
-    /// Binds that somebody has to decide about.
-    pub(super) undecided: RefCell<BTreeMap<String, &'static str>>,
+    choices: &'a BindOverrides,
+    /// Binds whose kind could not be inferred, each with a suggested kind.
+    pub(super) binds_without_kind: RefCell<BTreeMap<String, &'static str>>,
     taken: RefCell<Bundle>,
-    /// What could not be read, so that a second use does not try again.
+    /// Cached read errors, so that a second use does not retry.
     failed: RefCell<BTreeMap<String, ContentError>>,
     listings: RefCell<BTreeMap<String, Listing>>,
-    /// The kinds of binds so far, by path and `read_only`.
-    judged: RefCell<BTreeMap<(String, bool), BindKind>>,
+    /// The bind kinds determined so far, by path and `read_only`.
+    inferred: RefCell<BTreeMap<(String, bool), BindKind>>,
     read_bytes: Cell<usize>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> ProjectReader<'a> {
     pub(super) fn new(
         files: &'a dyn ProjectFiles,
         compose: &'a str,
         has_base: bool,
         variables: &'a FileVariables,
-        choices: &'a Choices,
+        choices: &'a BindOverrides,
     ) -> Self {
         Self {
             files,
@@ -56,16 +56,16 @@ impl<'a> Reading<'a> {
             has_base,
             variables,
             choices,
-            undecided: RefCell::default(),
+            binds_without_kind: RefCell::default(),
             taken: RefCell::default(),
             failed: RefCell::default(),
             listings: RefCell::default(),
-            judged: RefCell::default(),
+            inferred: RefCell::default(),
             read_bytes: Cell::default(),
         }
     }
 
-    /// Everything read, with the documents that asked for it.
+    /// Returns the bundle of both documents and everything that was read.
     pub(super) fn into_bundle(
         self,
         jaco: String,
@@ -88,7 +88,8 @@ impl<'a> Reading<'a> {
             .clone()
     }
 
-    /// Counts bytes before they are read. Equal files are stored once, hence the margin.
+    /// Checks the total size before reading. The margin allows for duplicates, which are stored
+    /// once.
     fn count(&self, bytes: u64) -> Result<(), ContentError> {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.read_bytes
@@ -100,13 +101,14 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// What a bind is when nobody says it. What may be data is never taken for disposable.
-    fn judge(&self, path: &str, read_only: bool) -> Result<BindKind, ContentError> {
+    /// Infers the kind of a bind that `jaco.yaml` does not set. Anything that may be data is never
+    /// treated as disposable config.
+    fn infer_kind(&self, path: &str, read_only: bool) -> Result<BindKind, ContentError> {
         let listed = match self.list(&self.locate(path)?) {
             Err(FileError::NotFound) => return Ok(BindKind::Data),
             listed => listed?,
         };
-        // Git keeps no empty folder without such a file.
+        // These placeholders exist only because Git cannot track empty folders.
         let keeps = |file: &ListedFile| matches!(&*file.path, ".gitkeep" | ".keep" | ".gitignore");
         if listed.iter().all(keeps) {
             return Ok(BindKind::Data);
@@ -128,8 +130,13 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// What to write in jaco.yaml about a bind that is not decided.
-    fn ask(&self, bind: String, read_only: bool, reason: ContentError) -> ContentError {
+    /// Returns the error for a bind of unknown kind, with the setting to add to `jaco.yaml`.
+    fn unknown_kind_error(
+        &self,
+        bind: String,
+        read_only: bool,
+        reason: ContentError,
+    ) -> ContentError {
         let is_file = self.is_file(&bind);
         let word = if read_only || is_file {
             "config"
@@ -145,9 +152,9 @@ impl<'a> Reading<'a> {
         } else {
             format!("{setting} ({ADVICE})")
         };
-        // `init` never decides to send files of the home directory.
+        // `jaco init` must never opt in to sending files from the home directory.
         if word == "data" || !paths::is_in_home(&bind) {
-            self.undecided.borrow_mut().insert(bind, word);
+            self.binds_without_kind.borrow_mut().insert(bind, word);
         }
         ContentError::UndecidedBind {
             reason: Box::new(reason),
@@ -191,7 +198,7 @@ impl<'a> Reading<'a> {
         hash
     }
 
-    /// Where a path of the compose file is.
+    /// Resolves a path from the compose file against its directory.
     fn locate(&self, path: &str) -> Result<String, ContentError> {
         if self.has_base {
             Ok(paths::join(self.base, path))
@@ -232,7 +239,7 @@ impl<'a> Reading<'a> {
     }
 }
 
-impl ContentSource for Reading<'_> {
+impl ContentSource for ProjectReader<'_> {
     fn file(&self, path: &str) -> Result<String, ContentError> {
         match self.tree(path, MAX_BYTES)?.as_slice() {
             [file] if file.path.is_empty() => Ok(file.content.clone()),
@@ -242,11 +249,11 @@ impl ContentSource for Reading<'_> {
         }
     }
 
-    /// From the `environment:` file, and where that is silent from this process.
+    /// Reads the variable from the `environment:` file, or else from the process environment.
     fn variable(&self, name: &str) -> Result<String, ContentError> {
         let value = self.variables.get(name).map(str::to_owned);
         let value = value.or_else(|| self.files.variable(name));
-        // What an unreadable file may have said is not missed a second time.
+        // If the file was unreadable, do not also report each of its variables as missing.
         let value = value.or_else(|| (!self.variables.are_known()).then(String::new));
         let value = value.ok_or_else(|| {
             let hint = self.variables.hint(name);
@@ -274,15 +281,16 @@ impl ContentSource for Reading<'_> {
         let bind = paths::join_explicit("", path);
         let chosen = self.choices.of(&bind);
         let key = (bind.clone(), read_only);
-        let judged = self.judged.borrow().get(&key).copied();
-        let kind = match chosen.or(judged) {
+        let inferred = self.inferred.borrow().get(&key).copied();
+        let kind = match chosen.or(inferred) {
             Some(kind) => kind,
             None => {
-                let judged = self.judge(path, read_only);
-                judged.map_err(|reason| self.ask(bind.clone(), read_only, reason))?
+                let inferred = self.infer_kind(path, read_only);
+                inferred
+                    .map_err(|reason| self.unknown_kind_error(bind.clone(), read_only, reason))?
             }
         };
-        self.judged.borrow_mut().insert(key, kind);
+        self.inferred.borrow_mut().insert(key, kind);
         let files = match kind {
             BindKind::Config if chosen.is_some() => Some(self.tree(path, MAX_CONTENTS as u64)?),
             BindKind::Config => Some(self.tree(path, MAX_BYTES)?),

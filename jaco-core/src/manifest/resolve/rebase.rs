@@ -1,11 +1,11 @@
-//! Relative paths of an included file, as seen from the including one.
+//! Rebases the relative paths of an included file onto the including file.
 
 use crate::manifest::findings::Findings;
 use crate::manifest::paths;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{Value, YamlNode};
 
-/// A directory to put before paths. Each copy of it counts against the limits.
+/// A directory to prepend to paths. Each copy is charged to the size budget.
 #[derive(Clone, Copy)]
 pub(super) struct BaseDirectory<'a> {
     path: &'a str,
@@ -18,7 +18,7 @@ impl<'a> BaseDirectory<'a> {
     }
 }
 
-/// Rewrites every relative path of a document, to be seen from where `directory` is named.
+/// Prepends `directory` to every relative path in a document.
 pub(super) fn rebase(document: &mut YamlNode, directory: BaseDirectory<'_>) {
     let Some(document) = document.as_mapping_mut() else {
         return;
@@ -86,7 +86,7 @@ fn rebase_key(node: &mut YamlNode, key: &str, directory: BaseDirectory<'_>) {
     }
 }
 
-/// An address and a path from the home directory stay as they are.
+/// Prepends `directory` to a relative path. Returns `None` for URLs and paths that start with `~`.
 fn rebased(path: &str, directory: BaseDirectory<'_>) -> Option<String> {
     let is_relative = !path.starts_with('~') && !path.contains("://");
     is_relative.then(|| paths::join_explicit(directory.path, path))
@@ -98,7 +98,7 @@ fn rebase_text(
     change: impl Fn(&str) -> Option<String>,
 ) {
     let size = Size::bytes(directory.path.len());
-    if directory.findings.spend(size, node.at).is_some()
+    if directory.findings.charge_budget(size, node.at).is_some()
         && let Some(text) = node.as_text().and_then(change)
     {
         node.value = YamlNode::text(text, node.at).value;

@@ -1,5 +1,5 @@
-//! What leaves the machine that one would not expect to: files from outside the project, and
-//! variables of the process (spec 10, Bounds).
+//! Tracks data that a user might not expect to leave the machine: files from outside the project,
+//! and process environment variables.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 use crate::manifest::paths;
 use crate::ports::{FileError, ListedFile, ProjectFiles};
 
-/// Reads for the resolution, and remembers what was read.
+/// A `ProjectFiles` wrapper that records what was read.
 pub(super) struct RecordingFiles<'a> {
     files: &'a dyn ProjectFiles,
     /// The directories that count as the project.
     inside: [String; 2],
-    /// The same with links resolved.
+    /// The same directories with symlinks resolved.
     real_inside: Vec<String>,
     outside: RefCell<BTreeSet<String>>,
     variables: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> RecordingFiles<'a> {
-    /// The project is where its two manifests are.
+    /// Creates a recorder. The project consists of the directories of both manifests.
     pub(super) fn new(files: &'a dyn ProjectFiles, jaco: &str, compose: &str) -> Self {
         let directory = |name: &str| match paths::parent(name) {
             "" => ".".to_owned(),
@@ -35,31 +35,31 @@ impl<'a> RecordingFiles<'a> {
         }
     }
 
-    /// Returns the files, for reading something that is not sent.
+    /// Returns the underlying files, for reads whose result is not sent.
     pub(super) fn unrecorded(&self) -> &'a dyn ProjectFiles {
         self.files
     }
 
-    /// What has left, in words.
-    pub(super) fn told(&self) -> Vec<String> {
+    /// Returns a message for each recorded file and variable.
+    pub(super) fn messages(&self) -> Vec<String> {
         let outside = self.outside.borrow();
         let variables = self.variables.borrow();
         let outside = outside
             .iter()
-            .map(|path| format!("{path} lies outside the project and is read"));
+            .map(|path| format!("{path} is outside the project and will be read"));
         let variables = variables
             .iter()
-            .map(|name| format!("variable {name} of this process is sent"));
+            .map(|name| format!("environment variable {name} will be sent to the cluster"));
         outside.chain(variables).collect()
     }
 
-    fn note(&self, path: &str) {
+    fn record(&self, path: &str) {
         let clean = paths::join("", path);
         let outside = if self.inside.iter().any(|directory| is_in(&clean, directory)) {
             self.files
                 .real_path(path)
                 .filter(|real| !self.real_inside.iter().any(|it| is_in(real, it)))
-                .map(|real| format!("{clean} leads through a link to {real}, which"))
+                .map(|real| format!("{clean} is a link to {real}, which"))
         } else {
             Some(clean)
         };
@@ -81,7 +81,7 @@ fn is_in(path: &str, directory: &str) -> bool {
 
 impl ProjectFiles for RecordingFiles<'_> {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
-        self.files.read(path).inspect(|_| self.note(path))
+        self.files.read(path).inspect(|_| self.record(path))
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {

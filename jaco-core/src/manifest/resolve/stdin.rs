@@ -1,10 +1,10 @@
-//! A compose document from standard input has no directory: what needs one is refused up front.
+//! Rejects keys that need a base directory when the compose file is read from standard input.
 
 use crate::manifest::findings::Findings;
 use crate::manifest::read::Path;
 use crate::manifest::yaml::{Mapping, Value, YamlNode};
 
-/// Refuses `include`, `extends`, `env_file` and file sources, and takes them out.
+/// Rejects and removes `include`, `extends`, `env_file`, `label_file` and file sources.
 pub(super) fn refuse(document: &mut YamlNode, findings: &Findings) {
     let Some(document) = document.as_mapping_mut() else {
         return;
@@ -18,7 +18,7 @@ pub(super) fn refuse(document: &mut YamlNode, findings: &Findings) {
     for section in ["secrets", "configs"] {
         each(document, section, |source, path| {
             if let Some(file) = source.get_mut("file") {
-                say(file, "file", path, findings);
+                report(file, "file", path, findings);
                 file.value = Value::Unknown;
             }
         });
@@ -27,11 +27,11 @@ pub(super) fn refuse(document: &mut YamlNode, findings: &Findings) {
 
 fn remove(mapping: &mut Mapping, key: &str, path: &Path<'_>, findings: &Findings) {
     if let Some(entry) = mapping.remove(key) {
-        say(&entry.value, key, path, findings);
+        report(&entry.value, key, path, findings);
     }
 }
 
-fn say(node: &YamlNode, key: &str, path: &Path<'_>, findings: &Findings) {
+fn report(node: &YamlNode, key: &str, path: &Path<'_>, findings: &Findings) {
     let path = Path::Key(path, key);
     let message =
         format!("{path} needs a base directory, and a compose file from standard input has none");

@@ -1,4 +1,4 @@
-//! The variables that a file is filled in with, and those that configure docker compose itself.
+//! The variables used for interpolation, and those that configure docker compose itself.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -14,15 +14,15 @@ use crate::ports::ProjectFiles;
 const PROFILES: &str = "COMPOSE_PROFILES";
 const FILES: &str = "COMPOSE_FILE";
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
-const NAME_THE_FILE: &str =
-    "it is set in .env, which jaco.yaml does not name: add `environment: .env` to jaco.yaml";
+const LOAD_ENV_HINT: &str =
+    "it is set in .env, which jaco.yaml does not load: add `environment: .env` to jaco.yaml";
 
-/// Variables of one file, or the fact that they could not be read.
+/// The variables available to one file, or a marker that they could not be read.
 #[derive(Clone, Default)]
 pub(super) struct FileVariables {
-    /// Earlier layers win. Included files share those of the including file.
+    /// Earlier layers take precedence. Included files share the layers of the including file.
     layers: Vec<Rc<dotenv::Variables>>,
-    /// A `.env` that `jaco.yaml` does not name; only for hints.
+    /// The variables of a `.env` that `jaco.yaml` does not load. Used only for hints.
     unused: Rc<dotenv::Variables>,
     are_unknown: bool,
 }
@@ -43,7 +43,7 @@ impl FileVariables {
             let unused = read_quietly(files.unrecorded(), &locate(".env")).unwrap_or_default();
             for name in [PROFILES, FILES] {
                 if unused.contains_key(name) {
-                    let message = format!("{name} has no effect; {NAME_THE_FILE}");
+                    let message = format!("{name} has no effect; {LOAD_ENV_HINT}");
                     findings.notice(jaco.at, "environment", message);
                 }
             }
@@ -59,7 +59,7 @@ impl FileVariables {
         }
     }
 
-    /// Creates variables that could not be read: values that use them are not checked.
+    /// Creates the marker for unreadable variables. Values that use them are not validated.
     pub(super) fn unknown() -> Self {
         Self {
             are_unknown: true,
@@ -76,19 +76,19 @@ impl FileVariables {
         !self.are_unknown
     }
 
-    /// Adds values for the names that have none.
+    /// Returns these variables with `defaults` as a fallback.
     pub(super) fn or(&self, defaults: dotenv::Variables) -> Self {
         let mut variables = self.clone();
         variables.layers.push(Rc::new(defaults));
         variables
     }
 
-    /// Returns the end of a message about a variable that is not set; empty without any advice.
+    /// Returns advice to append to a message about an unset variable, or an empty string.
     pub(super) fn hint(&self, name: &str) -> String {
         match name {
-            _ if self.unused.contains_key(name) => format!("; {NAME_THE_FILE}"),
-            "PWD" => "; write ./ for the project's directory".to_owned(),
-            "HOME" => "; write ~/ for your home directory".to_owned(),
+            _ if self.unused.contains_key(name) => format!("; {LOAD_ENV_HINT}"),
+            "PWD" => "; use ./ for the project's directory".to_owned(),
+            "HOME" => "; use ~/ for your home directory".to_owned(),
             _ => String::new(),
         }
     }
@@ -116,7 +116,7 @@ impl FileVariables {
         self.get(PROJECT_NAME)
     }
 
-    /// Sets `COMPOSE_PROJECT_NAME`, unless it is set, to the first name that is not empty.
+    /// Defaults `COMPOSE_PROJECT_NAME` to the first non-empty entry of `names`.
     pub(super) fn with_project_name<'a>(&self, names: impl Iterator<Item = &'a YamlNode>) -> Self {
         let name = names
             .filter_map(|name| interpolate(name.as_text()?, |name| self.get(name)).ok())

@@ -8,7 +8,10 @@ use crate::manifest::bounds::MAX_ROUTES;
 const HARMLESS: [&str; 5] = ["encode", "header", "log", "reverse_proxy", "tls"];
 
 pub(super) fn routes<'a>(service: &StarterService<'a>) -> Vec<StarterRoute<'a>> {
-    let sites = service.labels.iter().filter(|(key, _)| is_site(key));
+    let sites = service
+        .labels
+        .iter()
+        .filter(|(key, _)| is_caddy_site_label(key));
     let routes = sites.flat_map(|(site, addresses)| site_routes(service, site, addresses));
     routes.take(MAX_ROUTES).collect()
 }
@@ -34,7 +37,7 @@ fn site_routes<'a>(
     }
     addresses
         .split([' ', ','])
-        // A name in brackets defines a snippet.
+        // A name in parentheses defines a snippet.
         .filter(|address| !address.is_empty() && !address.starts_with('('))
         .flat_map(|address| proxies.iter().map(|proxy| route(service, address, *proxy)))
         .map(|route| route.withhold(protection.clone()))
@@ -70,7 +73,7 @@ fn directive(key: &str) -> &str {
     first.trim_matches(|c: char| c == '_' || c.is_ascii_digit())
 }
 
-/// Checks for `caddy`, or `caddy_1` where a container has several sites.
-fn is_site(label: &str) -> bool {
+/// Returns true for the label `caddy`, or for `caddy_1` and so on if a container has several sites.
+fn is_caddy_site_label(label: &str) -> bool {
     !label.contains('.') && directive(label) == "caddy"
 }

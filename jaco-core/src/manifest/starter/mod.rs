@@ -1,8 +1,8 @@
-//! The first `jaco.yaml` of a compose file: routes where the file publishes ports 80 and 443 or
-//! names domains for a proxy. Everything else is read from the compose file itself.
+//! Generates a starter `jaco.yaml` for a compose file. It has a route wherever the file publishes
+//! port 80 or 443 or configures a domain for a reverse proxy.
 //!
-//! A route never publishes more than the compose file does. One that would is commented out, with
-//! the reason.
+//! A route never exposes more than the compose file does. If it would, it is commented out with the
+//! reason.
 
 mod caddy;
 mod nginx_proxy;
@@ -22,11 +22,11 @@ use super::compose::{is_loopback_port, web_port};
 use super::jaco::is_domain;
 use super::yaml::{YamlNode, to_value};
 
-/// A domain that leads to an address without anybody having set it up.
+/// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
     let address = match address {
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
-        // No label begins or ends with a hyphen, as `::1` would.
+        // Write out all groups, since `::1` would make the label start or end with a hyphen.
         IpAddr::V6(address) => {
             let groups = address.segments().map(|group| format!("{group:x}"));
             groups.join("-")
@@ -35,7 +35,7 @@ pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
     format!("{deployment}.{address}{TRIAL}")
 }
 
-/// Checks if only hosts of the same network reach an address.
+/// Returns true if `address` is reachable only from a private network.
 pub fn is_private(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => address.is_private(),
@@ -43,7 +43,7 @@ pub fn is_private(address: IpAddr) -> bool {
     }
 }
 
-/// The name of a deployment that is made from another name, as of a folder.
+/// Derives a valid deployment name from `text`, such as a folder name.
 pub fn deployment_name(text: &str) -> Option<String> {
     let letter = |c: char| {
         if c.is_ascii_alphanumeric() {
@@ -65,10 +65,10 @@ pub(crate) fn named(head: &str, name: Option<&str>) -> String {
     }
 }
 
-/// A `jaco.yaml` to begin with.
+/// A generated `jaco.yaml`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Starter {
-    /// The file, with a comment for each decision.
+    /// The file's text, with a comment for each decision.
     pub text: String,
     /// The services whose routes still lack a domain.
     pub without_domain: Vec<String>,
@@ -85,9 +85,11 @@ impl Starter {
     }
 }
 
-/// Writes the file. It begins with `head`; `domain` is for what the compose file publishes without
-/// naming one; `is_privileged` finds the services that need `allow_privileged`, and `undecided`
-/// returns the kind for a relative bind that may be files or a volume.
+/// Generates the file, starting with `head`.
+///
+/// `domain` is used for published services that specify no domain. `is_privileged` identifies the
+/// services that need `allow_privileged`, and `undecided` suggests a kind for an ambiguous relative
+/// bind.
 pub(crate) fn write(
     compose: &YamlNode,
     head: &str,
@@ -142,7 +144,7 @@ pub(crate) fn write(
 fn proxied_routes<'a>(services: &[StarterService<'a>]) -> Vec<StarterRoute<'a>> {
     let traefik = traefik::Traefik::new(services);
     let has_passwords = services.iter().any(nginx_proxy::has_passwords);
-    // Where a proxy stands behind another one, the application's own route comes first and wins.
+    // With chained proxies, the application's own route is listed first so that it wins.
     let mut services: Vec<&StarterService<'a>> = services.iter().collect();
     services.sort_by_cached_key(|service| service.web_ports().next().is_some());
     let mut routes = Vec::new();
@@ -169,14 +171,14 @@ fn published_routes<'a>(
 ) -> Vec<StarterRoute<'a>> {
     let mut routes = Vec::new();
     for service in services.iter().filter(|service| service.has_addresses()) {
-        // Behind 443 the container speaks TLS itself, which the ingress does for it.
+        // Prefer port 80: on 443 the container terminates TLS itself, which the ingress now does.
         let ports = service
             .web_ports()
             .map(|port| (is_loopback_port(port), web_port(port)));
         let Some((is_local, Some((_, port)))) = ports.min() else {
             continue;
         };
-        // The first one has the domain itself.
+        // The first service gets the domain, and the others get subdomains.
         let own = domain.map(|domain| match routes.len() {
             0 => domain.to_owned(),
             _ => format!("{}.{domain}", service.name),
@@ -207,7 +209,7 @@ fn settings(
         let others: Vec<String> = others.map(|port| to_value(port).to_string()).collect();
         let _ = writeln!(
             text,
-            "    ports: [{}] # without 80 and 443, which belong to JACO's ingress",
+            "    ports: [{}] # without 80 and 443, which JACO's ingress uses",
             others.join(", ")
         );
     }
@@ -226,7 +228,7 @@ fn settings(
     text
 }
 
-/// The source of a volume entry that is a relative bind.
+/// Returns the source of a volume entry if it is a relative bind.
 fn bind(volume: &YamlNode) -> Option<&str> {
     let source = match volume.as_text() {
         Some(text) => text.split_once(':')?.0,

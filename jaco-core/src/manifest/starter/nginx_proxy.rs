@@ -4,7 +4,7 @@ use super::route::{StarterRoute, Withheld};
 use super::service::{StarterService, last_number};
 use crate::manifest::merge::volume_target;
 
-/// Checks if a service mounts the directory in which nginx-proxy looks for passwords of hosts.
+/// Returns true if a service mounts the directory from which nginx-proxy reads per-host passwords.
 pub(super) fn has_passwords(service: &StarterService<'_>) -> bool {
     let mut targets = service
         .node
@@ -22,7 +22,7 @@ pub(super) fn routes<'a>(
     let port = last_number(variable("VIRTUAL_PORT")).unwrap_or(service.default_port);
     let withheld = if variable("NETWORK_ACCESS") == "internal" {
         Some(Withheld::Protected(
-            "NETWORK_ACCESS admits private addresses only".to_owned(),
+            "NETWORK_ACCESS allows private addresses only".to_owned(),
         ))
     } else if has_passwords {
         Some(Withheld::Protected(

@@ -1,4 +1,4 @@
-//! A route that `init` has found, and whether it is safe to publish.
+//! A route found by `jaco init`, and whether it is safe to publish.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,14 @@ use crate::manifest::jaco::is_domain;
 pub(super) const TRIAL: &str = ".sslip.io";
 /// The beginning of the comment above a route that is commented out.
 pub(super) const WITHHELD: &str = "No route to ";
-/// The placeholder for a missing domain; `validate` refuses it.
+/// The placeholder for a missing domain, which `jaco validate` rejects.
 const NO_DOMAIN: &str = "YOUR-DOMAIN";
 
 #[derive(Clone)]
 pub(super) struct StarterRoute<'a> {
     pub(super) service: &'a str,
     pub(super) domain: Option<String>,
-    /// Without a slash at its end; empty for the whole domain.
+    /// The path prefix without a trailing slash, or empty for the entire domain.
     pub(super) path: String,
     pub(super) strip_path: bool,
     pub(super) port: u16,
@@ -28,7 +28,7 @@ pub(super) struct StarterRoute<'a> {
 pub(super) enum Withheld {
     /// A route cannot select exactly these requests.
     Unsupported(String),
-    /// The proxy may reject some of these requests, so no other route may serve them either.
+    /// The proxy may reject some of these requests, so no other route is allowed to serve them.
     Protected(String),
 }
 
@@ -37,7 +37,7 @@ impl<'a> StarterRoute<'a> {
     pub(super) fn new(service: &'a str, host: &str, port: u16) -> Self {
         let domain = is_domain(host).then(|| host.to_ascii_lowercase());
         let reason = || match host {
-            "" => "it names no domain".to_owned(),
+            "" => "it specifies no domain".to_owned(),
             _ => format!("`{host:.100}` is not a single domain"),
         };
         Self {
@@ -78,7 +78,7 @@ impl<'a> StarterRoute<'a> {
             format!("  port: {}", self.port),
         ];
         if domain.ends_with(TRIAL) {
-            lines.push("  tls: off # a domain for trying things out gets no certificate".into());
+            lines.push("  tls: off # a trial domain gets no certificate".into());
         }
         if !self.path.is_empty() {
             lines.push(format!("  path: {}", self.path));
@@ -92,7 +92,7 @@ impl<'a> StarterRoute<'a> {
         lines.iter().flat_map(|line| [indent, line, "\n"]).collect()
     }
 
-    /// Checks if this route would serve requests that a protected one is meant for.
+    /// Returns true if this route would serve requests that are meant for a protected route.
     fn bypasses(&self, protected: &Self) -> bool {
         if self.service != protected.service {
             return (&self.domain, &self.path) == (&protected.domain, &protected.path);
@@ -129,7 +129,7 @@ pub(super) fn reconcile<'a>(routes: &[StarterRoute<'a>]) -> Vec<StarterRoute<'a>
     routes
 }
 
-/// Returns a text as a YAML scalar.
+/// Formats `text` as a YAML scalar.
 pub(super) fn scalar(text: &str) -> String {
     if is_plain(text) && !text.starts_with('-') && !text.eq_ignore_ascii_case("null") {
         return text.to_owned();
@@ -142,7 +142,7 @@ fn is_plain(text: &str) -> bool {
         .all(|byte| byte.is_ascii_alphanumeric() || b".-_/~".contains(&byte))
 }
 
-/// Replaces the characters with which a label could end its comment.
+/// Replaces characters that would let a label break out of a comment line.
 fn one_line(text: &str) -> String {
     let is_special =
         |c: char| c.is_control() || c.is_whitespace() || ('\u{feff}'..='\u{ffff}').contains(&c);

@@ -1,21 +1,21 @@
 //! Parses the rule of a Traefik router into alternatives, each of which may become a route.
 
-/// `&&` multiplies the alternatives of its two sides.
+/// Maximum number of alternatives. Needed because `&&` multiplies those of its two sides.
 const MAX_ALTERNATIVES: usize = 256;
 const MAX_DEPTH: usize = 16;
 
-/// Conditions that all hold for a request.
+/// A conjunction of conditions on a request.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Alternative<'a> {
     pub(super) host: Option<&'a str>,
     pub(super) prefix: Option<&'a str>,
-    /// The text of a further condition, which no route can express.
+    /// The text of an additional condition that no route can express.
     pub(super) unsupported: Option<&'a str>,
 }
 
 type Alternatives<'a> = Vec<Alternative<'a>>;
 
-/// Returns the alternatives; a single unsupported one for a rule that does not parse.
+/// Parses a rule into alternatives. A malformed rule yields a single unsupported one.
 pub(super) fn parse(rule: &str) -> Alternatives<'_> {
     let mut parser = Parser { rest: rule };
     let parsed = parser.any_of(0).filter(|_| parser.rest.trim().is_empty());
@@ -101,7 +101,7 @@ impl<'a> Parser<'a> {
         Some(alternatives.collect())
     }
 
-    /// Parses a name with quoted arguments in brackets.
+    /// Parses a matcher name followed by quoted arguments in parentheses.
     fn matcher(&mut self) -> Option<(&'a str, Vec<&'a str>)> {
         let (name, rest) = self.rest.split_once('(')?;
         self.rest = rest;

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use crate::manifest::compose::web_port;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
 
-/// Bytes of a label that are interpreted. Many routes may refer to one label.
+/// Maximum length of a label that is interpreted, since many routes can refer to one label.
 const MAX_LABEL: usize = 4_096;
 
 pub(super) struct StarterService<'a> {
     pub(super) name: &'a str,
     pub(super) node: &'a YamlNode,
-    /// By key in lower case, including those of `deploy`, where a Swarm stack has them.
+    /// The labels by lower-case key, including those under `deploy`, where Swarm stacks put them.
     pub(super) labels: BTreeMap<String, &'a str>,
     pub(super) environment: BTreeMap<&'a str, &'a str>,
-    /// The port that proxies take when none is named.
+    /// The port that proxies use if none is specified.
     pub(super) default_port: u16,
 }
 
@@ -38,7 +38,7 @@ impl<'a> StarterService<'a> {
         self.labels.get(&key.to_ascii_lowercase()).copied()
     }
 
-    /// Returns the labels that begin with a prefix, without it.
+    /// Returns the labels that start with `prefix`, with the prefix removed.
     pub(super) fn labels_below(&self, prefix: &str) -> impl Iterator<Item = (&str, &'a str)> {
         let labels = self.labels.range(prefix.to_owned()..);
         labels.map_while(move |(key, text)| Some((key.strip_prefix(prefix)?, *text)))

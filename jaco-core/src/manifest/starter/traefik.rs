@@ -8,7 +8,7 @@ use super::service::{StarterService, last_number};
 use crate::manifest::bounds::MAX_ROUTES;
 use crate::manifest::yaml::YamlNode;
 
-/// Middlewares without which clients reach nothing more than with them.
+/// Middlewares that can be dropped without exposing anything more to clients.
 const HARMLESS: [&str; 10] = [
     "buffering",
     "circuitbreaker",
@@ -35,7 +35,7 @@ const PUBLIC_ENTRY_POINTS: [&str; 8] = [
 
 /// The settings that apply across services.
 pub(super) struct Traefik<'a> {
-    /// Its static configuration, named like its variables: `entrypoints_web_address`.
+    /// Traefik's static configuration, keyed like its variables: `entrypoints_web_address`.
     options: BTreeMap<String, &'a str>,
     /// The middlewares of entry points, by entry point.
     entry_middlewares: BTreeMap<String, &'a str>,
@@ -145,7 +145,7 @@ impl<'a> Traefik<'a> {
             inherited.filter(|(entry, _)| entry_points.is_empty() || entry_points.contains(entry));
         let inherited = inherited.flat_map(|(_, middlewares)| names(Some(middlewares)));
         let effects = self.effects(names(setting("middlewares")).chain(inherited));
-        // A container may have several ports, each a service of Traefik with its own router.
+        // A container can have several ports, each a Traefik service with its own router.
         let target = local_name(setting("service").unwrap_or(name));
         let own = service.label(&format!(
             "traefik.http.services.{target}.loadbalancer.server.port"
@@ -155,7 +155,7 @@ impl<'a> Traefik<'a> {
         let withheld = effects.protection.or_else(|| {
             if target.contains('@') {
                 Some(Withheld::Protected(format!(
-                    "its router leads to `{target:.100}`"
+                    "its router points to `{target:.100}`"
                 )))
             } else if setting("tls.options").is_some_and(|options| options != "default") {
                 let reason = "its TLS options may require client certificates";
@@ -243,7 +243,7 @@ impl<'a> Traefik<'a> {
     }
 }
 
-/// Returns the options that a service would have as Traefik: its flags and `TRAEFIK_` variables.
+/// Returns a service's flags and `TRAEFIK_` variables, interpreted as Traefik options.
 fn options<'a>(service: &StarterService<'a>) -> impl Iterator<Item = (String, &'a str)> {
     let command = service
         .node
@@ -267,12 +267,12 @@ fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
     names.filter(|name| !name.is_empty())
 }
 
-/// Removes the provider from the name of something that labels define.
+/// Removes the provider suffix from a name that is defined by labels.
 fn local_name(name: &str) -> &str {
     name.trim_end_matches("@docker").trim_end_matches("@swarm")
 }
 
-/// Recognises the names that Traefik's guides give to this middleware.
+/// Returns true for the names that Traefik's guides use for the HTTPS redirect middleware.
 fn is_https_redirect(name: &str) -> bool {
     let name = name.trim_end_matches("@file");
     matches!(

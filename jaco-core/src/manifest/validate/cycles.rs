@@ -1,7 +1,7 @@
-//! Finds services that wait for themselves, directly or around a circle.
+//! Detects dependency cycles between services.
 //!
-//! `network_mode: service:x` waits for `x` as `depends_on` does: there is no namespace to join
-//! before it runs.
+//! `network_mode: service:x` counts as a dependency on `x`, since its namespace exists only once it
+//! runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ use crate::manifest::findings::Findings;
 use crate::manifest::spec::NetworkMode;
 use crate::manifest::yaml::At;
 
-/// Services in a row that each use the network of the next. The scheduler follows them recursively.
+/// Maximum length of a `network_mode: service:` chain, which the scheduler follows recursively.
 const MAX_SHARING: usize = 8;
 
-/// One service waits for another; where it says so.
+/// A dependency on another service, and where it is declared.
 struct Edge<'a> {
     to: &'a str,
     at: At,
     path: String,
 }
 
-/// Records each self reference, and each circle once.
+/// Records a violation for each self-reference and each cycle.
 pub(super) fn check(
     compose: &Compose,
     services: &BTreeMap<&str, &ComposeService>,
@@ -40,9 +40,9 @@ pub(super) fn check(
         });
         graph.insert(name, edges);
     }
-    without_free_services(&mut graph);
+    remove_acyclic_services(&mut graph);
     let order: Vec<&str> = compose.services.iter().map(|s| s.name.as_str()).collect();
-    report_circles(&graph, &order, findings);
+    report_cycles(&graph, &order, findings);
 }
 
 fn check_sharing(
@@ -60,7 +60,7 @@ fn check_sharing(
         .filter(|_| distinct.len() > MAX_SHARING)
     {
         let message = format!(
-            "network_mode leads through more than {MAX_SHARING} services; name the last one"
+            "network_mode chains more than {MAX_SHARING} services; refer to the last one directly"
         );
         findings.invalid(at, service_path(&service.name, "network_mode"), message);
     }
@@ -83,9 +83,9 @@ fn edges(service: &ComposeService) -> Vec<Edge<'_>> {
     dependencies.chain(joined).collect()
 }
 
-/// Takes out services that wait for nothing, again and again; what is left waits for a circle.
-/// A queue and not recursion: a chain may be as long as the file.
-fn without_free_services(graph: &mut BTreeMap<&str, Vec<Edge<'_>>>) {
+/// Repeatedly removes services without dependencies, leaving those that depend on a cycle.
+/// Iterative, because a chain can be as long as the file.
+fn remove_acyclic_services(graph: &mut BTreeMap<&str, Vec<Edge<'_>>>) {
     let mut waiting: BTreeMap<&str, usize> = BTreeMap::new();
     let mut waiters: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, edges) in graph.iter() {
@@ -112,14 +112,14 @@ fn without_free_services(graph: &mut BTreeMap<&str, Vec<Edge<'_>>>) {
     }
 }
 
-fn report_circles(graph: &BTreeMap<&str, Vec<Edge<'_>>>, order: &[&str], findings: &Findings) {
+fn report_cycles(graph: &BTreeMap<&str, Vec<Edge<'_>>>, order: &[&str], findings: &Findings) {
     let mut seen: BTreeSet<&str> = BTreeSet::new();
     for start in order.iter().filter(|name| graph.contains_key(**name)) {
         let mut walk: Vec<&str> = Vec::new();
         let mut here = *start;
         while seen.insert(here) {
             walk.push(here);
-            // Whatever is left in the graph waits for something that is left in it.
+            // Every remaining service depends on another remaining one.
             match next(graph, here) {
                 Some(edge) => here = edge.to,
                 None => break,
@@ -128,9 +128,9 @@ fn report_circles(graph: &BTreeMap<&str, Vec<Edge<'_>>>, order: &[&str], finding
         let Some(first) = walk.iter().position(|name| *name == here) else {
             continue;
         };
-        let circle = &walk[first..];
-        if let Some(edge) = next(graph, circle[0]) {
-            let names = [circle, &circle[..1]].concat().join(" -> ");
+        let cycle = &walk[first..];
+        if let Some(edge) = next(graph, cycle[0]) {
+            let names = [cycle, &cycle[..1]].concat().join(" -> ");
             let message = format!("circular dependency between services: {names}");
             findings.invalid(edge.at, &edge.path, message);
         }

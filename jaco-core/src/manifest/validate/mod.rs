@@ -1,7 +1,7 @@
-//! The rules across services, and between `jaco.yaml` and compose (spec 02).
+//! Validation rules across services, and between `jaco.yaml` and the compose file.
 //!
-//! Each rule is one function that records what breaks it. What concerns the cluster (members,
-//! owners of domains and ports, tokens) is checked where the state is known, not here.
+//! Each rule is a function that records its violations. Rules that depend on the cluster (members,
+//! tokens, owners of domains and ports) are checked when the deployment is applied.
 
 mod cycles;
 mod schedules;
@@ -10,18 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::compose::{ALLOW_PRIVILEGED, Compose, ComposeService, reserved_for, service_path};
 use super::findings::{Findings, listed};
-use super::jaco::{Jaco, Located, Override, PlacementWord, RouteEntry};
+use super::jaco::{Jaco, Located, Override, PlacementValue, RouteEntry};
 use super::position::Positioned;
 use super::spec::{NetworkMode, Protocol};
 use super::yaml::At;
 use crate::error::ErrorCode;
 use crate::id::DEFAULT_NETWORK;
 
-/// What the rules look at.
+/// The input of the validation rules.
 pub(crate) struct Rules<'a> {
     pub(crate) jaco: &'a Jaco,
     pub(crate) compose: &'a Compose,
-    /// Services that the compose file declares in a profile that is off.
+    /// The compose services whose profiles are not enabled.
     pub(crate) inactive: &'a BTreeSet<String>,
     pub(crate) findings: &'a Findings,
     services: BTreeMap<&'a str, &'a ComposeService>,
@@ -54,13 +54,13 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Runs the rules that hold for `jaco.yaml` alone.
+    /// Runs the rules that involve only `jaco.yaml`.
     pub(crate) fn check_jaco(&self) {
         self.routes_are_distinct();
         self.domains_have_one_tls_mode();
     }
 
-    /// Runs every rule.
+    /// Runs all validation rules.
     pub(crate) fn check(&self) {
         self.check_jaco();
         self.routes_have_services();
@@ -75,12 +75,13 @@ impl<'a> Rules<'a> {
         self.host_ports_are_opened_once();
         self.references_between_services();
         self.network_modes_stand_alone();
-        self.privileges_are_asked_for_twice();
+        self.privileged_services_opt_in();
         cycles::check(self.compose, &self.services, self.findings);
     }
 
-    /// Once by the key itself, once by the label or by `allow_privileged` in `jaco.yaml`.
-    fn privileges_are_asked_for_twice(&self) {
+    /// Checks that a privileged service opts in with the label or `allow_privileged` in
+    /// `jaco.yaml`.
+    fn privileged_services_opt_in(&self) {
         for service in &self.compose.services {
             let entry = self.overrides.get(service.name.as_str());
             if entry.is_some_and(|entry| entry.allow_privileged) {
@@ -124,7 +125,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// What a service on the host's network listens on is a port of the host.
+    /// Checks the routed port of a service on the host network, where it is a host port.
     fn host_port_is_free(&self, route: &RouteEntry, published: Option<&ComposeService>) {
         let (name, port) = (&*route.service.value, route.port);
         let number = port.to_string();
@@ -141,7 +142,7 @@ impl<'a> Rules<'a> {
         let message = format!(
             "route to port {port} of service {name:?}, which is on the host's network; {owner}"
         );
-        let Located { at, path, .. } = &route.whole;
+        let Located { at, path, .. } = &route.entry;
         self.findings.refuse(code, *at, path, message, &details);
     }
 
@@ -154,7 +155,7 @@ impl<'a> Rules<'a> {
                     route.domain, route.path
                 );
                 self.findings
-                    .invalid(route.whole.at, &route.whole.path, message);
+                    .invalid(route.entry.at, &route.entry.path, message);
             }
         }
     }
@@ -168,7 +169,7 @@ impl<'a> Rules<'a> {
                 let domain = &route.domain;
                 let message =
                     format!("domain {domain:?} has routes with tls: auto and with tls: off");
-                let (at, path) = (route.whole.at, &route.whole.path);
+                let (at, path) = (route.entry.at, &route.entry.path);
                 let details = [("domain", &**domain)];
                 self.findings
                     .refuse(ErrorCode::RouteTlsMixed, at, path, message, &details);
@@ -189,18 +190,18 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// `placement: hosts` and `hosts` come together, and hold all replicas.
+    /// Checks that `placement: hosts` and `hosts` are used together, and that all replicas fit.
     fn hosts(&self, entry: &Override) {
         let name = &entry.service.value;
         let service = self.services.get(&**name);
         let word = entry.placement.as_ref().map(|placement| placement.value);
         match (&entry.hosts, &entry.placement) {
-            (None, Some(placement)) if placement.value == PlacementWord::Hosts => {
+            (None, Some(placement)) if placement.value == PlacementValue::Hosts => {
                 let message = format!("service {name:?} uses placement=hosts; list its hosts");
                 self.findings
                     .invalid(placement.at, &placement.path, message);
             }
-            (Some(hosts), _) if word != Some(PlacementWord::Hosts) => {
+            (Some(hosts), _) if word != Some(PlacementValue::Hosts) => {
                 let message = format!("service {name:?} lists hosts, which need placement: hosts");
                 self.findings.invalid(hosts.at, &hosts.path, message);
             }
@@ -209,7 +210,8 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Whether `placement` or `deploy.mode` makes it global, and wherever replicas are set.
+    /// Rejects a replica count in either file for a service that `placement` or `deploy.mode` makes
+    /// global.
     fn global_services_have_no_replicas(&self) {
         for service in &self.compose.services {
             let name = service.name.as_str();
@@ -218,7 +220,7 @@ impl<'a> Rules<'a> {
                 .and_then(|entry| entry.placement.as_ref())
                 .map(|p| p.value);
             if !word.map_or(service.deploy.mode.is_global(), |w| {
-                w == PlacementWord::Global
+                w == PlacementValue::Global
             }) {
                 continue;
             }
@@ -289,7 +291,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// The default network exists undeclared.
+    /// Checks that a network is declared. The default network needs no declaration.
     fn network_is_declared(&self, name: &str, at: At, path: &str) {
         if self.findings.is_stopped()
             || self.compose.networks.contains_key(name)
@@ -331,7 +333,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// `depends_on` and `network_mode: service:` name services of the deployment.
+    /// Checks that `depends_on` and `network_mode: service:` refer to services of the deployment.
     fn references_between_services(&self) {
         for service in &self.compose.services {
             for dependency in &service.depends_on {
@@ -358,7 +360,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// A service with a network mode has no network, and so nothing to publish.
+    /// Rejects `networks` and `ports` on a service that sets `network_mode`.
     fn network_modes_stand_alone(&self) {
         for service in &self.compose.services {
             let Some(at) = service.network_mode_at else {

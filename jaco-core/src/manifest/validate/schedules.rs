@@ -1,11 +1,11 @@
-//! Services with a schedule: they have no replicas, and nobody can rely on them.
+//! Rules for scheduled services, which have no replicas and cannot be depended on.
 
 use super::{Rules, service_path};
-use crate::manifest::jaco::{Override, PlacementWord};
+use crate::manifest::jaco::{Override, PlacementValue};
 use crate::manifest::spec::NetworkMode;
 
 impl Rules<'_> {
-    /// What contradicts the schedule of a service.
+    /// Rejects settings that conflict with a service's schedule.
     pub(super) fn schedules(&self, entry: &Override) {
         let name = &entry.service.value;
         let Some(schedule) = &entry.schedule else {
@@ -18,13 +18,13 @@ impl Rules<'_> {
         let service = self.services.get(&**name);
         let word = entry.placement.as_ref().map(|placement| placement.value);
         let is_global = service.is_some_and(|service| service.deploy.mode.is_global());
-        if word.map_or(is_global, |word| word == PlacementWord::Global) {
+        if word.map_or(is_global, |word| word == PlacementValue::Global) {
             let message = format!("service {name:?} runs on every node; it cannot have a schedule");
             self.findings.invalid(schedule.at, &schedule.path, message);
         }
     }
 
-    /// Refuses routes to, and dependencies on, services that run only now and then.
+    /// Rejects routes to, and dependencies on, scheduled services.
     pub(super) fn nothing_needs_scheduled_services(&self) {
         let check = |name: &str, at, path: &str, consequence: &str| {
             if self
@@ -47,7 +47,12 @@ impl Rules<'_> {
                 (&other.network_mode, other.network_mode_at)
             {
                 let path = service_path(&other.name, "network_mode");
-                check(with.as_str(), at, &path, "its network is not there");
+                check(
+                    with.as_str(),
+                    at,
+                    &path,
+                    "its network namespace is not always available",
+                );
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Parser events → tree: aliases, merge keys, duplicate keys and the bounds on all of it.
+//! Builds a tree from parser events, handling aliases, merge keys, duplicate keys and size limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +11,19 @@ use crate::manifest::findings::Findings;
 use crate::manifest::position::FileId;
 use crate::manifest::size::Size;
 
-/// How deep a document may nest, aliases counted where they stand.
+/// Maximum nesting depth of a document, with aliases expanded.
 const MAX_DEPTH: usize = 64;
-/// Entries of one list or mapping.
+/// Maximum number of entries in one list or mapping.
 const MAX_ENTRIES: usize = 100_000;
 /// Mappings up to this size are searched for duplicates by comparing pairs.
 const SMALL: usize = 12;
 
-/// Builds the tree of the only document in `text`. `None` after a violation that leaves no
-/// usable tree; a tree may come together with violations, such as duplicate keys.
+/// Builds the tree of the single document in `text`. Returns `None` after a fatal violation.
+/// Others, such as duplicate keys, are recorded and still yield a tree.
 pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<YamlNode> {
     if text.len() > MAX_EXPANDED {
         let message = format!(
-            "the document has {} bytes; at most {MAX_EXPANDED} are read",
+            "the document has {} bytes; at most {MAX_EXPANDED} are allowed",
             text.len()
         );
         findings.invalid_file(file, message);
@@ -67,13 +67,13 @@ pub(crate) fn parse(text: &str, file: FileId, findings: &Findings) -> Option<Yam
     Some(builder.root.unwrap_or_else(|| YamlNode::null(start)))
 }
 
-/// A collection whose end has not come yet.
+/// A collection that has been started but not finished.
 struct Open {
     kind: OpenKind,
     at: At,
     merge: MergeTag,
     anchor: usize,
-    /// The depth of the nodes inside so far.
+    /// The greatest depth of the nodes inside it so far.
     height: usize,
 }
 
@@ -89,7 +89,7 @@ enum OpenKind {
 struct PendingKey {
     text: String,
     at: At,
-    /// A plain `<<`, whose value is merged in.
+    /// True for an unquoted `<<`, whose value is merged into the mapping.
     is_merge: bool,
 }
 
@@ -110,7 +110,7 @@ struct TreeBuilder<'a> {
 }
 
 impl TreeBuilder<'_> {
-    /// Takes one event; `None` stops the build.
+    /// Handles one parser event. Returns `None` to stop building.
     fn accept(&mut self, event: Event<'_>, span: &granit_parser::Span) -> Option<()> {
         let at = self.at(&span.start, &span.end);
         match event {
@@ -122,7 +122,7 @@ impl TreeBuilder<'_> {
                     let message = format!("the value is longer than {MAX_VALUE} bytes");
                     self.findings.stop(at, self.path(), message);
                 }
-                self.findings.spend(Size::of_text(&text), at)?;
+                self.findings.charge_budget(Size::of_text(&text), at)?;
                 let text = self.scalar_text(&text, style, at).to_owned();
                 let mut node = YamlNode::new(Value::Scalar(Scalar { text, quoted }), at);
                 node.merge = merge;
@@ -144,11 +144,11 @@ impl TreeBuilder<'_> {
             Event::UnresolvedAlias(name) => {
                 let message = format!("alias *{name} has no anchor &{name} before it");
                 self.findings.invalid(at, self.path(), message);
-                self.findings.spend(Size::items(1), at)?;
+                self.findings.charge_budget(Size::items(1), at)?;
                 self.close(YamlNode::new(Value::Unknown, at), 0, 1)
             }
             Event::DocumentStart(..) if self.root.is_some() => {
-                let message = "the file holds more than one YAML document; keep one";
+                let message = "the file contains more than one YAML document; keep one";
                 self.findings.invalid(at, "", message);
                 None
             }
@@ -171,7 +171,7 @@ impl TreeBuilder<'_> {
         if self.open.len() >= MAX_DEPTH {
             return self.too_deep(at);
         }
-        self.findings.spend(Size::items(1), at)?;
+        self.findings.charge_budget(Size::items(1), at)?;
         let merge = self.merge_tag(tag, at);
         self.open.push(Open {
             kind,
@@ -199,13 +199,14 @@ impl TreeBuilder<'_> {
         self.close(node, open.anchor, open.height)
     }
 
-    /// Unique keys, then whatever `<<` brings and the mapping does not say itself.
+    /// Builds a mapping from its unique keys, then adds the keys from `<<` that it does not set
+    /// itself.
     fn mapping(&self, entries: Vec<YamlEntry>, merges: Vec<YamlNode>) -> Mapping {
         let mut entries = self.without_duplicates(entries);
         if !merges.is_empty() {
-            let mut said: BTreeSet<String> = entries.iter().map(|e| e.key.clone()).collect();
+            let mut present: BTreeSet<String> = entries.iter().map(|e| e.key.clone()).collect();
             for merged in merges {
-                self.merge(&mut entries, &mut said, merged, true);
+                self.merge(&mut entries, &mut present, merged, true);
             }
         }
         entries.shrink_to_fit();
@@ -215,29 +216,29 @@ impl TreeBuilder<'_> {
     fn merge(
         &self,
         into: &mut Vec<YamlEntry>,
-        said: &mut BTreeSet<String>,
+        present: &mut BTreeSet<String>,
         from: YamlNode,
         list: bool,
     ) {
         match from.value {
             Value::Mapping(source) => {
                 let size = source.entries.iter().map(|it| Size::of_text(&it.key));
-                if self.findings.spend(size.sum(), from.at).is_none() {
+                if self.findings.charge_budget(size.sum(), from.at).is_none() {
                     return;
                 }
                 for entry in source.entries {
-                    if said.insert(entry.key.clone()) {
+                    if present.insert(entry.key.clone()) {
                         into.push(entry);
                     }
                 }
             }
-            // Earlier mappings of a list win, which is what adding absent keys gives.
+            // Only absent keys are added, so earlier mappings in the list win, as YAML requires.
             Value::Sequence(items) if list => {
                 for item in items {
-                    self.merge(into, said, item, false);
+                    self.merge(into, present, item, false);
                 }
             }
-            // An alias without its anchor, which has been reported.
+            // This is an unresolved alias, which has already been reported.
             Value::Unknown => {}
             _ if self.findings.is_stopped() => {}
             _ => {
@@ -273,11 +274,11 @@ impl TreeBuilder<'_> {
         entries
     }
 
-    /// A node is whole: remember it if anchored and hand it to what encloses it.
+    /// Completes a node: stores it if it is anchored, and adds it to its parent.
     fn close(&mut self, node: YamlNode, anchor: usize, height: usize) -> Option<()> {
         if anchor != 0 {
             let size = node.size();
-            self.findings.spend(size, node.at)?;
+            self.findings.charge_budget(size, node.at)?;
             let node = node.clone();
             self.anchors.insert(anchor, Anchored { node, size, height });
         }
@@ -316,12 +317,12 @@ impl TreeBuilder<'_> {
 
     fn alias(&mut self, anchor: usize, at: At) -> Option<()> {
         let Some(anchored) = self.anchors.get(&anchor) else {
-            let message = "an alias stands inside its own anchor";
+            let message = "alias refers to its own anchor";
             self.findings.invalid(at, self.path(), message);
             return None;
         };
         let (node, size, height) = (&anchored.node, anchored.size, anchored.height);
-        self.findings.spend(size, at)?;
+        self.findings.charge_budget(size, at)?;
         if self.open.len() + height > MAX_DEPTH {
             return self.too_deep(at);
         }
@@ -344,7 +345,7 @@ impl TreeBuilder<'_> {
                 ("!!", "merge") => MergeTag::None,
                 ("!", "reset") => MergeTag::Reset,
                 ("!", "override") => MergeTag::Override,
-                // The non-specific tag `!` says no more than that the scalar is text.
+                // The non-specific tag `!` only marks the scalar as text.
                 ("!", "") | ("", "!") => MergeTag::None,
                 _ => {
                     let message = format!("unknown tag {}", tag.original());
@@ -355,7 +356,7 @@ impl TreeBuilder<'_> {
         }
     }
 
-    /// The path of the node that is being built.
+    /// Returns the key path of the node being built.
     fn path(&self) -> String {
         let mut path = String::new();
         for open in &self.open {
@@ -396,7 +397,7 @@ impl TreeBuilder<'_> {
     }
 }
 
-/// `DEBUG: True` is a boolean, which docker compose passes on as `true`.
+/// Lower-cases booleans, because docker compose passes `DEBUG: True` on as `true`.
 fn with_lower_case_boolean(mut node: YamlNode) -> YamlNode {
     if let Value::Scalar(scalar) = &mut node.value
         && !scalar.quoted

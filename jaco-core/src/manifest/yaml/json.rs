@@ -1,4 +1,4 @@
-//! Writes a tree as JSON, which is YAML that says the same.
+//! Writes a tree as JSON, which is also equivalent YAML.
 
 use serde_json::Value as Json;
 
@@ -9,7 +9,7 @@ use crate::manifest::bounds::MAX_EXPANDED;
 /// Appends the node to `out`. Scalars that are not text keep their exact spelling.
 pub(crate) fn write_json(node: &YamlNode, out: &mut String) {
     match &node.value {
-        // Escapes multiply the size. The caller refuses such a text, so its end is not needed.
+        // Escapes can multiply the size. The caller rejects oversized output, so stop early.
         _ if out.len() > MAX_EXPANDED => {}
         Value::Scalar(scalar) => write_scalar(scalar, out),
         Value::Unknown => out.push_str("null"),
@@ -22,8 +22,8 @@ pub(crate) fn write_json(node: &YamlNode, out: &mut String) {
     }
 }
 
-/// The node as a JSON value. A number whose spelling JSON would change becomes text, which every
-/// decoder takes for the same.
+/// Converts a node to a JSON value. A number that JSON would reformat becomes a string, which every
+/// decoder accepts as well.
 pub(crate) fn to_value(node: &YamlNode) -> Json {
     match &node.value {
         Value::Scalar(scalar) => scalar_value(scalar),
@@ -79,7 +79,7 @@ fn write_scalar(scalar: &Scalar, out: &mut String) {
     }
 }
 
-/// A JSON string. Characters that YAML would not take as they are get escaped too.
+/// Writes a JSON string, also escaping characters that YAML does not allow literally.
 fn write_text(text: &str, out: &mut String) {
     out.push('"');
     for character in text.chars() {

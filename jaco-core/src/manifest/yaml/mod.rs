@@ -1,7 +1,7 @@
-//! A YAML document as a tree that knows where every key and scalar stands.
+//! A YAML tree that records the location of every key and scalar.
 //!
-//! Anchors, aliases and merge keys are resolved while it is built ([`build`]); scalars keep
-//! their text, because interpolation comes before typing and `017` must stay a string.
+//! Anchors, aliases and merge keys are resolved while it is built ([`build`]). Scalars keep their
+//! text, because interpolation happens before typing and `017` must stay a string.
 
 mod build;
 mod json;
@@ -16,7 +16,7 @@ use indexmap::IndexMap;
 pub(crate) use super::position::At;
 use super::size::Size;
 
-/// One value of the document.
+/// A node of a YAML document.
 #[derive(Clone, Debug)]
 pub(crate) struct YamlNode {
     pub(crate) value: Value,
@@ -25,7 +25,7 @@ pub(crate) struct YamlNode {
 }
 
 impl YamlNode {
-    /// Returns the cost of a copy.
+    /// Returns the size to charge for a copy of this node.
     pub(crate) fn size(&self) -> Size {
         let inner = match &self.value {
             Value::Unknown => Size::default(),
@@ -41,7 +41,7 @@ impl YamlNode {
         Size::items(1) + inner
     }
 
-    /// Returns the entries of the mapping under a key, or none.
+    /// Returns the entries of the mapping under `key`, or an empty slice.
     pub(crate) fn section(&self, key: &str) -> &[YamlEntry] {
         let mapping = self.get(key).and_then(YamlNode::as_mapping);
         mapping.map_or(&[], |mapping| &mapping.entries)
@@ -52,7 +52,7 @@ impl YamlNode {
         mapping.map_or(&mut [], |mapping| &mut mapping.entries)
     }
 
-    /// Returns the items of the list under a key, or none.
+    /// Returns the items of the list under `key`, or an empty slice.
     pub(crate) fn items(&self, key: &str) -> &[YamlNode] {
         let items = self.get(key).and_then(YamlNode::as_sequence);
         items.unwrap_or_default()
@@ -63,18 +63,18 @@ impl YamlNode {
     }
 }
 
-/// What a node is.
+/// The value of a YAML node.
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Scalar(Scalar),
     Sequence(Vec<YamlNode>),
     Mapping(Mapping),
-    /// A scalar that could not be interpolated. That has been reported, so whatever else would
-    /// be wrong with it is not.
+    /// A scalar that failed to interpolate. That error is already reported, so further errors about
+    /// it are suppressed.
     Unknown,
 }
 
-/// Compose's tags that steer merging: `!reset` removes a key, `!override` replaces its value.
+/// A compose merge tag: `!reset` removes a key, and `!override` replaces its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MergeTag {
     #[default]
@@ -83,13 +83,13 @@ pub(crate) enum MergeTag {
     Override,
 }
 
-/// Key-value pairs in file order; keys are unique.
+/// Key-value pairs with unique keys, in file order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mapping {
     pub(crate) entries: Vec<YamlEntry>,
 }
 
-/// One pair of a mapping.
+/// A key-value pair of a mapping.
 #[derive(Clone, Debug)]
 pub(crate) struct YamlEntry {
     pub(crate) key: String,
@@ -106,7 +106,7 @@ impl YamlNode {
         }
     }
 
-    /// A scalar that is text whatever it looks like.
+    /// Creates a scalar that is always treated as a string.
     pub(crate) fn text(text: impl Into<String>, at: At) -> Self {
         Self::new(Value::Scalar(Scalar::quoted(text)), at)
     }
@@ -117,7 +117,7 @@ impl YamlNode {
         Self::new(Value::Scalar(Scalar { text, quoted }), at)
     }
 
-    /// True for null and for empty text: what compose takes for a key that is not there.
+    /// Returns true for null and the empty string, which compose treats as an absent key.
     pub(crate) fn is_empty(&self) -> bool {
         matches!(&self.value, Value::Scalar(scalar) if scalar.is_null() || scalar.text.is_empty())
     }
@@ -147,7 +147,7 @@ impl YamlNode {
         }
     }
 
-    /// The text of a scalar that is not null.
+    /// Returns the text of a non-null scalar.
     pub(crate) fn as_text(&self) -> Option<&str> {
         match &self.value {
             Value::Scalar(scalar) if !scalar.is_null() => Some(&scalar.text),
@@ -159,12 +159,12 @@ impl YamlNode {
         matches!(&self.value, Value::Scalar(scalar) if scalar.is_null())
     }
 
-    /// The value under a key, when this is a mapping that has it.
+    /// Returns the value of `key` if this node is a mapping that contains it.
     pub(crate) fn get(&self, key: &str) -> Option<&YamlNode> {
         self.as_mapping()?.get(key)
     }
 
-    /// How messages call this kind of node.
+    /// Returns the name of this node's type for messages.
     pub(crate) fn kind(&self) -> &'static str {
         match &self.value {
             Value::Scalar(scalar) if scalar.is_null() => "null",
@@ -195,7 +195,7 @@ impl Mapping {
         Some(self.entries.remove(index))
     }
 
-    /// Sets a key in place, or appends it.
+    /// Replaces the value of `key`, or appends a new entry.
     pub(crate) fn set(&mut self, key: &str, key_at: At, value: YamlNode) {
         match self.get_mut(key) {
             Some(slot) => *slot = value,
@@ -219,7 +219,7 @@ impl YamlEntry {
     }
 }
 
-/// A repeated key keeps its first place and its last value.
+/// A repeated key keeps its first position and its last value.
 impl FromIterator<YamlEntry> for Mapping {
     fn from_iter<I: IntoIterator<Item = YamlEntry>>(entries: I) -> Self {
         let entries = entries

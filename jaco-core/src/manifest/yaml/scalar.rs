@@ -1,13 +1,13 @@
-//! Scalars: text first, meaning on demand.
+//! YAML scalars, which are stored as text and interpreted on demand.
 //!
-//! YAML 1.2 core schema, plus compose's `yes`, `no`, `on` and `off`. Numbers never have leading
-//! zeros: `017` is a string, as it is to compose.
+//! Follows the YAML 1.2 core schema, plus compose's `yes`, `no`, `on` and `off`. As in compose, a
+//! number with leading zeros, such as `017`, is a string.
 
 /// A scalar's text after YAML escapes, and whether it was quoted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Scalar {
     pub(crate) text: String,
-    /// A quoted or block scalar is text: it is never null.
+    /// True for a quoted or block scalar, which is always a string and never null.
     pub(crate) quoted: bool,
 }
 
@@ -24,7 +24,7 @@ impl Scalar {
     }
 }
 
-/// Reads a boolean in any of its spellings.
+/// Parses a boolean in any spelling that compose accepts.
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     const TRUE: &[&str] = &["true", "yes", "on", "y"];
     const FALSE: &[&str] = &["false", "no", "off", "n"];
@@ -36,7 +36,7 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Reads an integer: decimal without leading zeros, `0x…` or `0o…`.
+/// Parses an integer: decimal without leading zeros, `0x…` or `0o…`.
 pub(crate) fn parse_int(text: &str) -> Option<i64> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -48,7 +48,7 @@ pub(crate) fn parse_int(text: &str) -> Option<i64> {
         [b'0', _, ..] => return None,
         _ => (digits, 10),
     };
-    // `from_str_radix` takes a sign of its own, which would allow `--1`.
+    // `from_str_radix` accepts its own sign, which would allow `--1`.
     if !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return None;
     }
@@ -56,7 +56,7 @@ pub(crate) fn parse_int(text: &str) -> Option<i64> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// True for text that JSON can carry as a bare number and give back letter by letter.
+/// Returns true if `text` can be written as a bare JSON number and read back unchanged.
 pub(crate) fn is_json_number(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, "0"));
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leading_zeros_are_text() {
+    fn leading_zeros_make_a_string() {
         assert_eq!(parse_int("017"), None);
         assert!(!is_json_number("017"));
         assert_eq!(parse_int("0"), Some(0));
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn booleans_have_every_compose_spelling() {
+    fn all_compose_boolean_spellings_parse() {
         for text in ["true", "True", "YES", "on", "y"] {
             assert_eq!(parse_bool(text), Some(true), "{text}");
         }

@@ -1,4 +1,4 @@
-//! One question, one answer.
+//! Answers DNS queries from the zones.
 
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
@@ -6,42 +6,42 @@ use std::slice;
 
 use super::zone::{DOMAIN, Zone, Zones, below_domain};
 
-/// How long an answer may be kept, in seconds: a replica that is gone is forgotten soon.
+/// The TTL of answers in seconds. It is short so that clients soon stop using removed replicas.
 pub const TTL: u32 = 5;
 
-/// What is asked. Without the dot of the root, in any case.
+/// A DNS question. The name has no trailing dot and can be in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Question<'a> {
     pub name: &'a str,
     pub kind: QueryKind,
 }
 
-/// The record types that matter here.
+/// The record types that the resolver distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueryKind {
-    /// Addresses.
+    /// A query for IPv4 addresses.
     A,
-    /// The name of an address.
+    /// A reverse lookup of an address.
     Ptr,
-    /// Whatever no name of ours has: AAAA, MX, TXT, …
+    /// Any type that cluster names never have, such as AAAA, MX or TXT.
     Other,
 }
 
 /// The former name of [`QueryKind`].
 pub use QueryKind as Kind;
 
-/// What to say.
+/// The response to a DNS question.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DnsAnswer<'a> {
-    /// These, in this order.
+    /// Return these addresses, in this order.
     Addresses(Vec<Ipv4Addr>),
-    /// This name.
+    /// Return this name as a PTR record.
     Pointer(&'a str),
-    /// The name exists and has nothing of the kind: NOERROR without records.
+    /// The name exists but has no records of this type (NOERROR without records).
     Empty,
-    /// There is no such name.
+    /// The name does not exist.
     NxDomain,
-    /// Not ours: an upstream may know.
+    /// The name is not a cluster name, so the query goes to an upstream.
     Forward,
 }
 
@@ -49,17 +49,18 @@ pub enum DnsAnswer<'a> {
 pub use DnsAnswer as Answer;
 
 impl Zones {
-    /// Answers a question that `asker` sent to the gateway of a bridge. A replica sees the names of
-    /// all networks that it is attached to; any other asker sees those of the bridge. `random`
-    /// decides the order of addresses.
+    /// Answers a question that `client` sent to a bridge's gateway.
+    ///
+    /// A replica sees the names of all its networks, and any other client sees those of the bridge.
+    /// `random` seeds the order of the addresses.
     pub fn answer(
         &self,
         gateway: Ipv4Addr,
-        asker: Ipv4Addr,
+        client: Ipv4Addr,
         question: &Question<'_>,
         random: u64,
     ) -> DnsAnswer<'_> {
-        let zones = self.visible(gateway, asker);
+        let zones = self.visible(gateway, client);
         let name = lower(question.name);
         if question.kind == QueryKind::Ptr
             && let Some(address) = reversed(&name)
@@ -76,8 +77,8 @@ impl Zones {
         DnsAnswer::Addresses(shuffled(addresses, random))
     }
 
-    fn visible(&self, gateway: Ipv4Addr, asker: Ipv4Addr) -> Vec<&Zone> {
-        let numbers = match self.askers.get(&asker) {
+    fn visible(&self, gateway: Ipv4Addr, client: Ipv4Addr) -> Vec<&Zone> {
+        let numbers = match self.clients.get(&client) {
             Some(numbers) => numbers.as_slice(),
             None => self.bridges.get(&gateway).map_or(&[][..], slice::from_ref),
         };
@@ -85,18 +86,20 @@ impl Zones {
     }
 
     fn pointer<'a>(&self, zones: &[&'a Zone], address: Ipv4Addr) -> DnsAnswer<'a> {
-        let mut names = zones.iter().filter_map(|zone| zone.pointers.get(&address));
+        let mut names = zones
+            .iter()
+            .filter_map(|zone| zone.ptr_records.get(&address));
         match names.next() {
             Some(name) => DnsAnswer::Pointer(name),
-            // Whether another network has the address is not the asker's business.
+            // Do not reveal whether another network uses the address.
             None if self.is_ours(address) => DnsAnswer::NxDomain,
             None => DnsAnswer::Forward,
         }
     }
 }
 
-/// The addresses of a name in all of the zones; `None` when no zone has it, or when several
-/// deployments do: a client would send its password to any of them.
+/// Returns the addresses of a name across `zones`. Returns `None` if no zone has it, or if several
+/// deployments do, since a client could then send its credentials to the wrong one.
 fn find(zones: &[&Zone], name: &str) -> Option<Vec<Ipv4Addr>> {
     let mut found: Option<Vec<Ipv4Addr>> = None;
     let mut first_owner = None;
@@ -115,11 +118,11 @@ fn find(zones: &[&Zone], name: &str) -> Option<Vec<Ipv4Addr>> {
     found
 }
 
-/// The answer for a name that no visible zone has.
+/// Returns the answer for a name that is in no visible zone.
 fn unknown<'a>(zones: &[&Zone], name: &str, below: Option<&str>) -> DnsAnswer<'a> {
     let is_deployment = |name: &str| zones.iter().any(|zone| zone.suffix[1..] == *name);
     match below {
-        // Names stand below these two.
+        // These two are empty non-terminals: other names exist below them.
         _ if name == DOMAIN => DnsAnswer::Empty,
         Some(below) if is_deployment(below) => DnsAnswer::Empty,
         Some(_) => DnsAnswer::NxDomain,
@@ -137,14 +140,14 @@ fn lower(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// The address that `d.c.b.a.in-addr.arpa` asks for.
+/// Parses the address in `d.c.b.a.in-addr.arpa`.
 fn reversed(name: &str) -> Option<Ipv4Addr> {
     let address: Ipv4Addr = name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
     let [a, b, c, d] = address.octets();
     Some(Ipv4Addr::new(d, c, b, a))
 }
 
-/// Every order is as likely as any other, given numbers that are.
+/// Shuffles the addresses uniformly, provided that `random` is uniform.
 fn shuffled(mut addresses: Vec<Ipv4Addr>, random: u64) -> Vec<Ipv4Addr> {
     let mut state = random;
     for last in (1..addresses.len()).rev() {
@@ -156,7 +159,7 @@ fn shuffled(mut addresses: Vec<Ipv4Addr>, random: u64) -> Vec<Ipv4Addr> {
     addresses
 }
 
-/// The finaliser of SplitMix64: a counter becomes a number without a pattern.
+/// Scrambles a counter with the SplitMix64 finalizer.
 fn mixed(state: u64) -> u64 {
     let state = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let state = (state ^ (state >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,11 +1,11 @@
-//! DNS: what a node answers on each bridge, and to whom (spec 07, DNS).
+//! The DNS names that a node serves on each bridge. See `docs/concepts/networking.md`.
 //!
-//! [`zones()`] prepares the tables whenever the state changes; [`Zones::answer`] answers a question
+//! [`zones()`] builds the tables whenever the state changes, and [`Zones::answer`] answers queries
 //! from them.
 //!
-//! Invariants (`tests/dns_props.rs`): only serving replicas are named; a replica learns no name
-//! of another deployment, nor of a network that it is not attached to; every form of a name has
-//! the same addresses; what an address is called leads back to it.
+//! Invariants (`tests/dns_props.rs`): only serving replicas are returned; a replica cannot resolve
+//! names of another deployment, or of a network that it is not attached to; every form of a name
+//! has the same addresses; the reverse name of an address resolves back to it.
 
 mod answer;
 mod zone;

@@ -1,4 +1,4 @@
-//! The tables: one zone per bridge of the node, names and addresses both ways.
+//! The DNS tables: one zone per bridge on the node, with forward and reverse records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,51 +12,54 @@ use crate::manifest::spec::{NetworkMode, ServiceSpec};
 use crate::node::blocks::Block;
 use crate::node::{bridges, containers};
 
-/// Every name of a cluster is below this one.
+/// The parent domain of all cluster names.
 pub(super) const DOMAIN: &str = "jaco.internal";
 
-/// Everything that a node's responders know.
+/// All DNS data that a node serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zones {
     pub(super) zones: Vec<Zone>,
-    /// Which zone a bridge serves, by its gateway.
+    /// The index of each bridge's zone, by gateway address.
     pub(super) bridges: BTreeMap<Ipv4Addr, usize>,
-    /// The zones that a replica sees, by each of its addresses.
-    pub(super) askers: BTreeMap<Ipv4Addr, Vec<usize>>,
-    /// Upstreams from the `dns` of a replica's service, which replace those of the node. By each
-    /// address of the replica.
+    /// The indices of the zones that a replica can see, by each of its addresses.
+    pub(super) clients: BTreeMap<Ipv4Addr, Vec<usize>>,
+    /// The `dns` servers of a replica's service, by each of its addresses. They replace the node's
+    /// upstreams.
     pub(super) upstreams: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
-    /// Where new /24s come from.
+    /// The pool from which subnets are allocated.
     pub(super) pool: Option<Pool>,
-    /// The gateways of all /24s, of earlier pools too.
+    /// The gateways of all subnets, including those from earlier pools.
     pub(super) subnets: BTreeSet<Ipv4Addr>,
 }
 
 /// The names of one network of one deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Zone {
-    /// `.<deployment>`.
+    /// The suffix `.<deployment>`.
     pub(super) suffix: String,
-    /// Addresses by what stands before the suffix or the domain; none while nothing serves.
+    /// Addresses by name, without the suffix or domain. The list is empty while no replica is
+    /// serving.
     pub(super) names: BTreeMap<String, Vec<Ipv4Addr>>,
-    /// The deployments that have each short name; empty unless the network is shared.
+    /// The deployments that own each short name. Empty unless the network is shared.
     pub(super) owners: BTreeMap<String, Vec<DeploymentName>>,
-    /// Full names by address.
-    pub(super) pointers: BTreeMap<Ipv4Addr, String>,
+    /// Fully qualified names by address.
+    pub(super) ptr_records: BTreeMap<Ipv4Addr, String>,
 }
 
 impl Zones {
-    /// The gateways on which the node answers.
+    /// Returns the gateway addresses on which the node serves DNS.
     pub fn gateways(&self) -> impl Iterator<Item = Ipv4Addr> {
         self.bridges.keys().copied()
     }
 
-    /// Upstreams from the `dns` of the client's service; empty for the node's own.
-    pub fn upstreams(&self, asker: Ipv4Addr) -> &[IpAddr] {
-        self.upstreams.get(&asker).map_or(&[], Vec::as_slice)
+    /// Returns the `dns` servers of the client's service, or an empty slice to use the node's
+    /// upstreams.
+    pub fn upstreams(&self, client: Ipv4Addr) -> &[IpAddr] {
+        self.upstreams.get(&client).map_or(&[], Vec::as_slice)
     }
 
-    /// Removes upstreams that containers cannot reach, since the node sends these queries.
+    /// Removes upstreams that containers are not allowed to reach, since the node sends these
+    /// queries on their behalf.
     #[must_use]
     pub fn without(mut self, denied: &[Block]) -> Self {
         let mut all = std::mem::take(&mut self.upstreams);
@@ -72,14 +75,14 @@ impl Zones {
         self
     }
 
-    /// The addresses that names lead to; some more than once.
+    /// Returns all addresses that names resolve to, possibly with duplicates.
     pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
         let names = self.zones.iter().flat_map(|zone| zone.names.values());
         names.flatten().copied()
     }
 }
 
-/// What this node answers: a zone for each network that it has a bridge of.
+/// Builds the zones that this node serves, one for each network that it hosts.
 pub fn zones(state: &ClusterState, node: &NodeName) -> Zones {
     let mut hosted: BTreeMap<_, Vec<(NetworkName, Ipv4Addr)>> = BTreeMap::new();
     let mut shared = Vec::new();
@@ -113,8 +116,8 @@ pub fn zones(state: &ClusterState, node: &NodeName) -> Zones {
 }
 
 impl Zones {
-    /// A network that deployments share has a zone for each of them, since a short name means a
-    /// service of one's own first.
+    /// Adds a shared network with one zone per deployment, because a short name resolves to the
+    /// client's own deployment first.
     fn add_shared(&mut self, state: &ClusterState, network: &NetworkName, gateway: Ipv4Addr) {
         let members = state.deployments.values().filter(|deployment| {
             let mut services = deployment.spec().services.values();
@@ -130,7 +133,7 @@ impl Zones {
             let replicas = deployment.replicas.values();
             let attached = replicas.filter(|replica| replica.addresses.contains_key(network));
             for address in attached.flat_map(|replica| replica.addresses.values()) {
-                let seen = self.askers.entry(*address).or_default();
+                let seen = self.clients.entry(*address).or_default();
                 seen.push(self.zones.len());
             }
             self.zones
@@ -160,12 +163,12 @@ impl Zones {
             let seen = replica.addresses.keys().filter_map(|n| numbers.get(n));
             let seen: Vec<usize> = seen.copied().collect();
             for address in replica.addresses.values() {
-                self.askers.insert(*address, seen.clone());
+                self.clients.insert(*address, seen.clone());
             }
         }
     }
 
-    /// True for an address that only a replica can have.
+    /// Returns true if `address` belongs to the cluster's container networks.
     pub(super) fn is_ours(&self, address: Ipv4Addr) -> bool {
         self.pool.is_some_and(|pool| pool.contains(address))
             || self.subnets.contains(&gateway(address))
@@ -173,34 +176,37 @@ impl Zones {
 }
 
 impl Zone {
-    /// Services are called `<service>.<deployment>`, and `<service>` unless the asker's own
-    /// deployment has that name. Nobody is called like a host of the outside world.
+    /// Builds a shared network's zone as seen by `client`.
+    ///
+    /// Services are named `<service>.<deployment>`, and also `<service>` unless the client's own
+    /// deployment uses that name. Aliases with dots are omitted, so they cannot shadow external
+    /// hosts.
     fn shared(
         all: &[(&Deployment, Self)],
         network: &NetworkName,
-        asker: Option<&Deployment>,
+        client: Option<&Deployment>,
     ) -> Self {
         let mut zone = Self {
             suffix: format!(".{network}"),
             names: BTreeMap::new(),
             owners: BTreeMap::new(),
-            pointers: BTreeMap::new(),
+            ptr_records: BTreeMap::new(),
         };
-        let own = asker.map(own_names).unwrap_or_default();
+        let own = client.map(own_names).unwrap_or_default();
         for (deployment, theirs) in all {
-            let is_own = asker.is_some_and(|asker| asker.name == deployment.name);
+            let is_own = client.is_some_and(|client| client.name == deployment.name);
             let plain = theirs.names.iter().filter(|(name, _)| !name.contains('.'));
             for (name, addresses) in plain {
                 let full = zone.names.entry(format!("{name}{}", theirs.suffix));
                 full.or_default().extend(addresses);
-                if is_own || (asker.is_some() && !own.contains(name)) {
+                if is_own || (client.is_some() && !own.contains(name)) {
                     let short = zone.names.entry(name.clone()).or_default();
                     short.extend(addresses);
                     let owners = zone.owners.entry(name.clone()).or_default();
                     owners.push(deployment.name.clone());
                 }
             }
-            zone.pointers.extend(theirs.pointers.clone());
+            zone.ptr_records.extend(theirs.ptr_records.clone());
         }
         zone
     }
@@ -211,9 +217,9 @@ impl Zone {
             suffix: format!(".{name}"),
             names: BTreeMap::new(),
             owners: BTreeMap::new(),
-            pointers: BTreeMap::new(),
+            ptr_records: BTreeMap::new(),
         };
-        // A service without replicas keeps its name: they will come.
+        // A service without replicas keeps its name, since it may get some later.
         for (name, service) in &deployment.spec().services {
             if is_on(deployment, service, network) {
                 zone.name_service(name, service, network, None);
@@ -241,7 +247,7 @@ impl Zone {
         if holder.id == replica.id {
             let id = replica.id.as_str().to_ascii_lowercase();
             let full = format!("{id}{}.{DOMAIN}", self.suffix);
-            self.pointers.insert(address, full);
+            self.ptr_records.insert(address, full);
         }
     }
 
@@ -266,7 +272,7 @@ impl Zone {
             .names
             .entry(below_domain(&name).unwrap_or(&name).to_owned());
         let addresses = addresses.or_default();
-        // A service may carry an alias twice, or one that is its own name.
+        // Skip duplicates: an alias can be listed twice or equal the service name.
         let new = address.filter(|address| addresses.last() != Some(address));
         addresses.extend(new);
     }
@@ -283,16 +289,16 @@ fn own_names(deployment: &Deployment) -> BTreeSet<String> {
     names.chain(replicas).map(str::to_ascii_lowercase).collect()
 }
 
-/// What stands before [`DOMAIN`].
+/// Strips [`DOMAIN`] from the end of `name`.
 pub(super) fn below_domain(name: &str) -> Option<&str> {
     name.strip_suffix(DOMAIN)?.strip_suffix('.')
 }
 
-/// True when replicas of the service are reached on the network.
+/// Returns true if the service's replicas are reachable on `network`.
 fn is_on(deployment: &Deployment, service: &ServiceSpec, network: &NetworkName) -> bool {
     let services = &deployment.spec().services;
     let mut service = service;
-    // Validation refuses circles, so this bound is never reached.
+    // Validation rejects cycles, so this bound is never reached.
     for _ in 0..=services.len() {
         match &service.network_mode {
             NetworkMode::Networks => return service.networks.contains_key(network),
@@ -306,15 +312,14 @@ fn is_on(deployment: &Deployment, service: &ServiceSpec, network: &NetworkName) 
     false
 }
 
-/// The replica whose addresses a replica is reached by: itself, unless it shares the network of
-/// another.
+/// Returns the replica that holds this one's addresses: itself, unless it shares another's network.
 fn holder<'a>(deployment: &'a Deployment, replica: &'a Arc<Replica>) -> Option<&'a Arc<Replica>> {
     let mut holder = replica;
-    // Two revisions together could make a circle.
+    // Bound the loop, since replicas of two revisions could form a cycle.
     for _ in 0..=deployment.replicas.len() {
         match &deployment.service_of(holder)?.network_mode {
             NetworkMode::Service(with) => {
-                holder = containers::beside(deployment, holder, with)?;
+                holder = containers::network_peer(deployment, holder, with)?;
             }
             NetworkMode::Networks | NetworkMode::None | NetworkMode::Host => return Some(holder),
         }

@@ -1,5 +1,5 @@
-//! Protects the control plane in the packet filter: containers cannot reach it, and from outside
-//! only known addresses can (spec 07, Isolation; spec 11, Which address).
+//! Firewall rules that protect the control plane. Containers cannot reach it, and external hosts
+//! can only from known addresses.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,21 +12,21 @@ use crate::cluster::state::ClusterState;
 use crate::node::blocks::{self, Block};
 use crate::node::mesh::resolved;
 
-/// Who finds the API and raft open, by family: the set, its type, and the header of its addresses.
-const WELCOME: [(&str, &str, &str); 2] = [
+/// The sets of addresses allowed to reach the API and raft, per IP family: set name, type and
+/// header.
+const ALLOW_SETS: [(&str, &str, &str); 2] = [
     ("jaco_welcome", "ipv4_addr", "ip"),
     ("jaco_welcome6", "ipv6_addr", "ip6"),
 ];
 
-/// What only this node knows.
+/// The firewall inputs that come from this node's configuration rather than the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalFirewallInputs {
-    /// Networks that no container reaches.
+    /// Networks that containers must not reach.
     pub deny: Vec<Block>,
-    /// The ports of its API and its raft, which strangers find closed. Without any, the control
-    /// plane is open.
+    /// The API and raft ports to close to untrusted clients. If empty, the control plane is open.
     pub control_ports: Vec<u16>,
-    /// Who finds them open besides members and private networks.
+    /// Addresses allowed to reach those ports, in addition to members and private networks.
     pub allow: Vec<Block>,
 }
 
@@ -34,11 +34,11 @@ pub struct LocalFirewallInputs {
 pub use LocalFirewallInputs as Local;
 
 impl LocalFirewallInputs {
-    /// Reads the values of `isolation.deny`: networks without bits behind their prefix, or
-    /// addresses.
+    /// Parses the values of `isolation.deny`: IPv4 addresses, or networks without host bits.
     ///
     /// # Errors
-    /// What is wrong with the first that is neither.
+    ///
+    /// Returns a message for the first invalid value.
     pub fn read_deny(list: &[String]) -> Result<Vec<Block>, String> {
         let network = |text: &String| {
             let written = text.split('/').next().unwrap_or(text).parse::<Ipv4Addr>();
@@ -50,8 +50,8 @@ impl LocalFirewallInputs {
         list.iter().map(network).collect()
     }
 
-    /// The rules while this node does not know who leads. They leave the control plane open: the
-    /// leader may be a member that this node has not heard of yet.
+    /// Returns the inputs to use while the leader is unknown. They leave the control plane open,
+    /// since the leader may be a member that this node has not seen yet.
     pub fn without_known_leader(self) -> Self {
         Self {
             control_ports: Vec::new(),
@@ -60,7 +60,7 @@ impl LocalFirewallInputs {
     }
 }
 
-/// API, raft, metrics and mesh of every node, at each address of its host that is one of IPv4.
+/// Returns the API, raft, metrics and mesh endpoints of every node, at each of its IPv4 addresses.
 pub(super) fn daemons(
     state: &ClusterState,
     resolve: &impl Fn(&str) -> Option<IpAddr>,
@@ -83,8 +83,7 @@ pub(super) fn daemons(
     elements.collect()
 }
 
-/// The ports of one protocol among the daemons: on this host they are the same as elsewhere, on
-/// whichever of its addresses they are dialled.
+/// Returns the daemons' ports for one protocol. They are blocked on all addresses of this host.
 pub(super) fn ports(daemons: &[Value], protocol: &str) -> Vec<u64> {
     let of = |daemon: &Value| {
         let parts = daemon["concat"].as_array()?;
@@ -96,9 +95,9 @@ pub(super) fn ports(daemons: &[Value], protocol: &str) -> Vec<u64> {
     ports.into_iter().collect()
 }
 
-/// Who finds the API and raft open: members, private networks, whom the configuration allows, and
-/// hosts that a join token names for as long as it can be used.
-pub(super) fn welcome(
+/// Returns the addresses allowed to reach the API and raft: members, private networks, the
+/// configured allow list, and hosts named by a usable join token.
+pub(super) fn control_plane_allow_list(
     state: &ClusterState,
     local: &LocalFirewallInputs,
     resolve: &impl Fn(&str) -> Option<IpAddr>,
@@ -114,28 +113,32 @@ pub(super) fn welcome(
     let invited = tokens.flat_map(|token| token.sans.iter().filter_map(|san| san.parse().ok()));
     let single = members.chain(invited).map(Block::from);
     let private = blocks::private();
-    blocks::apart(private.chain(single).chain(local.allow.iter().copied()))
+    blocks::without_covered(private.chain(single).chain(local.allow.iter().copied()))
 }
 
 impl Ruleset {
-    /// Whoever else comes from outside finds the ports of the control plane closed.
-    pub(super) fn keep_strangers_out(&mut self, welcome: &[Block], local: &LocalFirewallInputs) {
+    /// Adds rules that close the control plane ports to all other external addresses.
+    pub(super) fn drop_other_control_plane_traffic(
+        &mut self,
+        allowed: &[Block],
+        local: &LocalFirewallInputs,
+    ) {
         let ports: BTreeSet<u64> = local.control_ports.iter().map(|it| (*it).into()).collect();
         let ports: Vec<u64> = ports.into_iter().collect();
-        for (set, kind, header) in WELCOME {
-            let ours = welcome
+        for (set, kind, header) in ALLOW_SETS {
+            let ours = allowed
                 .iter()
                 .filter(|it| it.base().is_ipv4() == (header == "ip"));
             let ours = ours.map(|it| prefix(it.base(), it.length()));
             let flags = Some(json!(["interval"]));
             self.set(set, json!(kind), flags, &ours.collect::<Vec<_>>());
             if !ports.is_empty() {
-                let strangers = vec![
+                let untrusted = vec![
                     interface("iifname", "!=", "lo"),
                     equal("==", &payload("tcp", "dport"), &one_or_set(&ports)),
                     equal("!=", &payload(header, "saddr"), &json!(format!("@{set}"))),
                 ];
-                self.rule("input", "strangers", strangers, "drop");
+                self.rule("input", "strangers", untrusted, "drop");
             }
         }
     }

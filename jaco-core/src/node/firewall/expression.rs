@@ -1,13 +1,13 @@
-//! The parts of rules and sets, in the form in which `nft -j list` shows them.
+//! Builders for rule and set expressions, in the JSON form that `nft -j list` prints.
 
 use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 
-/// The table's family and name.
+/// The family and name of JACO's table.
 pub const TABLE: (&str, &str) = ("inet", "jaco");
 
-/// A listing shows a set of one element as the element.
+/// Builds a port match value. `nft` lists a single-element set as a bare element.
 pub(super) fn one_or_set(ports: &[u64]) -> Value {
     match ports {
         [one] => json!(one),
@@ -30,7 +30,7 @@ pub(super) fn sorted(mut elements: Vec<Value>) -> Value {
 
 pub(super) fn prefix(base: impl Into<IpAddr>, length: u8) -> Value {
     let base = base.into();
-    // A listing shows a network of one address as the address.
+    // `nft` lists a single-address network as a bare address.
     if length == if base.is_ipv4() { 32 } else { 128 } {
         return json!(base.to_string());
     }

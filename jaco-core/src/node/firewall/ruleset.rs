@@ -1,4 +1,4 @@
-//! An nftables table as data, in the form in which `nft -j list` shows it.
+//! An nftables table as data, in the JSON form that `nft -j list` prints.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 pub use super::expression::TABLE;
 use super::expression::{object, sorted};
 
-/// Everything in the table: sets by name, chains by name, the rules of each chain in order.
+/// The contents of the table: sets and chains by name, and the rules of each chain in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ruleset {
     sets: BTreeMap<String, Value>,
@@ -69,7 +69,7 @@ impl Ruleset {
             .push(Value::Object(rule));
     }
 
-    /// The input of `nft -j -f -` that replaces the whole table in one transaction.
+    /// Returns the input for `nft -j -f -` that replaces the entire table in one transaction.
     pub fn replacement(&self) -> Value {
         let (family, name) = TABLE;
         let table = json!({"table": {"family": family, "name": name}});
@@ -85,8 +85,8 @@ impl Ruleset {
         json!({"nftables": commands})
     }
 
-    /// Reads the output of `nft -j list table`; what it does not know stays in, so that it is
-    /// seen as a difference.
+    /// Parses the output of `nft -j list table`. Unknown objects are kept, so they show up as
+    /// differences.
     pub fn of_listing(listing: &Value) -> Self {
         let mut ruleset = Self::default();
         for entry in listing["nftables"].as_array().into_iter().flatten() {
@@ -123,8 +123,8 @@ impl Ruleset {
         ruleset
     }
 
-    /// What is missing (`-`) and what is too much (`+`) in a table that should be this one; a
-    /// line each. What is missing is ours and known by its name; what is too much is shown whole.
+    /// Describes how `found` differs from this table, one line per object. Missing objects (`-`)
+    /// are listed by name, and unexpected ones (`+`) in full.
     pub fn differences(&self, found: &Self) -> Vec<String> {
         let (ours, theirs) = (self.objects(), found.objects());
         let missing = ours.iter().filter(|object| !theirs.contains(object));
@@ -132,12 +132,12 @@ impl Ruleset {
         let mut differences: Vec<String> = missing.map(|(name, _)| format!("- {name}")).collect();
         differences.extend(extra.map(|(name, body)| format!("+ {name}: {body}")));
         if differences.is_empty() && self != found {
-            differences.push("~ the rules are in another order".to_owned());
+            differences.push("~ rules are in a different order".to_owned());
         }
         differences
     }
 
-    /// Every object with its name for people.
+    /// Returns every object with a human-readable name.
     fn objects(&self) -> Vec<(String, &Value)> {
         let sets = self.sets.iter();
         let sets = sets.map(|(name, set)| (format!("set {name}"), set));

@@ -1,8 +1,8 @@
-//! The replicas behind a route or a published port while revisions overlap.
+//! Selects the replicas behind a route or published port while revisions overlap.
 //!
-//! Each replica is dialled at the port of its own revision: the program may have changed its port.
-//! A service that takes a frontend over from another one, as when it is renamed, shares it with the
-//! replicas of that one until its rollout ends.
+//! Each replica is dialled at the port of its own revision, since the port may have changed. A
+//! service that takes over a frontend from another, as in a rename, shares it with the old replicas
+//! until its rollout ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
@@ -17,33 +17,33 @@ use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
 use crate::node::mesh;
 
-/// One replica that may be dialled.
+/// A replica that the ingress can forward to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Upstream {
     pub replica: ReplicaId,
     pub address: SocketAddrV4,
-    /// On this node: preferred when equal.
+    /// True if the replica runs on this node, which is preferred when the load is equal.
     pub local: bool,
 }
 
 /// The address of a service for clients outside the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Frontend<'a> {
-    /// A domain and a path.
+    /// An HTTP route, by domain and path.
     Route(&'a Domain, &'a str),
-    /// A published port of the hosts.
+    /// A port published on every node.
     Port(u16, Protocol),
 }
 
 /// A service and a port of its containers.
 pub(super) type ServicePort<'a> = (&'a ServiceName, u16);
 
-/// The replicas of a deployment, as one node reaches them.
+/// The replicas of a deployment, as reachable from one node.
 pub(super) struct DeploymentUpstreams<'a> {
     state: &'a ClusterState,
     node: &'a NodeName,
     deployment: &'a Deployment,
-    /// The frontends of earlier revisions that replicas still run or rollouts began from.
+    /// The frontends of earlier revisions that replicas still run or that rollouts started from.
     earlier: BTreeMap<u64, BTreeMap<Frontend<'a>, ServicePort<'a>>>,
 }
 
@@ -68,7 +68,7 @@ impl<'a> DeploymentUpstreams<'a> {
         }
     }
 
-    /// The replicas that serve a frontend which leads to `backend` in the current revision.
+    /// Returns the replicas that serve `frontend`, which maps to `backend` in the current revision.
     pub(super) fn behind(
         &self,
         frontend: Frontend<'_>,
@@ -82,7 +82,7 @@ impl<'a> DeploymentUpstreams<'a> {
         Arc::new(upstreams)
     }
 
-    /// Where the frontend led before a service took it over, while the rollout of that one moves.
+    /// Returns the frontend's previous backend while the rollout of `successor` is in progress.
     fn predecessor(
         &self,
         frontend: Frontend<'_>,
@@ -93,12 +93,13 @@ impl<'a> DeploymentUpstreams<'a> {
         (before.0 != successor).then_some(before)
     }
 
-    /// Where an earlier revision leads a frontend.
+    /// Returns the backend of a frontend in an earlier revision.
     fn backend(&self, revision: u64, frontend: Frontend<'_>) -> Option<ServicePort<'a>> {
         self.earlier.get(&revision)?.get(&frontend).copied()
     }
 
-    /// Adds the serving replicas of a service. `port` is for those whose revision has no other.
+    /// Adds the serving replicas of a service. `port` is the default if their revision specifies no
+    /// other.
     fn add(
         &self,
         upstreams: &mut Vec<Upstream>,
@@ -113,7 +114,7 @@ impl<'a> DeploymentUpstreams<'a> {
             let own = self.backend(replica.revision, frontend);
             let own = own.filter(|(name, _)| *name == service);
             let port = own.map_or(port, |(_, port)| port);
-            let address = mesh::dialled_at(self.state, self.deployment, replica)?;
+            let address = mesh::dial_address(self.state, self.deployment, replica)?;
             Some(Upstream {
                 replica: replica.id.clone(),
                 address: SocketAddrV4::new(address, port),
@@ -123,12 +124,12 @@ impl<'a> DeploymentUpstreams<'a> {
     }
 }
 
-/// The revision whose services share their frontends with those of a rollout.
+/// Returns the revision whose services share their frontends during `rollout`.
 fn origin(rollout: &Rollout) -> Option<u64> {
     (rollout.is_moving() && !rollout.is_rollback).then_some(rollout.from)
 }
 
-/// All frontends of a revision, with where they lead.
+/// Returns all frontends of a revision with their backends.
 fn frontends(spec: &DeploymentSpec) -> BTreeMap<Frontend<'_>, ServicePort<'_>> {
     let routes = spec.routes.iter().map(|route| {
         let frontend = Frontend::Route(&route.domain, &route.path);

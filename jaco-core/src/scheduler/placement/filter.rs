@@ -1,4 +1,4 @@
-//! Which nodes may take a replica at all; each rejection has a reason to show.
+//! Filters the nodes that are eligible for a replica. Each rejection has a reason to display.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::cluster::node::{Node, NodeStatus};
 use crate::manifest::spec::{Attribute, Constraint, Placement, Resources, ServiceSpec};
 
-/// Why a node does not take a replica.
+/// The reason why a node cannot run a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Rejection {
     NotReady(NodeStatus),
@@ -16,7 +16,7 @@ pub enum Rejection {
     HostTaken,
     MaxPerNode(u32),
     CoLocation(String),
-    /// The nodes that have its data.
+    /// The replica's data is on these other nodes.
     DataElsewhere(String),
     Cpu {
         wanted: u64,
@@ -33,13 +33,13 @@ impl fmt::Display for Rejection {
         match self {
             Rejection::NotReady(NodeStatus::Joining) => f.write_str("still joining"),
             Rejection::NotReady(NodeStatus::DockerUnreachable) => {
-                f.write_str("its engine does not answer")
+                f.write_str("Docker is not responding")
             }
             Rejection::NotReady(NodeStatus::Draining | NodeStatus::DrainTimeout) => {
                 f.write_str("being drained")
             }
             Rejection::NotReady(NodeStatus::Unreachable) => f.write_str("unreachable"),
-            Rejection::NotReady(_) => f.write_str("does not take new replicas"),
+            Rejection::NotReady(_) => f.write_str("not accepting new replicas"),
             Rejection::NotListed => f.write_str("not among the hosts of the service"),
             Rejection::Constraint(constraint) => {
                 let (what, sign) = (&constraint.attribute, &constraint.value);
@@ -52,9 +52,11 @@ impl fmt::Display for Rejection {
                     Attribute::Arch => write!(f, "fails node.platform.arch {operator} {sign}"),
                 }
             }
-            Rejection::HostTaken => f.write_str("holds a replica of this service already"),
-            Rejection::MaxPerNode(max) => write!(f, "holds {max} replicas, the most per node"),
-            Rejection::CoLocation(with) => write!(f, "holds no replica of \"{with}\""),
+            Rejection::HostTaken => f.write_str("already has a replica of this service"),
+            Rejection::MaxPerNode(max) => {
+                write!(f, "already has {max} replicas, the maximum per node")
+            }
+            Rejection::CoLocation(with) => write!(f, "has no replica of \"{with}\""),
             Rejection::DataElsewhere(nodes) => write!(f, "its data is on {nodes}"),
             Rejection::Cpu { wanted, free } => {
                 write!(f, "has {free} millicores of CPU free, {wanted} needed")
@@ -66,19 +68,21 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// The first reason against a node, or `None` when it may take one more replica. `here` is how
-/// many replicas of the service it holds, `reserved` what all replicas there have reserved.
+/// Returns the first reason to reject a node, or `None` if it can run another replica.
+///
+/// `here` is the number of the service's replicas on the node, and `reserved` the total
+/// reservations of all replicas there.
 pub fn reject(
     node: &Node,
     service: &ServiceSpec,
     here: u32,
     reserved: Resources,
 ) -> Option<Rejection> {
-    standing(node, service).or_else(|| room(node, service, here, reserved))
+    static_rejection(node, service).or_else(|| load_rejection(node, service, here, reserved))
 }
 
-/// Reasons that do not depend on load.
-pub(crate) fn standing(node: &Node, service: &ServiceSpec) -> Option<Rejection> {
+/// Returns a reason to reject a node that does not depend on its load.
+pub(crate) fn static_rejection(node: &Node, service: &ServiceSpec) -> Option<Rejection> {
     let status = node.status();
     if status != NodeStatus::Ready {
         return Some(Rejection::NotReady(status));
@@ -86,7 +90,7 @@ pub(crate) fn standing(node: &Node, service: &ServiceSpec) -> Option<Rejection> 
     excluded(node, service)
 }
 
-/// Reasons that the manifests give.
+/// Returns a reason to reject a node based on the service's hosts and constraints.
 pub(super) fn excluded(node: &Node, service: &ServiceSpec) -> Option<Rejection> {
     if let Placement::Hosts(hosts) = &service.placement
         && !hosts.contains(&node.name)
@@ -100,7 +104,8 @@ pub(super) fn excluded(node: &Node, service: &ServiceSpec) -> Option<Rejection> 
     failed.cloned().map(Rejection::Constraint)
 }
 
-/// True when a node, before and after a change, passes [`standing`] for the same services.
+/// Returns true if a node passes [`static_rejection`] for the same services before and after a
+/// change.
 pub(in crate::scheduler) fn is_equally_eligible(before: &Node, after: &Node) -> bool {
     let arch = |node: &Node| node.engine().map(|engine| engine.arch.clone());
     before.status() == after.status()
@@ -110,7 +115,7 @@ pub(in crate::scheduler) fn is_equally_eligible(before: &Node, after: &Node) -> 
 
 fn holds(node: &Node, constraint: &Constraint) -> bool {
     if constraint.attribute == Attribute::Arch && node.engine().is_none() {
-        // Unknown while its engine does not answer.
+        // The architecture is unknown while Docker is unreachable.
         return true;
     }
     let actual = match &constraint.attribute {
@@ -121,8 +126,8 @@ fn holds(node: &Node, constraint: &Constraint) -> bool {
     (actual == Some(constraint.value.as_str())) == constraint.equal
 }
 
-/// Reasons that load gives.
-pub(super) fn room(
+/// Returns a reason to reject a node based on its load.
+pub(super) fn load_rejection(
     node: &Node,
     service: &ServiceSpec,
     here: u32,

@@ -1,4 +1,4 @@
-//! What every node already runs, indexed for placing many replicas in one plan.
+//! The current load of every node, indexed for placing many replicas in one plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,36 +17,36 @@ use crate::cluster::volumes::{self, VolumeNodes};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Resources, ServiceSpec};
 
-/// The nodes in name order with their present load. Kept up to date while a plan is made, and
-/// from one plan to the next.
+/// The nodes in name order with their current load. Updated incrementally, both within a plan and
+/// between plans.
 #[derive(Clone, Debug)]
 pub struct Occupancy {
     pub(super) nodes: Vec<Slot>,
-    /// Looked up once a replica, never walked.
+    /// The position of each node in `nodes`. Used for lookups only, never iterated.
     index: Arc<IndexMap<NodeName, usize>>,
-    /// The nodes in the order of the ring.
+    /// The node positions, sorted by their position on the ring.
     pub(super) by_ring: Arc<[usize]>,
-    /// Replicas of the deployment in hand, per node and service.
+    /// The per-node replica counts of each service in the selected deployment.
     per_service: BTreeMap<ServiceName, Vec<u32>>,
-    /// Where the volumes of the deployment in hand are, or will be.
+    /// The nodes that hold, or will hold, the selected deployment's volumes.
     pub(super) volumes: VolumeNodes,
-    /// Where this plan has placed replicas of the deployment in hand.
-    booked: Vec<(ServiceName, usize)>,
+    /// The replicas of the selected deployment that this plan has placed.
+    placed: Vec<(ServiceName, usize)>,
 }
 
-/// One node as placement sees it.
+/// A node and its load.
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
     pub(super) node: Arc<Node>,
     pub(super) reserved: Resources,
-    /// Replicas of the deployment in hand.
+    /// The number of the selected deployment's replicas on the node.
     pub(super) deployment_count: u32,
-    /// Where the node stands on the ring that breaks ties.
+    /// The node's position on the hash ring that breaks ties.
     pub(super) ring: u64,
 }
 
 impl Occupancy {
-    /// Counts what the state holds.
+    /// Computes the load of every node from the state.
     pub fn of(state: &ClusterState) -> Self {
         let slot = |node: &Arc<Node>| Slot {
             node: Arc::clone(node),
@@ -65,7 +65,7 @@ impl Occupancy {
             by_ring: by_ring.into(),
             per_service: BTreeMap::new(),
             volumes: VolumeNodes::new(),
-            booked: Vec::new(),
+            placed: Vec::new(),
         };
         for replica in state.replicas() {
             occupancy.add(replica);
@@ -73,8 +73,8 @@ impl Occupancy {
         occupancy
     }
 
-    /// Counts a deployment as it is now instead of as it was.
-    pub(in crate::scheduler) fn shift(
+    /// Updates the reservations for a deployment that changed from `before` to `after`.
+    pub(in crate::scheduler) fn update_deployment(
         &mut self,
         before: Option<&Deployment>,
         after: Option<&Deployment>,
@@ -84,23 +84,24 @@ impl Occupancy {
         for item in replicas(before).diff(&replicas(after)) {
             match item {
                 DiffItem::Add(_, new) => self.add(new),
-                DiffItem::Remove(_, old) => self.take(old),
+                DiffItem::Remove(_, old) => self.subtract(old),
                 DiffItem::Update { old, new } => {
-                    self.take(old.1);
+                    self.subtract(old.1);
                     self.add(new.1);
                 }
             }
         }
     }
 
-    /// Sees a member as it is now.
+    /// Replaces the stored record of a node.
     pub(in crate::scheduler) fn renew(&mut self, node: &Arc<Node>) {
         if let Some(i) = self.position(&node.name) {
             self.nodes[i].node = Arc::clone(node);
         }
     }
 
-    /// What has stopped takes nothing, so that the plan can use its room.
+    /// Adds a replica's reservations. Stopped replicas reserve nothing, so the plan can reuse their
+    /// capacity.
     fn add(&mut self, replica: &Replica) {
         if let Some(i) = self
             .position(&replica.node)
@@ -110,7 +111,7 @@ impl Occupancy {
         }
     }
 
-    fn take(&mut self, replica: &Replica) {
+    fn subtract(&mut self, replica: &Replica) {
         if let Some(i) = self
             .position(&replica.node)
             .filter(|_| !replica.is_stopped())
@@ -121,25 +122,26 @@ impl Occupancy {
         }
     }
 
-    /// Turns to a deployment: its replicas are counted per node and service.
-    pub fn enter(&mut self, state: &ClusterState, deployment: &Deployment) {
+    /// Selects the deployment to place, and counts its replicas per node and service.
+    pub fn select_deployment(&mut self, state: &ClusterState, deployment: &Deployment) {
         let volumes = state.volumes.get(&deployment.name);
         self.volumes = volumes.cloned().unwrap_or_default();
         self.per_service.clear();
-        self.booked.clear();
+        self.placed.clear();
         for slot in &mut self.nodes {
             slot.deployment_count = 0;
         }
         for replica in deployment.replicas.values().filter(|r| !r.is_stopped()) {
             if let Some(i) = self.index.get(&replica.node).copied() {
-                // One that a renamed service replaces counts as the new one's.
+                // Count replicas of a renamed service toward its successor.
                 let service = successor(deployment, replica).unwrap_or(&replica.service);
                 self.count(service, i);
             }
         }
     }
 
-    /// The nodes where a service has an active replica, those of this plan included.
+    /// Returns the nodes on which a service has an active replica, including those placed by this
+    /// plan.
     pub(super) fn hosts_of(
         &self,
         deployment: &Deployment,
@@ -149,11 +151,11 @@ impl Occupancy {
             .replicas_of(service)
             .filter(|replica| replica.phase == Phase::Active)
             .filter_map(|replica| self.position(&replica.node));
-        let booked = self.booked.iter().filter(|(name, _)| name == service);
-        active.chain(booked.map(|(_, i)| *i)).collect()
+        let placed = self.placed.iter().filter(|(name, _)| name == service);
+        active.chain(placed.map(|(_, i)| *i)).collect()
     }
 
-    /// How many replicas of a service each node holds.
+    /// Returns the number of a service's replicas on each node.
     pub(super) fn counts(&mut self, service: &ServiceName) -> &[u32] {
         let nodes = self.nodes.len();
         self.per_service
@@ -161,11 +163,11 @@ impl Occupancy {
             .or_insert_with(|| vec![0; nodes])
     }
 
-    /// Books one more replica on a node.
-    pub(super) fn book(&mut self, demand: &Demand<'_>, i: usize) {
+    /// Reserves capacity for one more replica on a node.
+    pub(super) fn reserve(&mut self, demand: &PlacementRequest<'_>, i: usize) {
         add(&mut self.nodes[i].reserved, demand.service.reservations);
         self.count(demand.name, i);
-        self.booked.push((demand.name.clone(), i));
+        self.placed.push((demand.name.clone(), i));
         let node = &self.nodes[i].node.name;
         for name in volumes::of_service(demand.deployment.spec(), demand.service) {
             let nodes = self.volumes.entry(name.to_owned()).or_default();
@@ -196,20 +198,21 @@ fn add(to: &mut Resources, more: Resources) {
     to.memory_bytes += more.memory_bytes;
 }
 
-/// What is to be placed.
+/// A request to place replicas of a service.
 #[derive(Clone, Copy)]
-pub struct Demand<'a> {
+pub struct PlacementRequest<'a> {
     pub deployment: &'a Deployment,
     pub name: &'a ServiceName,
     pub service: &'a ServiceSpec,
     pub count: usize,
-    /// A node that is not to be chosen by [`super::place()`].
+    /// A node that [`super::place()`] must not choose.
     pub avoid: Option<&'a NodeName>,
 }
 
-/// A stable place on a ring of 2^64. Among equally good nodes the one that follows the
-/// replica's place wins: stable like a hash over (deployment, service, index, node), and found
-/// in logarithmic time.
+/// Returns a stable position on a ring of size 2^64.
+///
+/// Among equally good nodes, the one that follows the replica's position wins. This is as stable as
+/// hashing (deployment, service, index, node), but takes logarithmic time.
 pub(super) fn ring_position(parts: &[&str]) -> u64 {
     let mut hash = Sha256::new();
     for part in parts {

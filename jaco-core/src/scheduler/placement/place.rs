@@ -1,27 +1,27 @@
-//! Choosing nodes for the missing replicas of one service.
+//! Chooses nodes for the missing replicas of one service.
 //!
-//! Data stays where it is: a new replica goes to a node that has its volumes, or waits for that
-//! node. It never starts on an empty volume while another node has the data.
+//! Data never moves: a new replica goes to a node that has its volumes, or waits for that node. It
+//! never starts on an empty volume while another node has the data.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::occupancy::{Demand, Occupancy, Slot, ring_position};
+use super::occupancy::{Occupancy, PlacementRequest, Slot, ring_position};
 use super::{filter, reject};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::volumes;
 use crate::id::NodeName;
 use crate::manifest::spec::{NetworkMode, Placement};
 
-/// Up to this many replicas are placed by looking at every node for each of them, which costs
-/// less than sorting all nodes first. Both ways choose the same nodes
-/// (`few_and_many_replicas_are_placed_alike`).
+/// Largest batch that is placed by scanning all nodes per replica, which is cheaper than sorting
+/// them first. Both methods choose the same nodes (`small_and_large_batches_place_identically`).
 const SMALL_BATCH: usize = 8;
 
-/// Chooses up to `count` nodes, in the order of the replicas. Fewer when there is no room or a
-/// replica has to wait for the node with its data; none at all for `hosts` that cannot be satisfied
-/// in full.
-pub fn place(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
+/// Chooses up to `count` nodes, in replica order.
+///
+/// Returns fewer if capacity runs out or a replica must wait for the node with its data, and none
+/// if a `hosts` placement cannot be satisfied completely.
+pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
     let holders = data_holders(demand, occupancy);
     let count = demand.count - holders.len();
     let mut chosen = Vec::new();
@@ -31,15 +31,18 @@ pub fn place(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
             chosen.push(node);
         }
     }
-    chosen.extend(place_anywhere(&Demand { count, ..*demand }, occupancy));
+    chosen.extend(place_anywhere(
+        &PlacementRequest { count, ..*demand },
+        occupancy,
+    ));
     chosen
 }
 
-fn place_anywhere(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
+fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
     let all_or_none = matches!(demand.service.placement, Placement::Hosts(_));
     let looks_at_all = demand.count <= SMALL_BATCH || !demand.service.spread_over.is_empty();
     if looks_at_all && !all_or_none {
-        return place_few(demand, occupancy);
+        return place_by_scan(demand, occupancy);
     }
     let mut candidates = Candidates::of(demand, occupancy);
     if all_or_none && candidates.len() < demand.count {
@@ -50,37 +53,42 @@ fn place_anywhere(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<NodeNam
         let Some(i) = candidates.take_best(demand, number) else {
             break;
         };
-        occupancy.book(demand, i);
+        occupancy.reserve(demand, i);
         chosen.push(occupancy.nodes[i].node.name.clone());
         candidates.offer(demand, occupancy, i);
     }
     chosen
 }
 
-fn place_few(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
-    let standing = standing(demand, occupancy);
+fn place_by_scan(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
+    let eligible = eligible_nodes(demand, occupancy);
     let mut chosen = Vec::with_capacity(demand.count);
     for number in numbers(demand) {
-        let at = ring_place(demand, number);
+        let at = replica_ring_position(demand, number);
         let counts = occupancy.counts(demand.name).to_vec();
-        let open = standing.iter().filter_map(|&i| {
+        let open = eligible.iter().filter_map(|&i| {
             let slot = &occupancy.nodes[i];
             let score = score_if_room(demand, slot, counts[i])?;
-            let alike = beside_alike(demand, occupancy, &counts, i);
+            let alike = replicas_sharing_label(demand, occupancy, &counts, i);
             Some((alike, score, slot.ring.wrapping_sub(at), i))
         });
         let Some((.., i)) = open.min() else {
             break;
         };
-        occupancy.book(demand, i);
+        occupancy.reserve(demand, i);
         chosen.push(occupancy.nodes[i].node.name.clone());
     }
     chosen
 }
 
-/// For each label over which the service spreads: how many of its replicas are on nodes with the
-/// same value, and with the same values of the labels before. Nodes without the label are alike.
-fn beside_alike(demand: &Demand<'_>, occupancy: &Occupancy, counts: &[u32], i: usize) -> Vec<u32> {
+/// Returns, for each spread label, the number of the service's replicas on nodes that match node
+/// `i` in that label and all preceding ones. Nodes without the label match each other.
+fn replicas_sharing_label(
+    demand: &PlacementRequest<'_>,
+    occupancy: &Occupancy,
+    counts: &[u32],
+    i: usize,
+) -> Vec<u32> {
     let labels = &demand.service.spread_over;
     let node = |i: usize| &occupancy.nodes[i].node;
     let is_alike = |other: usize, labels: &[String]| {
@@ -94,43 +102,43 @@ fn beside_alike(demand: &Demand<'_>, occupancy: &Occupancy, counts: &[u32], i: u
     alike.collect()
 }
 
-/// The numbers that the replicas will get.
-fn numbers(demand: &Demand<'_>) -> impl Iterator<Item = u64> {
+/// Returns the numbers that the new replicas will get.
+fn numbers(demand: &PlacementRequest<'_>) -> impl Iterator<Item = u64> {
     let given = demand.deployment.counters.get(demand.name).copied();
     (given.unwrap_or(0) + 1..).take(demand.count)
 }
 
-/// Where a replica stands on the ring of nodes.
-fn ring_place(demand: &Demand<'_>, number: u64) -> u64 {
+/// Returns a replica's position on the ring of nodes.
+fn replica_ring_position(demand: &PlacementRequest<'_>, number: u64) -> u64 {
     let (deployment, number) = (&demand.deployment.name, number.to_string());
     ring_position(&[deployment.as_str(), demand.name.as_str(), &number])
 }
 
-/// The nodes that may run the service, whatever they hold, in ring order.
-fn standing(demand: &Demand<'_>, occupancy: &Occupancy) -> Vec<usize> {
-    let beside = hosts_beside(demand, occupancy);
+/// Returns the nodes that are eligible for the service regardless of load, in ring order.
+fn eligible_nodes(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> Vec<usize> {
+    let peer_hosts = network_peer_hosts(demand, occupancy);
     let may_run = |i: &usize| {
-        let co_located = beside.as_ref().is_none_or(|hosts| hosts.contains(i));
+        let co_located = peer_hosts.as_ref().is_none_or(|hosts| hosts.contains(i));
         let node = &occupancy.nodes[*i].node;
         co_located
             && demand.avoid != Some(&node.name)
-            && filter::standing(node, demand.service).is_none()
+            && filter::static_rejection(node, demand.service).is_none()
     };
     occupancy.by_ring.iter().copied().filter(may_run).collect()
 }
 
-/// Nodes that can take one more replica, by score, then by place on the ring.
+/// The nodes with room for another replica, ordered by score and then by ring position.
 struct Candidates {
     by_score: BTreeMap<Score, BTreeSet<(u64, usize)>>,
     count: usize,
 }
 
 impl Candidates {
-    fn of(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Self {
+    fn of(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Self {
         let counts = occupancy.counts(demand.name).to_vec();
-        // In ring order, so that each set is built from a sorted list.
+        // Iterate in ring order, so that each set is built from a sorted list.
         let mut by_score: BTreeMap<Score, Vec<(u64, usize)>> = BTreeMap::new();
-        for i in standing(demand, occupancy) {
+        for i in eligible_nodes(demand, occupancy) {
             let slot = &occupancy.nodes[i];
             if let Some(score) = score_if_room(demand, slot, counts[i]) {
                 by_score.entry(score).or_default().push((slot.ring, i));
@@ -149,8 +157,8 @@ impl Candidates {
         self.count
     }
 
-    /// Puts a node in its place, unless it is full for this service.
-    fn offer(&mut self, demand: &Demand<'_>, occupancy: &mut Occupancy, i: usize) {
+    /// Inserts a node with its current score, unless it is full for this service.
+    fn offer(&mut self, demand: &PlacementRequest<'_>, occupancy: &mut Occupancy, i: usize) {
         let here = occupancy.counts(demand.name)[i];
         let slot = &occupancy.nodes[i];
         if let Some(score) = score_if_room(demand, slot, here) {
@@ -161,10 +169,10 @@ impl Candidates {
     }
 
     /// Removes and returns the best node for replica `number`.
-    fn take_best(&mut self, demand: &Demand<'_>, number: u64) -> Option<usize> {
+    fn take_best(&mut self, demand: &PlacementRequest<'_>, number: u64) -> Option<usize> {
         let mut best = self.by_score.first_entry()?;
         let ring = best.get_mut();
-        let at = ring_place(demand, number);
+        let at = replica_ring_position(demand, number);
         let next = ring
             .range((at, 0)..)
             .next()
@@ -179,69 +187,74 @@ impl Candidates {
     }
 }
 
-/// The score of a node that has room for one more replica.
-fn score_if_room(demand: &Demand<'_>, slot: &Slot, here: u32) -> Option<Score> {
-    let full = filter::room(&slot.node, demand.service, here, slot.reserved).is_some();
+/// Returns a node's score, or `None` if it has no room for another replica.
+fn score_if_room(demand: &PlacementRequest<'_>, slot: &Slot, here: u32) -> Option<Score> {
+    let full = filter::load_rejection(&slot.node, demand.service, here, slot.reserved).is_some();
     (!full).then(|| score(&demand.service.placement, slot, here))
 }
 
-/// The nodes that hold the service whose network this one shares; `None` when it shares none.
-fn hosts_beside(demand: &Demand<'_>, occupancy: &Occupancy) -> Option<BTreeSet<usize>> {
+/// Returns the nodes that run the service whose network this one shares, or `None` if it shares
+/// none.
+fn network_peer_hosts(
+    demand: &PlacementRequest<'_>,
+    occupancy: &Occupancy,
+) -> Option<BTreeSet<usize>> {
     let NetworkMode::Service(with) = &demand.service.network_mode else {
         return None;
     };
     Some(occupancy.hosts_of(demand.deployment, with))
 }
 
-/// Books one replica on this very node; false when the node does not take it.
+/// Reserves capacity for one replica on `node`. Returns false if the node is rejected.
 pub(in crate::scheduler) fn place_at(
-    demand: &Demand<'_>,
+    demand: &PlacementRequest<'_>,
     node: &NodeName,
     occupancy: &mut Occupancy,
 ) -> bool {
     let Some(i) = occupancy.position(node) else {
         return false;
     };
-    let beside = hosts_beside(demand, occupancy);
+    let peer_hosts = network_peer_hosts(demand, occupancy);
     let here = occupancy.counts(demand.name)[i];
     let slot = &occupancy.nodes[i];
-    let co_located = beside.is_none_or(|hosts| hosts.contains(&i));
-    let takes = reject(&slot.node, demand.service, here, slot.reserved).is_none();
-    if co_located && takes {
-        occupancy.book(demand, i);
+    let co_located = peer_hosts.is_none_or(|hosts| hosts.contains(&i));
+    let accepts = reject(&slot.node, demand.service, here, slot.reserved).is_none();
+    if co_located && accepts {
+        occupancy.reserve(demand, i);
     }
-    co_located && takes
+    co_located && accepts
 }
 
-/// True when a replica is on a node where its service may not run, while another node may run it.
-/// Replicas stay on a node that is coming back, since it will be ready soon, and on one that lost
-/// its isolation, since stopping them protects nobody.
+/// Returns true if a replica is on an ineligible node while another node is eligible.
+///
+/// Replicas stay on a node that is rejoining, since it will be ready soon, and on a node that lost
+/// its isolation, since stopping them would protect nothing.
 pub(in crate::scheduler) fn is_misplaced(
-    demand: &Demand<'_>,
+    demand: &PlacementRequest<'_>,
     node: &NodeName,
     occupancy: &Occupancy,
 ) -> bool {
-    let beside = hosts_beside(demand, occupancy);
+    let peer_hosts = network_peer_hosts(demand, occupancy);
     let suits = |i: usize| {
-        beside.as_ref().is_none_or(|hosts| hosts.contains(&i))
-            && filter::standing(&occupancy.nodes[i].node, demand.service).is_none()
+        peer_hosts.as_ref().is_none_or(|hosts| hosts.contains(&i))
+            && filter::static_rejection(&occupancy.nodes[i].node, demand.service).is_none()
     };
-    let stands_well = occupancy.position(node).is_some_and(suits);
+    let is_eligible = occupancy.position(node).is_some_and(suits);
     let global = demand.service.placement == Placement::Global;
     let kept = occupancy.position(node).is_some_and(|i| {
         use NodeStatus::{DrainTimeout, IsolationUnavailable, Joining};
         let status = occupancy.nodes[i].node.status();
         matches!(status, Joining | IsolationUnavailable | DrainTimeout)
     });
-    !stands_well && !kept && (global || (0..occupancy.nodes.len()).any(suits))
+    !is_eligible && !kept && (global || (0..occupancy.nodes.len()).any(suits))
 }
 
-/// For each node, why it would or would not take one more replica of the service.
+/// Returns each node with the reason, if any, why it would reject another replica of the service.
 pub(in crate::scheduler) fn verdicts(
-    demand: &Demand<'_>,
+    demand: &PlacementRequest<'_>,
     occupancy: &mut Occupancy,
 ) -> Vec<(NodeName, Option<super::Rejection>)> {
-    let beside = hosts_beside(demand, occupancy);
+    let peer_hosts = network_peer_hosts(demand, occupancy);
     let holders = data_holders(demand, occupancy);
     let names = holders
         .iter()
@@ -252,7 +265,7 @@ pub(in crate::scheduler) fn verdicts(
             let here = occupancy.counts(demand.name)[i];
             let slot = &occupancy.nodes[i];
             let verdict = reject(&slot.node, demand.service, here, slot.reserved);
-            let apart = match (&beside, &demand.service.network_mode) {
+            let apart = match (&peer_hosts, &demand.service.network_mode) {
                 (Some(hosts), NetworkMode::Service(with)) if !hosts.contains(&i) => {
                     Some(super::Rejection::CoLocation(with.to_string()))
                 }
@@ -265,16 +278,17 @@ pub(in crate::scheduler) fn verdicts(
         .collect()
 }
 
-/// The nodes with data for the next replicas of a service, as many as are placed at most: those
-/// with the most of its volumes, the one that was used last first. A node with a replica of the
-/// service has none left, and one that the manifests exclude does not count. Those that cannot take
-/// a replica now are listed all the same: nothing is to start on older data instead.
-fn data_holders(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<usize> {
-    // Every node of a global service has data of its own.
+/// Returns up to `demand.count` nodes that hold data for the service's next replicas: those with
+/// most of its volumes, most recently used first.
+///
+/// Nodes that already run a replica or that the manifests exclude are skipped. Nodes that are only
+/// temporarily unavailable are included, so that no replica starts on older data instead.
+fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<usize> {
+    // Each node of a global service has its own data.
     if demand.service.placement == Placement::Global {
         return Vec::new();
     }
-    // How many volumes, and when they were last used.
+    // Per node: the number of volumes, and the index of their last use.
     let mut held: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
     let named = volumes::of_service(demand.deployment.spec(), demand.service);
     let unnamed = volumes::unnamed(&occupancy.volumes, demand.name, demand.service);
@@ -306,11 +320,11 @@ fn data_holders(demand: &Demand<'_>, occupancy: &mut Occupancy) -> Vec<usize> {
     best.take(demand.count).collect()
 }
 
-/// Smaller is better. Ties are broken on the ring.
+/// The placement score of a node. Lower is better, and the ring breaks ties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score([u64; 3]);
 
-/// Scores one node for one more replica of a service that has `here` on it.
+/// Scores a node for another replica of a service that already has `here` replicas on it.
 fn score(placement: &Placement, slot: &Slot, here: u32) -> Score {
     let fullness = fullness(slot);
     match placement {
@@ -319,7 +333,7 @@ fn score(placement: &Placement, slot: &Slot, here: u32) -> Score {
     }
 }
 
-/// Reserved share of the node's scarcer resource, in millionths.
+/// Returns the reserved share of the node's scarcer resource, in millionths.
 fn fullness(slot: &Slot) -> u64 {
     let Some(engine) = slot.node.engine() else {
         return 0;

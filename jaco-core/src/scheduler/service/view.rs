@@ -1,5 +1,5 @@
-//! One service as the planner sees it: which replicas count, which must be replaced, and which may
-//! go now.
+//! The planner's view of one service: which replicas count, which must be replaced, and which can
+//! be removed now.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,28 +14,28 @@ use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
 use crate::scheduler::placement::is_misplaced;
 use crate::scheduler::rollout::Update;
 
-/// Everything that the decision for one service looks at.
+/// The replicas of one service, classified for planning.
 pub(in crate::scheduler) struct ServiceView<'a> {
     pub(super) name: &'a ServiceName,
     pub(super) spec: &'a ServiceSpec,
-    /// How replicas are replaced.
+    /// The rules for replacing replicas.
     pub(super) update: Update<'a>,
-    /// Its replicas have data on their nodes.
+    /// True if the replicas have data on their nodes.
     pub(super) keeps_data: bool,
-    /// How many there should be.
+    /// The desired number of replicas.
     pub(super) wanted: usize,
-    /// Active replicas of the present spec on nodes that may keep them.
+    /// Active replicas with the current spec, on eligible nodes.
     pub(super) current: Vec<&'a Arc<Replica>>,
-    /// Active replicas of an older spec.
+    /// Active replicas with an older spec.
     stale: Vec<&'a Arc<Replica>>,
-    /// Active replicas on nodes that do not suit the service any more, and the second ones on a
-    /// node of a global service.
+    /// Active replicas on nodes that are no longer eligible, and duplicates of a global service on
+    /// one node.
     misplaced: Vec<&'a Arc<Replica>>,
-    /// Active replicas on nodes that are gone or down.
+    /// Active replicas on nodes that are removed or down.
     pub(super) lost: Vec<&'a Arc<Replica>>,
-    /// Replicas on their way out, and outdated jobs that are let finish.
+    /// Draining and stopping replicas, and outdated jobs that are allowed to finish.
     pub(super) leaving: Vec<&'a Arc<Replica>>,
-    /// Replicas on their way out of which nothing is left.
+    /// Replicas that have finished stopping.
     pub(super) gone: Vec<&'a Arc<Replica>>,
 }
 
@@ -47,7 +47,7 @@ impl<'a> ServiceView<'a> {
         replicas: Vec<&'a Arc<Replica>>,
     ) -> Self {
         let keeps_data = kept_data::keeps_data(plan.state, &plan.deployment.name, name, spec);
-        // Whether the image declares a volume is known from the first container on.
+        // Whether the image declares a volume is unknown until the first container exists.
         let has_container = |replica: &&Arc<Replica>| replica.observed.container_id.is_some();
         let is_unknown = !replicas.is_empty() && !replicas.iter().any(has_container);
         let update = Update::of(plan.deployment, name, spec, plan.now);
@@ -70,20 +70,20 @@ impl<'a> ServiceView<'a> {
         for replica in replicas {
             let active = replica.phase == Phase::Active;
             let second = global && active && !taken.insert(&replica.node);
-            // Data cannot follow, so a replica that has some stays where it is.
+            // Data cannot move, so a stateful replica is never misplaced.
             let unsuited = || !keeps_data && is_misplaced(&demand, &replica.node, plan.occupancy);
             let done = view.is_final(replica);
-            let ends =
-                view.update.replaces(replica) && is_let_finish(plan.deployment, spec, replica);
+            let ends = view.update.replaces(replica)
+                && is_allowed_to_finish(plan.deployment, spec, replica);
             let list = match replica.phase {
-                // Wherever that was, also when the node is gone.
+                // A completed job counts wherever it ran, even on a removed node.
                 Phase::Active if done && !global => &mut view.current,
                 Phase::Draining { .. } | Phase::Stopping if is_gone(plan.state, replica) => {
                     &mut view.gone
                 }
                 Phase::Draining { .. } | Phase::Stopping => &mut view.leaving,
                 Phase::Active if plan.state.is_lost(&replica.node) => &mut view.lost,
-                // It holds its slot until then.
+                // A job that is allowed to finish holds its slot until it does.
                 Phase::Active if ends => &mut view.leaving,
                 Phase::Active if second || replica.move_to.is_some() => &mut view.misplaced,
                 Phase::Active if global && unsuited() => &mut view.misplaced,
@@ -96,7 +96,7 @@ impl<'a> ServiceView<'a> {
         view
     }
 
-    /// Active replicas on nodes that can be talked to.
+    /// Returns the number of active replicas on reachable nodes.
     pub(super) fn active(&self) -> usize {
         self.current.len() + self.stale.len() + self.misplaced.len()
     }
@@ -108,7 +108,8 @@ impl<'a> ServiceView<'a> {
             .chain(&self.misplaced)
     }
 
-    /// True for a current replica outside of a rollout, which has its own way with failures.
+    /// Returns true for a current, stateless replica outside a rollout. Rollouts handle failures
+    /// themselves.
     pub(super) fn may_relocate(&self, replica: &Replica) -> bool {
         !self.keeps_data
             && !self.update.is_moving()
@@ -116,14 +117,14 @@ impl<'a> ServiceView<'a> {
             && self.current.iter().any(|here| here.id == replica.id)
     }
 
-    /// Current replicas that have proved stable.
+    /// Returns the number of current replicas that are stable.
     fn stable(&self) -> usize {
         let stable = |replica: &&&Arc<Replica>| self.update.is_stable(replica);
         self.current.iter().filter(stable).count()
     }
 
-    /// Replicas that carry the service and are not to be replaced.
-    fn standing(&self) -> usize {
+    /// Returns the number of replicas that carry the service and will not be replaced.
+    fn remaining_replicas(&self) -> usize {
         let kept = if self.update.is_paused() {
             self.stale.len()
         } else {
@@ -132,7 +133,7 @@ impl<'a> ServiceView<'a> {
         self.stable() + kept
     }
 
-    /// What is to be replaced: what does not serve first, then what stands wrong.
+    /// Returns the stale and misplaced replicas, in the order in which to replace them.
     pub(super) fn outdated(&self) -> Vec<&'a Arc<Replica>> {
         let stale = if self.update.is_paused() {
             &[]
@@ -143,13 +144,13 @@ impl<'a> ServiceView<'a> {
         self.in_order(&outdated)
     }
 
-    /// Replicas that are neither stable nor outdated: starting or stopping.
+    /// Returns the number of replicas that are starting or stopping.
     pub(super) fn in_flight(&self) -> usize {
         self.current.len() - self.stable() + self.leaving.len()
     }
 
-    /// Stop-first: how many more than those `retired` may go before their substitutes come.
-    fn room_to_stop(&self, retired: usize) -> usize {
+    /// For stop-first updates, returns how many replicas can be stopped in addition to `retired`.
+    fn max_stoppable(&self, retired: usize) -> usize {
         if !self.update.may_step(&self.current) {
             return 0;
         }
@@ -159,8 +160,8 @@ impl<'a> ServiceView<'a> {
         parallelism.saturating_sub(open)
     }
 
-    /// How many are too few, whatever is outdated. A replica on its way out holds its slot until
-    /// its container is gone when the new one may not start beside it.
+    /// Returns the number of missing replicas, counting outdated ones as present. In a stop-first
+    /// update, a leaving replica holds its slot until its container is removed.
     pub(super) fn missing(&self, have: usize) -> usize {
         let held = if self.update.starts_first() {
             0
@@ -170,7 +171,8 @@ impl<'a> ServiceView<'a> {
         self.wanted.saturating_sub(have + held)
     }
 
-    /// Start-first: how many are placed beside outdated ones.
+    /// For start-first updates, returns the number of replacements to place next to outdated
+    /// replicas.
     pub(super) fn substitutes(&self, have: usize) -> usize {
         let outdated = self.outdated().len();
         if !self.update.starts_first() || outdated == 0 || !self.update.may_step(&self.current) {
@@ -184,8 +186,8 @@ impl<'a> ServiceView<'a> {
             .min(parallelism.saturating_sub(unstable))
     }
 
-    /// The replicas that go now: what is too many, then what is outdated and has a substitute or
-    /// may go before it comes. `have` is how many hold a slot.
+    /// Returns the replicas to retire now: surplus ones, then outdated ones that have a replacement
+    /// or can stop first. `have` is the number of replicas that hold a slot.
     pub(super) fn outgoing(&self, have: usize) -> Vec<&'a Arc<Replica>> {
         if self.spec.placement == Placement::Global {
             return self.outgoing_of_global();
@@ -201,17 +203,18 @@ impl<'a> ServiceView<'a> {
         if !self.misplaced.is_empty() {
             return self.misplaced.clone();
         }
-        let room = self.room_to_stop(0);
+        let room = self.max_stoppable(0);
         let ready = self.outdated().into_iter().filter(|it| self.may_stop(it));
         ready.take(room).collect()
     }
 
-    /// A substitute must prove stable first.
+    /// Returns the replicas to retire in a start-first update, where a replacement must be stable
+    /// first.
     fn outgoing_start_first(&self) -> Vec<&'a Arc<Replica>> {
         let outdated = self.outdated();
-        let replaced = (self.standing() + outdated.len()).saturating_sub(self.wanted);
+        let replaced = (self.remaining_replicas() + outdated.len()).saturating_sub(self.wanted);
         let surplus = if self.update.is_paused() {
-            // What failed stays to be looked at.
+            // Keep failed replicas so that the operator can inspect them.
             0
         } else {
             self.current.len().saturating_sub(self.wanted)
@@ -227,22 +230,23 @@ impl<'a> ServiceView<'a> {
         let outdated = self.outdated();
         let mut gone = outdated.clone();
         gone.extend(self.surplus_order());
-        gone.sort_by_key(|replica| self.is_of_use(replica));
+        gone.sort_by_key(|replica| self.counts_toward_target(replica));
         gone.truncate(surplus);
-        // Replicas that are not stable yet are in flight already.
+        // Replicas that are not stable yet already count as in flight.
         let in_flight = gone
             .iter()
-            .filter(|replica| self.awaits_stability(replica))
+            .filter(|replica| self.blocks_next_step(replica))
             .count();
-        let room = self.room_to_stop(gone.len() - in_flight);
+        let room = self.max_stoppable(gone.len() - in_flight);
         let stays = |replica: &&Arc<Replica>| gone.iter().all(|out| out.id != replica.id);
         let left = outdated.into_iter().filter(stays);
         let left: Vec<_> = left.filter(|replica| self.may_stop(replica)).collect();
-        // Slots that no node can fill leave no room for ever; what serves nobody needs none.
+        // An unfillable slot must not block the rollout. Replicas that serve no traffic can be
+        // replaced at any time.
         let useless = match self.in_flight() {
             0 => left
                 .iter()
-                .filter(|replica| !self.is_of_use(replica))
+                .filter(|replica| !self.counts_toward_target(replica))
                 .count(),
             _ => 0,
         };
@@ -251,14 +255,16 @@ impl<'a> ServiceView<'a> {
         gone
     }
 
-    /// The current replicas as they go when there are too many: what does not serve, then from
-    /// the fullest node, which spares a move later. Data is given up by number alone.
+    /// Returns the current replicas in scale-down order: non-serving ones first, then those on the
+    /// fullest node, which saves a later move. Stateful replicas are ordered by number instead of
+    /// node.
     fn surplus_order(&self) -> Vec<&'a Arc<Replica>> {
         let mut order = self.in_order(&self.current);
         if self.spec.placement != Placement::Spread || self.keeps_data {
             return order;
         }
-        // How many older ones serve on the same node: the fullest node has the highest places.
+        // Rank each replica by the older ones serving on its node, so the fullest node ranks
+        // highest.
         let mut held: BTreeMap<&NodeName, u32> = BTreeMap::new();
         let mut places = BTreeMap::new();
         for replica in order.iter().rev().filter(|replica| replica.is_serving()) {
@@ -268,62 +274,66 @@ impl<'a> ServiceView<'a> {
         }
         order.sort_by_key(|replica| {
             let place = places.get(&replica.id).copied();
-            (self.is_of_use(replica), Reverse((place, replica.number)))
+            (
+                self.counts_toward_target(replica),
+                Reverse((place, replica.number)),
+            )
         });
         order
     }
 
-    /// True for a current replica that the next step waits for.
-    fn awaits_stability(&self, replica: &Replica) -> bool {
+    /// Returns true for a current replica that is not stable yet.
+    fn blocks_next_step(&self, replica: &Replica) -> bool {
         let is_current = self.current.iter().any(|here| here.id == replica.id);
         is_current && !self.update.is_stable(replica)
     }
 
-    /// True when there are only stable replicas of the current spec.
+    /// Returns true if there are enough replicas, and all are stable and current.
     pub(super) fn is_done(&self) -> bool {
         let others = self.stale.len() + self.misplaced.len() + self.leaving.len();
         let current = self.current.len();
         others == 0 && current >= self.wanted && self.stable() == current
     }
 
-    /// True when a replica is not started anew when its node is lost: its data is there, or its
-    /// work is done.
-    pub(super) fn outlives_its_node(&self, replica: &Replica) -> bool {
+    /// Returns true if a replica survives the loss of its node: it has data there, or it is a
+    /// finished job.
+    pub(super) fn survives_node_loss(&self, replica: &Replica) -> bool {
         self.keeps_data || self.is_final(replica)
     }
 
-    /// True for a job that is done, and does not have to be done anew.
+    /// Returns true for a finished job that does not need to run again.
     fn is_final(&self, replica: &Replica) -> bool {
         replica.is_done(self.spec) && !self.update.replaces(replica)
     }
 
-    /// True while a rollout stops each replica before its replacement starts.
+    /// Returns true while a rollout stops each replica before its replacement starts.
     pub(super) fn is_replaced_in_place(&self) -> bool {
         self.update.is_moving() && !self.update.starts_first()
     }
 
-    /// True if an outdated replica may stop before its replacement starts. A replica that does not
-    /// serve may always stop.
+    /// Returns true if an outdated replica can stop before its replacement starts. A replica that
+    /// is not serving can always stop.
     pub(super) fn may_stop(&self, replica: &Replica) -> bool {
-        !self.is_of_use(replica) || self.update.may_stop(replica)
+        !self.counts_toward_target(replica) || self.update.may_stop(replica)
     }
 
-    /// True for what serves, and for a job that is done: without it the job would be done again.
-    fn is_of_use(&self, replica: &Replica) -> bool {
+    /// Returns true for a serving replica, and for a finished job, which would run again if
+    /// removed.
+    fn counts_toward_target(&self, replica: &Replica) -> bool {
         replica.is_serving() || replica.is_done(self.spec)
     }
 
-    /// What is of no use goes first, then the newest number.
+    /// Sorts replicas for removal: non-serving ones first, then by descending number.
     fn in_order(&self, replicas: &[&'a Arc<Replica>]) -> Vec<&'a Arc<Replica>> {
         let mut order = replicas.to_vec();
-        order.sort_by_key(|replica| (self.is_of_use(replica), Reverse(replica.number)));
+        order.sort_by_key(|replica| (self.counts_toward_target(replica), Reverse(replica.number)));
         order
     }
 }
 
-/// True for a job that still runs when its deployment returns to an earlier revision: stopped
-/// half-way, a migration would leave the data half changed.
-fn is_let_finish(deployment: &Deployment, spec: &ServiceSpec, replica: &Replica) -> bool {
+/// Returns true for a job that is still running when its deployment is rolled back. Interrupting a
+/// migration would leave the data half changed.
+fn is_allowed_to_finish(deployment: &Deployment, spec: &ServiceSpec, replica: &Replica) -> bool {
     let runs = matches!(
         replica.state(),
         ReplicaState::Starting | ReplicaState::Running

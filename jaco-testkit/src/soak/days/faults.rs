@@ -1,4 +1,4 @@
-//! What goes wrong, and how it is mended: one host at a time, so that a majority is always well.
+//! Injects and heals faults on one host at a time, so that a majority is always healthy.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +14,7 @@ use super::usage::Usage;
 use crate::bed::{Bed, Daemon, Host, SOON, cluster_status, poll_ok, poll_until};
 use crate::project::Project;
 
-/// How far a clock jumps.
+/// The size of a clock jump.
 const LEAP_SECONDS: i64 = 3_600;
 
 /// One kind of fault.
@@ -24,19 +24,19 @@ pub enum Fault {
     Kill,
     /// SIGKILL of the engine.
     Engine,
-    /// A host cut off from the others.
+    /// The host is partitioned from the others.
     Partition,
-    /// What goes to or from a host is lost; the other direction passes.
+    /// Traffic to or from the host is dropped in one direction only.
     OneWay,
-    /// No room for the data directory, until after the daemon has ended of it.
+    /// The data directory's disk stays full until the daemon has exited.
     Disk,
-    /// An hour more or less on the host's clock.
+    /// The host's clock jumps an hour ahead or back.
     Clock,
-    /// All rules of the host's firewall are gone.
+    /// All rules of the host's firewall are flushed.
     Firewall,
-    /// Another version of the daemon takes its place.
+    /// The daemon is replaced by another version.
     Upgrade,
-    /// The host gives its replicas away.
+    /// The host is drained.
     Drain,
     /// A panic in a random loop of the daemon.
     Panic,
@@ -61,20 +61,20 @@ impl Fault {
     }
 }
 
-/// Faults in the order of a seed.
+/// A seeded sequence of faults.
 pub(super) struct Faults<'a> {
     bed: &'a Bed,
     random: Random,
-    /// The daemon as another version.
+    /// A copy of the daemon with a later version number.
     later: PathBuf,
-    /// Which hosts run it.
+    /// For each host, true if it runs the later version.
     upgraded: Vec<bool>,
-    /// How often each kind struck.
+    /// The number of faults of each kind so far.
     pub(super) struck: BTreeMap<Fault, usize>,
 }
 
 impl<'a> Faults<'a> {
-    /// Makes the other version of the daemon.
+    /// Prepares the later version of the daemon.
     pub(super) fn new(bed: &'a Bed, project: &Project, seed: u64) -> Result<Self> {
         Ok(Self {
             bed,
@@ -85,11 +85,11 @@ impl<'a> Faults<'a> {
         })
     }
 
-    /// After a pause, one fault from its beginning to its end.
+    /// Pauses, then injects and heals one fault.
     pub(super) fn next(&mut self, usage: &Usage<'_>) -> Result<()> {
         thread::sleep(self.some_seconds(1, 4));
         let fault = Fault::ALL[self.random.below(Fault::ALL.len())];
-        // The last host's daemon lives through it all: it shows what becomes more and more.
+        // The last host's daemon is never restarted, so that leaks accumulate there.
         let hosts = self.bed.hosts().len() - usize::from(fault.ends_daemon());
         let host = &self.bed.hosts()[self.random.below(hosts)];
         let time = self.some_seconds(2, 10);
@@ -100,7 +100,7 @@ impl<'a> Faults<'a> {
         *self.struck.entry(fault).or_default() += 1;
         for host in self.bed.hosts() {
             let runs = host.daemon().pid().is_some();
-            ensure!(runs, "jacod on {} ended by itself", host.name());
+            ensure!(runs, "jacod on {} exited unexpectedly", host.name());
         }
         Ok(())
     }
@@ -145,7 +145,7 @@ impl<'a> Faults<'a> {
                 thread::sleep(time);
                 daemon.set_clock(0)
             }
-            // Nobody mends it but the daemon.
+            // The daemon must repair this by itself.
             Fault::Firewall => {
                 host.namespace().nft("flush ruleset")?;
                 thread::sleep(time);
@@ -162,7 +162,7 @@ impl<'a> Faults<'a> {
             Fault::Panic => {
                 let starts = || {
                     let log = fs::read_to_string(daemon.log()).unwrap_or_default();
-                    log.matches("this node is a member").count()
+                    log.matches("resumed cluster membership").count()
                 };
                 let before = starts();
                 let name = Daemon::LOOPS[self.random.below(Daemon::LOOPS.len())];
@@ -177,15 +177,17 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// Starts the daemon again if the full disk ends it, as its service manager does, until it has
-    /// what the others have.
+    /// Restarts the daemon whenever the full disk stops it, as its service manager would, until it
+    /// has caught up.
     fn revive(&self, host: &Host) -> Result<()> {
         let index = |host: &Host| {
             let status = cluster_status(host)?;
             status["raft_index"].as_u64().context("no index")
         };
-        let newest = poll_ok(SOON, "the others go on", || index(self.other_than(host)))?;
-        poll_ok(SOON * 3, "it has what the others have", || {
+        let newest = poll_ok(SOON, "the other members respond", || {
+            index(self.other_than(host))
+        })?;
+        poll_ok(SOON * 3, "it has caught up", || {
             if host.daemon().pid().is_none() {
                 host.start_daemon()?;
             }
@@ -198,10 +200,10 @@ impl<'a> Faults<'a> {
         })
     }
 
-    /// Has another host do something, whoever leads.
+    /// Runs a command on another host, retrying through leader changes.
     fn order(&self, host: &Host, words: &[&str]) -> Result<()> {
         let other = self.other_than(host);
-        poll_ok(SOON, "it is done", || other.jaco_text(words)).map(drop)
+        poll_ok(SOON, "the command succeeds", || other.jaco_text(words)).map(drop)
     }
 
     fn other_than(&self, host: &Host) -> &Host {
@@ -214,13 +216,16 @@ impl<'a> Faults<'a> {
     }
 }
 
-/// The daemon under test with another number in the place of its version.
+/// Copies the daemon under test and patches its version number.
 fn later_version(bed: &Bed, project: &Project) -> Result<PathBuf> {
     let jacod = bed.host(1).daemon().binary("jacod")?;
-    let said = Command::new(&jacod).arg("--version").output()?;
-    let said = String::from_utf8(said.stdout)?;
-    let version = said.trim().strip_prefix("jacod ").context("no version")?;
-    // As long as the present one.
+    let printed = Command::new(&jacod).arg("--version").output()?;
+    let printed = String::from_utf8(printed.stdout)?;
+    let version = printed
+        .trim()
+        .strip_prefix("jacod ")
+        .context("no version")?;
+    // The version must keep its length.
     let later = format!("{}9", &version[..version.len() - 1]);
     let replace = format!("s/{}/{later}/g", version.replace('.', r"\."));
     let mut sed = Command::new("sed");

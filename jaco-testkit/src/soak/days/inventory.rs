@@ -1,5 +1,5 @@
-//! What a host has that could become more and more. Its routes are compared with the state instead:
-//! the last runs of a schedule have some too.
+//! Counts the resources of a host that could leak. Routes are compared with the state instead,
+//! because recent scheduled runs have routes too.
 
 use std::fs;
 use std::process::Command;
@@ -9,37 +9,36 @@ use serde_json::Value;
 
 use crate::bed::{Host, memory_of};
 
-/// What a daemon may hold more than before: the audit log grows, and buffers stay as large as they
-/// once were.
+/// The allowed memory growth. The audit log grows, and buffers keep their peak size.
 const MORE_MEMORY_MB: usize = 64;
-/// Connections to other nodes and of visitors come and go.
+/// The allowed growth in descriptors. Connections of peers and clients come and go.
 const MORE_DESCRIPTORS: usize = 16;
-/// The log grows between two snapshots, and so does its file.
+/// The allowed growth of the data directory. The log grows between snapshots.
 const MORE_DISK_MB: usize = 64;
 
-/// Counts of one host.
+/// The resource counts of one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inventory {
-    /// Resident memory of its daemon.
+    /// The daemon's resident memory.
     pub memory_mb: usize,
-    /// Open files and sockets of its daemon.
+    /// The daemon's open files and sockets.
     pub descriptors: usize,
-    /// Size of its data directory.
+    /// The size of the data directory.
     pub disk_mb: usize,
-    /// Bridges, ends of cables and tunnels.
+    /// The number of bridges, veth interfaces and tunnels.
     pub links: usize,
-    /// The engine's.
+    /// The number of Docker networks.
     pub networks: usize,
-    /// The engine's.
+    /// The number of Docker volumes.
     pub volumes: usize,
-    /// Sets, chains and rules of the daemon's table.
+    /// The number of sets, chains and rules in the daemon's table.
     pub rules: usize,
 }
 
 impl Inventory {
-    /// Takes it.
+    /// Counts the resources of a host.
     pub(super) fn of(host: &Host) -> Result<Self> {
-        let pid = host.daemon().pid().context("jacod does not run")?;
+        let pid = host.daemon().pid().context("jacod is not running")?;
         let data = host.daemon().data().display().to_string();
         let disk = output(host, &["du", "--summarize", "--block-size=1M", &data])?;
         let disk = disk.split_whitespace().next().context("no size")?;
@@ -57,7 +56,7 @@ impl Inventory {
         })
     }
 
-    /// Whether this is at most what was there before, and what a daemon may hold more.
+    /// Returns true if no count exceeds `before` by more than its allowance.
     pub(super) fn is_no_more_than(&self, before: &Self) -> bool {
         self.memory_mb <= before.memory_mb + MORE_MEMORY_MB
             && self.descriptors <= before.descriptors + MORE_DESCRIPTORS

@@ -1,5 +1,5 @@
-//! A cluster in use, under every kind of fault at random: nothing acknowledged is lost, everything
-//! converges, and nothing stays behind.
+//! Injects random faults into a cluster that is in use. No acknowledged write may be lost,
+//! everything must converge, and nothing may leak.
 
 mod faults;
 mod inventory;
@@ -21,32 +21,34 @@ use super::{agree, applied_revisions, churn};
 use crate::bed::{Bed, Host, SOON, poll_ok};
 use crate::project::Project;
 
-/// Of each data directory, which is full at times.
+/// The size of each data directory's disk, which some faults fill.
 const DISK: usize = 256 << 20;
-/// More events than a run has: every apply must be found at its end.
+/// More events than a run produces, so that every apply can be found at its end.
 const AUDIT_RETENTION: usize = 100_000;
-/// In use without faults, until everything that a daemon keeps is there.
+/// Time without faults at the start, in which the daemons reach their steady state.
 const WARM_UP: Duration = Duration::from_secs(20);
-/// After a fault: a replica that failed again and again waits longer and longer.
+/// The timeout for convergence after a fault. It allows for the back-off of failing replicas.
 const UNTIL_CONVERGED: Duration = Duration::from_secs(300);
 
-/// What a run found, besides what would have ended it.
+/// The statistics of a successful run.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// How often each fault struck.
+    /// The number of faults of each kind.
     pub faults: BTreeMap<Fault, usize>,
-    /// What clients did, and were told.
+    /// The clients' requests and their results.
     pub used: Used,
-    /// By host, before the faults and after them.
+    /// Each host's resource counts before and after the faults.
     pub inventories: Vec<(Inventory, Inventory)>,
-    /// From the end of each fault until all was well.
+    /// The time from the end of each fault until convergence.
     pub recoveries: Vec<Duration>,
 }
 
-/// Uses a bed of three hosts without daemons for so long, under faults that a seed chooses.
+/// Runs the soak for `time` on three hosts whose daemons are not started yet. `seed` selects the
+/// faults.
 ///
 /// # Errors
-/// When an acknowledged write is lost, the cluster does not converge, or something leaks.
+///
+/// Fails if an acknowledged write is lost, the cluster does not converge, or a resource leaks.
 pub fn run(bed: &Bed, time: Duration, seed: u64) -> Result<Found> {
     for host in bed.hosts() {
         host.daemon().limit_disk(DISK)?;
@@ -95,7 +97,7 @@ pub fn run(bed: &Bed, time: Duration, seed: u64) -> Result<Found> {
     })
 }
 
-/// Declares everything anew and waits until it runs, one `web` on each host as before.
+/// Reapplies everything and waits until it runs, with one `web` replica on each host.
 fn settle(bed: &Bed, usage: &Usage<'_>, revision: &str) -> Result<()> {
     usage.declare(revision)?;
     // A rollout can leave the hosts uneven; the scheduler rebalances them afterwards.
@@ -109,19 +111,19 @@ fn settle(bed: &Bed, usage: &Usage<'_>, revision: &str) -> Result<()> {
         Ok(())
     })?;
     for host in bed.hosts() {
-        poll_ok(SOON, "visitors are served", || usage.visit(host))?;
+        poll_ok(SOON, "clients are served", || usage.visit(host))?;
     }
     Ok(())
 }
 
-/// Waits until everything runs that is declared, and nothing else, and all hosts know the same.
+/// Waits until exactly the declared replicas run and all hosts have the same state.
 fn converge(bed: &Bed) -> Result<()> {
     poll_ok(UNTIL_CONVERGED, "everything runs as declared", || {
         runs_as_declared(bed)?;
         ensure!(agree(bed)?, "the nodes hold different states");
         Ok(())
     })?;
-    churn::as_rendered_anew(bed)
+    churn::check_hosts_match_state(bed)
 }
 
 fn runs_as_declared(bed: &Bed) -> Result<()> {
@@ -131,7 +133,7 @@ fn runs_as_declared(bed: &Bed) -> Result<()> {
         ensure!(is_well, "{row:?}");
     }
     for row in &status.replicas {
-        // Runs of the schedule are at rest once they have ended.
+        // Scheduled runs must have finished; all other replicas must be running.
         let is_running = row.state == ReplicaState::Running;
         ensure!(is_running != row.one_off, "{row:?}");
     }
@@ -149,7 +151,7 @@ fn runs_as_declared(bed: &Bed) -> Result<()> {
     Ok(())
 }
 
-/// Names of all containers of a host, whatever they do.
+/// Returns the names of all containers on a host, in any state.
 fn containers(host: &Host) -> Result<BTreeSet<String>> {
     let names = host.docker_text(&["ps", "--all", "--format", "{{.Names}}"])?;
     Ok(names.lines().map(str::to_owned).collect())
@@ -165,8 +167,8 @@ fn nothing_is_lost(bed: &Bed, usage: &Usage<'_>, used: &Used) -> Result<()> {
             host.name()
         );
     }
-    // What was not acknowledged may be there or not.
-    let record = usage.record().context("read what the volume has")?;
+    // Unacknowledged writes can be present or absent.
+    let record = usage.record().context("read the volume's records")?;
     let acknowledged: BTreeSet<&u64> = used.noted.iter().collect();
     let kept = record
         .into_iter()
@@ -180,7 +182,8 @@ fn nothing_is_lost(bed: &Bed, usage: &Usage<'_>, used: &Used) -> Result<()> {
     Ok(())
 }
 
-/// What each host has once it has no more than before; runs of the schedule come and go.
+/// Waits until no host has more resources than before, and returns the counts. Scheduled runs raise
+/// them temporarily.
 fn nothing_leaks(bed: &Bed, before: &[Inventory]) -> Result<Vec<Inventory>> {
     let hosts = bed.hosts().iter().zip(before);
     let after = hosts.map(|(host, before)| {

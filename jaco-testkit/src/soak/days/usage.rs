@@ -1,5 +1,4 @@
-//! What people do with the cluster meanwhile: they apply, scale and delete, visit its pages, and
-//! write to its data.
+//! The clients of the soak. They apply, scale and delete deployments, fetch pages, and write data.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,38 +13,38 @@ use crate::bed::http::Request;
 use crate::bed::{Bed, Host};
 use crate::project::Project;
 
-/// Between two of the same kind; the machine has other things to do.
+/// Pauses between requests of the same kind, which leave CPU time for the cluster.
 const BETWEEN_CHANGES: Duration = Duration::from_millis(500);
 const BETWEEN_VISITS: Duration = Duration::from_millis(50);
 const BETWEEN_NOTES: Duration = Duration::from_millis(200);
-/// Longer than a write that ends well.
+/// Longer than any successful write takes.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Appends what the address says to the data, and then says so.
+/// A CGI script that appends its query string to the data and then confirms it.
 const NOTE: &str = "#!/bin/sh
 printf 'Content-Type: text/plain\\r\\n\\r\\n'
 echo \"$QUERY_STRING\" >> /data/record && echo \"noted $QUERY_STRING\"
 ";
 
-/// What clients did, and what they were told.
+/// The clients' requests and their results.
 #[derive(Clone, Debug, Default)]
 pub struct Used {
     /// The revisions whose apply was acknowledged.
     pub applied: BTreeSet<u64>,
-    /// Applies, scales and deletions that were not.
+    /// The number of applies, scales and deletes that failed.
     pub refused: usize,
-    /// The numbers that the data's service said it had written, in order.
+    /// The numbers whose write the service confirmed, in order.
     pub noted: Vec<u64>,
-    /// Visits that got their page.
+    /// The number of successful page requests.
     pub served: usize,
-    /// Visits that did not, through a host at the time of its fault.
+    /// The number of failed requests through a host during its fault.
     pub failed: usize,
-    /// Visits that did not, through any other host.
+    /// The number of failed requests through any other host.
     pub failed_elsewhere: usize,
 }
 
 impl Used {
-    /// Adds what was done later.
+    /// Adds the results of a later period.
     pub(super) fn add(&mut self, later: Self) {
         self.applied.extend(later.applied);
         self.noted.extend(later.noted);
@@ -56,26 +55,26 @@ impl Used {
     }
 }
 
-/// The clients.
+/// The clients that use the cluster.
 #[derive(Debug)]
 pub(super) struct Usage<'a> {
     bed: &'a Bed,
     project: &'a Project,
     seed: u64,
-    /// Number of the host that has a fault now; 0: none.
+    /// The number of the host that currently has a fault, or 0.
     harmed: AtomicUsize,
-    /// Held while something is applied, scaled or deleted.
+    /// Held during each apply, scale or delete.
     changing: Mutex<()>,
-    /// Goes on over all uses, so that no two revisions and no two notes are alike.
+    /// A counter over the whole run, which keeps revisions and notes unique.
     count: AtomicUsize,
 }
 
 impl<'a> Usage<'a> {
     /// Writes the manifests:
     ///
-    /// - `shop`: pages on every host, a service with data, and a run each minute;
-    /// - `stream`: revisions of a service that runs nowhere;
-    /// - `guest`: comes and goes, with a network of its own.
+    /// - `shop`: pages on every host, a service with data, and a job every minute;
+    /// - `stream`: revisions of a service without replicas;
+    /// - `guest`: a deployment with its own network that is repeatedly created and deleted.
     pub(super) fn new(bed: &'a Bed, project: &'a Project, seed: u64) -> Result<Self> {
         project.write("shop/note", NOTE)?;
         let route = |name| format!("{{domain: {name}.test, service: {name}, port: 80, tls: off}}");
@@ -107,7 +106,8 @@ impl<'a> Usage<'a> {
         })
     }
 
-    /// Declares what is to run, as a new revision, and that nothing else is; waits until it runs.
+    /// Applies a new revision of the permanent deployments, deletes the rest, and waits until it
+    /// runs.
     pub(super) fn declare(&self, revision: &str) -> Result<()> {
         let host = self.bed.host(1);
         let status = host.jaco_json(&["status"])?;
@@ -121,14 +121,14 @@ impl<'a> Usage<'a> {
         Ok(())
     }
 
-    /// Has clients at work until `meanwhile` is over.
-    pub(super) fn during<T>(&self, meanwhile: impl FnOnce() -> Result<T>) -> Result<(Used, T)> {
+    /// Runs the clients while `work` executes.
+    pub(super) fn during<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(Used, T)> {
         let over = AtomicBool::new(false);
         thread::scope(|scope| {
             let changes = scope.spawn(|| self.change(&over));
             let visits = scope.spawn(|| self.visit_often(&over));
             let notes = scope.spawn(|| self.note(&over));
-            let done = meanwhile();
+            let done = work();
             over.store(true, Ordering::Relaxed);
             let panicked = |_| anyhow!("a client panicked");
             let mut used = changes.join().map_err(panicked)??;
@@ -138,13 +138,13 @@ impl<'a> Usage<'a> {
         })
     }
 
-    /// Has what is declared stay as it is for a while; visits and writes go on.
-    pub(super) fn without_changes<T>(&self, meanwhile: impl FnOnce() -> T) -> T {
+    /// Suspends deployment changes while `work` executes. Requests and writes continue.
+    pub(super) fn without_changes<T>(&self, work: impl FnOnce() -> T) -> T {
         let _changing = self.changing.lock();
-        meanwhile()
+        work()
     }
 
-    /// Says which host has a fault from now on.
+    /// Records which host currently has a fault.
     pub(super) fn harmed(&self, host: Option<&Host>) {
         let number = host.map_or(0, Host::index);
         self.harmed.store(number, Ordering::Relaxed);
@@ -157,7 +157,7 @@ impl<'a> Usage<'a> {
         Ok(())
     }
 
-    /// What the data has, in the order in which it was written.
+    /// Returns the stored numbers in the order in which they were written.
     pub(super) fn record(&self) -> Result<Vec<u64>> {
         let status = self.bed.host(1).jaco_json(&["status", "shop/store"])?;
         let row = &status["replicas"][0];
@@ -172,7 +172,7 @@ impl<'a> Usage<'a> {
         numbers.collect()
     }
 
-    /// Applies one revision after the other, and now and then something else.
+    /// Applies revisions continuously, with an occasional scale or delete.
     fn change(&self, over: &AtomicBool) -> Result<Used> {
         let mut random = Random(self.seed.rotate_left(17) | 1);
         let mut used = Used::default();
@@ -227,7 +227,7 @@ impl<'a> Usage<'a> {
         used
     }
 
-    /// Writes one number after the other. What is not acknowledged is not written again.
+    /// Writes consecutive numbers. Unacknowledged writes are not retried.
     fn note(&self, over: &AtomicBool) -> Vec<u64> {
         let mut random = Random(self.seed.rotate_left(47) | 1);
         let mut noted = Vec::new();

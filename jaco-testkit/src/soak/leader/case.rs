@@ -1,4 +1,4 @@
-//! The steps of a rollout at which a leader can die, and how each is recognised.
+//! The points in a rollout at which the leader is killed, and how to recognise each.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,48 +8,48 @@ use jaco_core::id::ReplicaId;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::status::{DeploymentStatus, Status};
 
-/// Which goes first, the new replica or the old one.
+/// The update order of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     StartFirst,
     StopFirst,
 }
 
-/// What a rollout is in the middle of.
+/// A phase within a rollout step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum RolloutPhase {
     /// A new replica is recorded and has no container yet.
     Placed,
-    /// Its container is there and does not serve yet.
+    /// The new container exists but does not serve yet.
     Started,
-    /// An old replica is out of routing, and not every node has said so.
+    /// An old replica is out of routing, but not every node has confirmed that.
     Barrier,
-    /// The old replica's container has its signal and has not ended.
+    /// The old container has received its stop signal but has not exited.
     Stopping,
-    /// The new replica serves and has yet to prove itself.
+    /// The new replica serves, but its monitor time has not passed.
     Monitor,
-    /// The new revision has failed and the old one is on its way back.
+    /// The new revision has failed and the rollback is in progress.
     RollingBack,
 }
 
-/// One death: in which kind of rollout, at which moment, of which of its replicas.
+/// One leader kill: the update order, the phase and the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Case {
     pub order: Order,
-    pub moment: Moment,
-    /// Counted from 0 in the order in which the replicas come.
+    pub phase: RolloutPhase,
+    /// The index of the replica in the rollout, starting at 0.
     pub replica: usize,
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (order, moment) = (self.order, self.moment);
-        write!(f, "{order:?}/{moment:?}/{}", self.replica)
+        let (order, phase) = (self.order, self.phase);
+        write!(f, "{order:?}/{phase:?}/{}", self.replica)
     }
 }
 
 impl Order {
-    /// As compose says it.
+    /// Returns the value for `update_config.order`.
     pub(super) fn word(self) -> &'static str {
         match self {
             Order::StartFirst => "start-first",
@@ -59,40 +59,39 @@ impl Order {
 }
 
 impl Case {
-    /// Every kind of death, each at another replica than the last time round, for ever.
+    /// Cycles through all cases endlessly, with a different replica in each cycle.
     pub fn all() -> impl Iterator<Item = Case> {
-        use Moment::{Barrier, Monitor, Placed, RollingBack, Started, Stopping};
+        use RolloutPhase::{Barrier, Monitor, Placed, RollingBack, Started, Stopping};
         let moments = [Placed, Started, Barrier, Stopping, Monitor, RollingBack];
         let orders = [Order::StartFirst, Order::StopFirst];
         (0..).flat_map(move |round| {
-            let of_moment = move |moment| {
+            let of_moment = move |phase| {
                 orders.map(|order| Case {
                     order,
-                    moment,
-                    // A rollout that fails does so with its first replica.
-                    replica: if moment == RollingBack { 0 } else { round % 3 },
+                    phase,
+                    // A failing rollout fails at its first replica.
+                    replica: if phase == RollingBack { 0 } else { round % 3 },
                 })
             };
             moments.into_iter().flat_map(of_moment)
         })
     }
 
-    /// True when the new revision is one that does not run.
+    /// Returns true if the new revision is meant to fail.
     pub(super) fn fails(self) -> bool {
-        self.moment == Moment::RollingBack
+        self.phase == RolloutPhase::RollingBack
     }
 
-    /// True when the moment is too short to be met by chance: a node that says nothing makes
-    /// it last.
+    /// Returns true if the phase is so short that a frozen node must prolong it.
     pub(super) fn needs_silence(self) -> bool {
-        matches!(self.moment, Moment::Barrier | Moment::Stopping)
+        matches!(self.phase, RolloutPhase::Barrier | RolloutPhase::Stopping)
     }
 }
 
-/// What was seen of one rollout so far.
+/// The observed progress of one rollout.
 pub(super) struct Progress {
     case: Case,
-    /// The revision before it.
+    /// The revision before the rollout.
     before: u64,
     drained: BTreeSet<ReplicaId>,
 }
@@ -106,7 +105,7 @@ impl Progress {
         }
     }
 
-    /// Takes in the next status.
+    /// Records the next status.
     pub(super) fn see(&mut self, status: &Status) {
         let drained = status.replicas.iter().filter(|row| is_draining(row));
         let began = self.has_begun(status);
@@ -124,7 +123,7 @@ impl Progress {
         new.filter(|_| self.has_begun(status)).nth(number)
     }
 
-    /// True when the node that is to say nothing must fall silent now.
+    /// Returns true if it is time to freeze the follower.
     pub(super) fn wants_silence(&self, status: &Status) -> bool {
         let runs = |number| {
             let row = self.new_row(status, number);
@@ -137,22 +136,22 @@ impl Progress {
         self.case.needs_silence() && before.is_none_or(runs)
     }
 
-    /// The replica at whose moment the leader is to die, once that has come. For
-    /// [`Moment::Stopping`] it is the one that is about to get its signal.
+    /// Returns the replica once it has reached the phase for the kill. For
+    /// [`RolloutPhase::Stopping`], this is the replica that is about to receive its signal.
     pub(super) fn reached<'a>(&self, status: &'a Status) -> Option<&'a ReplicaRow> {
         let new = self.new_row(status, self.case.replica);
-        match self.case.moment {
-            Moment::Placed => new.filter(|row| row.container_id.is_none()),
-            Moment::Started => {
+        match self.case.phase {
+            RolloutPhase::Placed => new.filter(|row| row.container_id.is_none()),
+            RolloutPhase::Started => {
                 new.filter(|row| row.container_id.is_some() && row.state == ReplicaState::Starting)
             }
-            Moment::Monitor => new.filter(|row| row.state == ReplicaState::Running),
-            Moment::Barrier | Moment::Stopping => {
+            RolloutPhase::Monitor => new.filter(|row| row.state == ReplicaState::Running),
+            RolloutPhase::Barrier | RolloutPhase::Stopping => {
                 let enough = self.drained.len() > self.case.replica;
                 let mut draining = status.replicas.iter().filter(|row| is_draining(row));
                 draining.next().filter(|_| enough)
             }
-            Moment::RollingBack => {
+            RolloutPhase::RollingBack => {
                 let row = status.deployments.first()?;
                 let back = row.status == DeploymentStatus::RollingBack;
                 status.replicas.first().filter(|_| back)

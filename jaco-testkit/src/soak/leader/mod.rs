@@ -1,8 +1,8 @@
-//! The leader dies in the middle of each step of a rollout, which must end as it does when nobody
-//! dies (spec 05, Rolling updates: saved in state, so that a new leader continues it).
+//! Kills the leader in the middle of each rollout step. The rollout must end as an undisturbed one
+//! does, because the new leader continues it from the replicated state.
 //!
-//! Every status that a follower publishes meanwhile is checked: never fewer replicas run than the
-//! floor says, never are there more than the order of the update allows.
+//! Every status that a follower publishes is checked against the minimum and the maximum number of
+//! replicas.
 
 mod case;
 
@@ -18,7 +18,7 @@ use jaco_core::view::status::{DeploymentStatus, Status};
 use serde_json::json;
 
 use case::Progress;
-pub use case::{Case, Moment, Order};
+pub use case::{Case, Order, RolloutPhase};
 
 use super::agree;
 use crate::bed::{Bed, Host, SOON, StatusWatch, cluster_status, poll_ok, poll_until};
@@ -27,26 +27,27 @@ use crate::project::Project;
 const DEPLOYMENT: &str = "web";
 const REPLICAS: usize = 3;
 const DOMAIN: &str = "web.example.com";
-/// How a rollout of each kind may end, as events.
+/// The audit events with which a rollout can end.
 const EVENTS: &str = "rollout_completed,rollout_aborted,rollout_invariant_hold";
 
-/// How a rollout ended.
+/// The outcome of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// Revisions that it took.
+    /// The number of revisions that the rollout created.
     revisions: u64,
     rollout: RolloutStatus,
-    /// What is told of it, by type.
+    /// The number of audit events, by type.
     events: BTreeMap<String, usize>,
-    /// Whether every host shows the page of the new revision.
+    /// True if every host serves the new revision.
     is_new: bool,
 }
 
-/// Makes a cluster in which a rollout can be watched step by step: a daemon that is killed is not
-/// called lost before it is back.
+/// Forms a cluster in which a killed daemon returns before it is marked unreachable, so that
+/// rollouts can be followed step by step.
 ///
 /// # Errors
-/// When the bed does not come up.
+///
+/// Fails if the cluster does not start.
 pub fn prepare(bed: &Bed) -> Result<()> {
     for host in bed.hosts() {
         host.write_config(&[("node_unreachable_after", json!("60s"))])?;
@@ -62,22 +63,23 @@ pub fn prepare(bed: &Bed) -> Result<()> {
     })
 }
 
-/// Rollouts on one bed, with and without deaths.
+/// Runs rollouts on one test cluster, with and without leader kills.
 pub struct Rollouts<'a> {
     bed: &'a Bed,
     project: Project,
     round: usize,
-    /// The image that runs, and the round that it came with.
+    /// The current image, and the round that deployed it.
     running: (&'static str, usize),
-    /// How a rollout of each order ends by itself, when it fails and when it does not.
+    /// The outcome of an undisturbed rollout, for each order and for success and failure.
     undisturbed: Vec<(Order, bool, End)>,
 }
 
 impl<'a> Rollouts<'a> {
-    /// On a bed of [`prepare`].
+    /// Creates a runner for a cluster that [`prepare`] has set up.
     ///
     /// # Errors
-    /// When the project's folder cannot be made.
+    ///
+    /// Fails if the project folder cannot be created.
     pub fn new(bed: &'a Bed) -> Result<Self> {
         Ok(Self {
             bed,
@@ -88,11 +90,12 @@ impl<'a> Rollouts<'a> {
         })
     }
 
-    /// One rollout whose leader dies. It must end like one whose leader lives, which is run
-    /// first when none of its kind was.
+    /// Runs a rollout with a leader kill and compares it with an undisturbed one, which is run
+    /// first if necessary.
     ///
     /// # Errors
-    /// When it does not, or the floor or the ceiling was broken on the way.
+    ///
+    /// Fails if the outcomes differ or the number of replicas left its bounds.
     pub fn disturb(&mut self, case: Case) -> Result<()> {
         let alike = |(order, fails, _): &&(Order, bool, End)| {
             (*order, *fails) == (case.order, case.fails())
@@ -114,7 +117,7 @@ impl<'a> Rollouts<'a> {
     fn run(&mut self, case: Case, dies: bool) -> Result<End> {
         self.round += 1;
         let (image, round) = self.running;
-        // What a failed round leaves is made anew in the next.
+        // If this round fails, the next one redeploys from scratch.
         self.running = ("web:1", 0);
         self.write(case.order, image, round)?;
         self.apply(self.bed.host(1), "--wait")?;
@@ -162,7 +165,7 @@ impl<'a> Rollouts<'a> {
     fn write(&self, order: Order, image: &str, round: usize) -> Result<()> {
         let image = self.bed.image(image);
         let order = order.word();
-        // The second in which nothing listens yet is what is seen as `starting`.
+        // The start delay of one second keeps the `starting` state visible.
         let config = format!("{{order: {order}, monitor: 1s}}");
         self.project.write(
             "compose.yaml",
@@ -189,23 +192,23 @@ impl<'a> Rollouts<'a> {
         Ok(())
     }
 
-    /// Waits until all nodes say the same, and that is a deployment at rest.
+    /// Waits until all nodes report the same converged deployment.
     fn at_rest(&self) -> Result<()> {
-        poll_until(SOON, "the cluster is at rest", || {
+        poll_until(SOON, "the cluster has converged", || {
             let status = |host: &Host| status(host).ok().and_then(|s| finished(&s, 0));
             agree(self.bed).unwrap_or(false)
                 && self.bed.hosts().iter().all(|host| status(host).is_some())
         })
     }
 
-    /// The engines run just the replicas of the state, each once and where the state has it.
+    /// Checks that the engines run exactly the replicas in the state, each on its node.
     fn compare_containers(&self) -> Result<()> {
         let wanted: BTreeSet<(String, String)> = status(self.bed.host(1))?
             .replicas
             .iter()
             .map(|row| (row.host.to_string(), row.id.to_string()))
             .collect();
-        poll_ok(SOON, "the engines run what the state has", || {
+        poll_ok(SOON, "the containers match the state", || {
             let filter = format!("label=jaco.deployment={DEPLOYMENT}");
             let words = ["ps", "--all", "--filter", &filter, "--format", "{{.Names}}"];
             let mut there = Vec::new();
@@ -223,7 +226,7 @@ impl<'a> Rollouts<'a> {
         })
     }
 
-    /// The version that the page says, the same through every host.
+    /// Returns the version on the page, which must be the same through every host.
     fn page(&self) -> Result<String> {
         let mut pages = BTreeSet::new();
         for host in self.bed.hosts() {
@@ -240,11 +243,11 @@ impl<'a> Rollouts<'a> {
     }
 }
 
-/// One rollout under way.
+/// A rollout in progress.
 struct Rollout<'a> {
     leader: &'a Host,
     watcher: &'a Host,
-    /// The follower that falls silent when a barrier is to last.
+    /// The follower that is frozen to prolong a drain barrier.
     silent: &'a Host,
     is_silent: bool,
     case: Case,
@@ -252,8 +255,8 @@ struct Rollout<'a> {
 }
 
 impl Rollout<'_> {
-    /// Applies and follows the rollout to its end, which it gives with the revision. The leader
-    /// dies on the way when it is to.
+    /// Applies a revision and follows its rollout, killing the leader if requested. Returns the
+    /// final revision and status.
     fn go(
         &mut self,
         rollouts: &Rollouts<'_>,
@@ -276,20 +279,20 @@ impl Rollout<'_> {
                 }
                 if let Some(row) = progress.reached(&status) {
                     lives = false;
-                    match self.case.moment {
-                        Moment::Stopping => self.lose_leader_at_signal(row, rollouts.bed)?,
+                    match self.case.phase {
+                        RolloutPhase::Stopping => self.lose_leader_at_signal(row, rollouts.bed)?,
                         _ => self.lose_leader()?,
                     }
                 }
             }
             if let Some(end) = finished(&status, before) {
-                ensure!(!(dies && lives), "the moment never came");
+                ensure!(!(dies && lives), "the rollout never reached the phase");
                 return Ok(end);
             }
         }
     }
 
-    /// What must hold in every state that a follower shows.
+    /// Checks the invariants of every status that a follower publishes.
     fn check(&self, status: &Status) -> Result<()> {
         let rows = &status.replicas;
         let running = rows.iter().filter(|row| row.state == ReplicaState::Running);
@@ -302,9 +305,9 @@ impl Rollout<'_> {
         let there = rows.iter().filter(|row| row.state != ReplicaState::Stopped);
         ensure!(there.count() <= ceiling, "too many replicas: {rows:?}");
         let addresses: BTreeSet<_> = rows.iter().map(|row| row.address).collect();
-        ensure!(addresses.len() == rows.len(), "an address twice: {rows:?}");
+        ensure!(addresses.len() == rows.len(), "duplicate address: {rows:?}");
         let ids: BTreeSet<&ReplicaId> = rows.iter().map(|row| &row.id).collect();
-        ensure!(ids.len() == rows.len(), "a replica twice: {rows:?}");
+        ensure!(ids.len() == rows.len(), "duplicate replica: {rows:?}");
         Ok(())
     }
 
@@ -324,8 +327,8 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Keeps a replica that is on its way out busy, so that it takes its time to stop, and has
-    /// the leader die once its engine has sent the signal.
+    /// Keeps a draining replica busy so that it stops slowly, and kills the leader once the engine
+    /// has sent the stop signal.
     fn lose_leader_at_signal(&mut self, row: &ReplicaRow, bed: &Bed) -> Result<()> {
         let mut hosts = bed.hosts().iter();
         let host = hosts.find(|host| host.name() == row.host.as_str());
@@ -352,7 +355,7 @@ impl Rollout<'_> {
         })
     }
 
-    /// SIGKILL; the daemon comes back once another node leads.
+    /// Kills the leader and restarts it after another node is elected.
     fn lose_leader(&mut self) -> Result<()> {
         self.leader.kill_daemon()?;
         self.break_silence()?;
@@ -365,8 +368,7 @@ impl Rollout<'_> {
     }
 }
 
-/// The revision and the end of its rollout, when everything is as a newer revision than `before`
-/// wants it.
+/// Returns the revision and its rollout status once a revision newer than `before` has converged.
 fn finished(status: &Status, before: u64) -> Option<(u64, RolloutStatus)> {
     let row = status.deployments.first()?;
     let rollout = row.rollouts.get(&ServiceName::new("web"));
@@ -387,10 +389,7 @@ fn status(host: &Host) -> Result<Status> {
 fn leader(bed: &Bed) -> Result<&Host> {
     poll_ok(SOON, "the cluster has a leader", || {
         let status = cluster_status(bed.host(1))?;
-        let name = status["leader"]
-            .as_str()
-            .context("nobody leads")?
-            .to_owned();
+        let name = status["leader"].as_str().context("no leader")?.to_owned();
         let mut hosts = bed.hosts().iter();
         hosts
             .find(|host| host.name() == name)
@@ -403,7 +402,7 @@ fn audit_index(host: &Host) -> Result<u64> {
     status["raft_index"].as_u64().context("an index")
 }
 
-/// What was told of rollouts since an index, by type.
+/// Counts the rollout events since an index, by type.
 fn events(host: &Host, since: u64) -> Result<BTreeMap<String, usize>> {
     let log = host.jaco_json(&["audit", "--type", EVENTS])?;
     let mut counts = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What the page can do, after its question.
+//! Changes that the console can make after the user confirms them.
 
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -11,16 +11,16 @@ use crate::cli::args::Global;
 use crate::cli::printer::sorted;
 use crate::cli::wiring::{client, messages, with_retries};
 
-/// Bytes of a request; names are short.
+/// Maximum size of a request body, in bytes. Requests contain only short names.
 const MAX_REQUEST: usize = 4 << 10;
 
-/// One change, as the page asks for it.
+/// A change requested by the page.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 enum ConsoleAction {
     Restart {
         deployment: String,
-        /// Empty for all of them.
+        /// Empty to restart all services.
         service: String,
     },
     Scale {
@@ -34,12 +34,12 @@ enum ConsoleAction {
     },
     Drain {
         node: String,
-        /// False lets it take replicas again.
+        /// False to make the node schedulable again.
         drain: bool,
     },
 }
 
-/// Does what a request asks for. The answer is that of the command of the same name.
+/// Performs the requested action and returns the same document as the matching CLI command.
 pub(super) async fn act(global: &Global, body: Incoming) -> Result<Value, Failure> {
     let invalid = |reason: String| Error::new(ErrorCode::ValidationFailed, reason);
     let body = Limited::new(body, MAX_REQUEST).collect().await;

@@ -1,4 +1,4 @@
-//! What the page shows: documents in the shapes of `-o json`, and the lines of a service.
+//! The console's read API: documents in the `-o json` format, and service logs.
 
 use futures::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
@@ -15,11 +15,11 @@ use crate::cli::commands::target::since_argument;
 use crate::cli::printer::sorted;
 use crate::cli::wiring::{GetQuery, messages, poll};
 
-/// Lines that a log begins with.
+/// Number of existing lines to send when a log is opened.
 const TAIL: u32 = 300;
 
 impl Console {
-    /// One document.
+    /// Returns the document at the API path `what`.
     pub(super) async fn read(&self, what: &[&str]) -> Result<Value, Failure> {
         let client = &self.client;
         let now = messages::ReadRequest { consistent: false };
@@ -51,14 +51,14 @@ impl Console {
             }
             ["replica", name] => sorted(&poll(|| client.get_replica(GetQuery::named(name))).await?),
             _ => {
-                let message = format!("the console has no document {}", what.join("/"));
+                let message = format!("unknown console resource {}", what.join("/"));
                 Err(Error::new(ErrorCode::ValidationFailed, message).into())
             }
         }
     }
 
-    /// The lines of a service as they are written, one document a line; the last ones first, or
-    /// those since a moment.
+    /// Streams a service's log as one JSON document per line. Starts at `since` if it is set, and
+    /// with the last [`TAIL`] lines otherwise.
     pub(super) async fn logs(
         &self,
         deployment: &str,

@@ -1,23 +1,23 @@
-//! Decides which requests come from the page that the operator opened.
+//! Checks that a request comes from the page that the operator opened.
 //!
-//! The port is open to every program of this machine, and to every web page in its browser. The
-//! path is a secret that only the operator was told. A web page of another site that learned it
-//! still gets nothing: it names itself in `Origin`, and a name that it has lead to this machine
-//! stands in `Host`.
+//! Any local program, and any web page in a local browser, can connect to the port. The path
+//! therefore starts with a secret that is shown only to the operator. Another site that learns the
+//! secret is still rejected: by `Origin` for cross-origin requests, and by `Host` for DNS
+//! rebinding.
 
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 use hyper::{Method, StatusCode};
 use jaco_core::hash::sha256_hex;
 
-/// Knows the page's own address.
+/// Checks requests against the console's own URL.
 pub(super) struct ConsoleGate {
-    /// What browsers call this server.
+    /// Accepted values of the `Host` header.
     hosts: [String; 2],
-    /// Of the secret: how long a comparison takes tells nothing about the secret itself.
+    /// Hash of the secret. Comparing hashes keeps the timing from leaking the secret.
     hash: String,
 }
 
-/// Why a request is refused.
+/// The part of a request that caused its rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConsoleRefusal {
     Host,
@@ -27,7 +27,7 @@ pub(super) enum ConsoleRefusal {
 
 impl ConsoleGate {
     pub(super) fn new(port: u16, secret: &str) -> Self {
-        // Browsers leave out the port that is usual.
+        // Browsers omit the default port.
         let host = |name: &str| match port {
             80 => name.to_owned(),
             _ => format!("{name}:{port}"),
@@ -38,7 +38,7 @@ impl ConsoleGate {
         }
     }
 
-    /// The path below the secret one.
+    /// Checks a request and returns its path without the secret prefix.
     pub(super) fn admit<'a>(
         &self,
         method: &Method,
@@ -60,9 +60,9 @@ impl ConsoleGate {
             return Err(ConsoleRefusal::Host);
         }
         let is_own = |origin: &str| origin.strip_prefix("http://") == Some(host);
-        // Browsers leave it out where nothing is changed and the page is their own.
-        let may_lack = method == Method::GET;
-        if !one(ORIGIN).map_or(may_lack, is_own) {
+        // Browsers omit `Origin` on same-origin GET requests.
+        let is_origin_optional = method == Method::GET;
+        if !one(ORIGIN).map_or(is_origin_optional, is_own) {
             return Err(ConsoleRefusal::Origin);
         }
         let inner = path.strip_prefix('/').and_then(|path| path.split_once('/'));
@@ -83,9 +83,9 @@ impl ConsoleRefusal {
 
     pub(super) fn reason(self) -> &'static str {
         match self {
-            ConsoleRefusal::Host => "open the address that `jaco console` printed, with its port",
-            ConsoleRefusal::Origin => "requests of other web pages are refused",
-            ConsoleRefusal::Path => "open the whole address that `jaco console` printed",
+            ConsoleRefusal::Host => "open the URL that `jaco console` printed, including its port",
+            ConsoleRefusal::Origin => "cross-origin requests are not allowed",
+            ConsoleRefusal::Path => "open the full URL that `jaco console` printed",
         }
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_found_at_its_secret_path_only() {
+    fn console_requires_secret_path() {
         let get = |path: &str| admit(&Method::GET, path, &[("host", "127.0.0.1:8080")]);
         assert_eq!(get("/5ec2e7/"), Ok(String::new()));
         assert_eq!(get("/5ec2e7/api/top"), Ok("api/top".to_owned()));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_somebody_else_leads_here_is_refused() {
+    fn console_rejects_dns_rebinding() {
         let get = |hosts: &[&str]| {
             let headers: Vec<_> = hosts.iter().map(|host| ("host", *host)).collect();
             admit(&Method::GET, "/5ec2e7/", &headers)
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn other_pages_neither_read_nor_change_anything() {
+    fn console_rejects_cross_origin_requests() {
         let ask = |method: &Method, origin: Option<&str>| {
             let mut headers = vec![("host", "localhost:8080")];
             headers.extend(origin.map(|origin| ("origin", origin)));
@@ -173,7 +173,7 @@ mod tests {
             "http://localhost",
             "http://localhost:8081",
             "https://localhost:8080",
-            // Another name of the same server is another site to a browser.
+            // Browsers treat another name for the same server as a different origin.
             "http://127.0.0.1:8080",
         ] {
             for method in [Method::GET, Method::POST] {

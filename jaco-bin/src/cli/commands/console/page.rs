@@ -1,4 +1,4 @@
-//! What the browser gets: the files of the page, documents and refusals.
+//! HTTP responses of the console: static files, JSON documents and errors.
 
 use std::convert::Infallible;
 
@@ -12,17 +12,17 @@ use serde_json::Value;
 
 use crate::cli::Failure;
 
-/// Whole, or in pieces as they come.
+/// A response body, either buffered or streamed.
 pub(super) type PageBody = UnsyncBoxBody<Bytes, Infallible>;
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const PLAIN: &str = "text/plain; charset=utf-8";
-/// Also for one document a line.
+/// Content type of JSON, also used for newline-delimited JSON.
 pub(super) const JSON: &str = "application/json";
 
-/// By name, with their type.
+/// Static files as (name, content type, content).
 const FILES: &[(&str, &str, &str)] = &[
     ("", HTML, include_str!("page/index.html")),
     ("style.css", CSS, include_str!("page/style.css")),
@@ -40,8 +40,8 @@ const FILES: &[(&str, &str, &str)] = &[
     ("table.js", SCRIPT, include_str!("page/table.js")),
 ];
 
-/// With every answer. The page loads nothing from elsewhere, runs no code but its own files, stands
-/// in no other page, and tells nobody its address.
+/// Headers of every response: no external resources, no inline scripts, no framing and no
+/// cross-origin referrer.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -55,7 +55,7 @@ const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-/// An answer with the headers that all have.
+/// Creates a response with the standard headers.
 pub(super) fn response(
     status: StatusCode,
     kind: &'static str,
@@ -74,30 +74,30 @@ pub(super) fn response(
     response
 }
 
-fn whole(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<PageBody> {
+fn buffered(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<PageBody> {
     response(status, kind, Full::new(body.into()).boxed_unsync())
 }
 
-/// Words for whoever looks at a refusal.
-pub(super) fn text(status: StatusCode, words: &'static str) -> Response<PageBody> {
-    whole(status, PLAIN, words)
+/// Creates a plain-text response, such as the reason for a rejection.
+pub(super) fn text(status: StatusCode, message: &'static str) -> Response<PageBody> {
+    buffered(status, PLAIN, message)
 }
 
-/// A file of the page.
+/// Returns the static file `name`, or a 404 response.
 pub(super) fn file(name: &str) -> Response<PageBody> {
     match FILES.iter().find(|(own, ..)| *own == name) {
-        Some((_, kind, text)) => whole(StatusCode::OK, kind, *text),
-        None => text(StatusCode::NOT_FOUND, "there is nothing here"),
+        Some((_, kind, text)) => buffered(StatusCode::OK, kind, *text),
+        None => text(StatusCode::NOT_FOUND, "not found"),
     }
 }
 
-/// What the cluster said, or why it did not.
+/// Converts the cluster's response or error into a JSON response.
 pub(super) fn document(answer: Result<Value, Failure>) -> Response<PageBody> {
     let (status, document) = match answer {
         Ok(document) => (StatusCode::OK, document),
         Err(failure) => (status(&failure), failure.document()),
     };
-    whole(status, JSON, document.to_string())
+    buffered(status, JSON, document.to_string())
 }
 
 fn status(failure: &Failure) -> StatusCode {
@@ -113,13 +113,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_names_files_that_exist_and_no_code_of_its_own() {
+    fn page_loads_existing_files_and_no_inline_code() {
         let (_, _, html) = FILES[0];
         for (name, kind, text) in FILES.iter().skip(1) {
             let is_used = html.contains(name) || FILES.iter().any(|(_, _, it)| it.contains(name));
-            assert!(is_used, "nobody loads {name}");
+            assert!(is_used, "{name} is never loaded");
             for line in text.lines().filter(|_| *kind == SCRIPT) {
-                // What comes from the cluster becomes text, never markup.
+                // Data from the cluster must be rendered as text, never as markup.
                 for word in ["innerHTML", "outerHTML", "insertAdjacentHTML", "eval("] {
                     assert!(!line.contains(word), "{name}: {line}");
                 }

@@ -1,5 +1,5 @@
-//! What the plots show: samples since the console began, for an hour. The cluster itself keeps only
-//! what is used now.
+//! Usage history for the plots: up to an hour of samples, taken since the console started. The
+//! cluster itself stores only current usage.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use jaco_core::view::cluster::Usage;
 use jaco_core::view::top::Top;
 use serde::Serialize;
 
-/// How often a sample is taken.
+/// Interval between usage samples.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
-/// How far back they go.
-const KEPT: Duration = Duration::from_secs(3_600);
+/// Maximum age of a sample.
+const RETENTION: Duration = Duration::from_secs(3_600);
 
 /// The samples, oldest first.
 #[derive(Default, Serialize)]
@@ -24,13 +24,13 @@ pub(super) struct Recorder {
 #[derive(Serialize)]
 struct PlotSample {
     at: Timestamp,
-    /// Those that said lately what they use.
+    /// Usage of the nodes that have reported recently.
     nodes: BTreeMap<NodeName, Shares>,
     requests_per_minute: u64,
     errors_per_minute: u64,
 }
 
-/// What a node uses, in thousandths of what it has.
+/// A node's usage, in thousandths of its capacity.
 #[derive(Serialize)]
 struct Shares {
     cpu: u64,
@@ -38,7 +38,7 @@ struct Shares {
 }
 
 impl Recorder {
-    /// Adds a sample, and forgets what is too old.
+    /// Adds a sample and drops expired ones.
     pub(super) fn record(&mut self, at: Timestamp, top: &Top) {
         let share = |usage: Usage| (usage.used? * 1_000).checked_div(usage.capacity);
         let nodes = top.nodes.iter().filter_map(|node| {
@@ -51,7 +51,8 @@ impl Recorder {
             requests_per_minute: top.routes.iter().map(|it| it.requests_per_minute).sum(),
             errors_per_minute: top.routes.iter().map(|it| it.errors_per_minute).sum(),
         });
-        self.samples.retain(|sample| at.since(sample.at) <= KEPT);
+        self.samples
+            .retain(|sample| at.since(sample.at) <= RETENTION);
     }
 }
 
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_hour_is_kept() {
+    fn console_keeps_one_hour_of_samples() {
         let mut recorder = Recorder::default();
         for tick in 0..1_000 {
             let at = Timestamp(0) + INTERVAL * tick;

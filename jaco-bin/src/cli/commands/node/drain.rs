@@ -1,4 +1,4 @@
-//! `node drain`, `undrain`: asking for it, and waiting until the node is empty.
+//! `jaco node drain` and `undrain`: start or cancel a drain, and wait for it to finish.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use jaco_core::view::receipt::NodeDraining;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-/// How often the node is looked at while it empties.
+/// Interval between polls of a draining node.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) async fn run(context: &Context, hostname: String, waits: bool) -> Result<(), Failure> {
@@ -17,15 +17,15 @@ pub(super) async fn run(context: &Context, hostname: String, waits: bool) -> Res
     if waits {
         wait(context, &hostname).await?;
     }
-    let words = if waits {
+    let message = if waits {
         format!("{hostname} is drained\n")
     } else {
-        format!("{hostname} is being drained\n")
+        format!("{hostname} is draining\n")
     };
-    context.printer.document(&answer, |_| words)
+    context.printer.document(&answer, |_| message)
 }
 
-/// Wants the node drained, or not.
+/// Starts or cancels the drain of a node.
 pub(super) async fn set(
     context: &Context,
     hostname: &str,
@@ -39,8 +39,8 @@ pub(super) async fn set(
     with_retries(|| client.drain_node(request.clone())).await
 }
 
-/// The node as the cluster sees it, if it is a member.
-async fn look(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Failure> {
+/// Returns the node's row in the node list, or `None` if it is not a member.
+async fn find_node(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Failure> {
     let client = client(&context.global)?;
     let request = messages::ReadRequest { consistent: true };
     let list: NodeList = with_retries(|| client.nodes(request)).await?;
@@ -48,28 +48,28 @@ async fn look(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Fail
     Ok(nodes.find(|node| node.hostname.as_str() == hostname))
 }
 
-/// What the node is doing, if it is a member.
+/// Returns the node's status, or `None` if it is not a member.
 pub(super) async fn status(
     context: &Context,
     hostname: &str,
 ) -> Result<Option<NodeStatus>, Failure> {
-    Ok(look(context, hostname).await?.map(|node| node.status))
+    Ok(find_node(context, hostname).await?.map(|node| node.status))
 }
 
-/// Waits until what can move has left.
+/// Waits until all movable replicas have left the node.
 pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failure> {
     let mut shown = None;
     loop {
-        let Some(node) = look(context, hostname).await? else {
+        let Some(node) = find_node(context, hostname).await? else {
             return Ok(());
         };
         let Some(drain) = &node.drain else {
-            // Somebody took the wish back.
+            // The drain was cancelled.
             return Ok(());
         };
         if drain.remaining.is_empty() {
             for replica in &drain.staying {
-                let note = format!("{replica} stays with its data");
+                let note = format!("{replica} is pinned to its data");
                 context.printer.note(&note);
             }
             return Ok(());

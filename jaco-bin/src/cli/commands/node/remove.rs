@@ -1,4 +1,4 @@
-//! `node remove`, and what is to be done about a node that strangers may have.
+//! `jaco node remove`, including advice for a compromised node.
 
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::view::keys::NodeExposure;
@@ -10,14 +10,14 @@ use crate::cli::printer::sorted;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
 
-/// Empties the node first, unless it is to go at once.
+/// Removes a node, draining it first unless `force` or `compromised` is set.
 pub(super) async fn run(
     context: &Context,
     hostname: String,
     force: bool,
     compromised: bool,
 ) -> Result<(), Failure> {
-    // What strangers may have does not get the time to be emptied.
+    // A compromised node is removed immediately, without a drain.
     let status = if force || compromised {
         None
     } else {
@@ -44,15 +44,15 @@ pub(super) async fn run(
         _ = tokio::signal::ctrl_c() => Err(Failure::Silent(INTERRUPTED)),
     };
     if removed.is_err() && was_ready {
-        // Whatever went wrong, the node is to be as it was.
+        // Undo the drain after any failure.
         let undrained = tokio::select! {
             undrained = drain::set(context, &hostname, false) => undrained.is_ok(),
             _ = tokio::signal::ctrl_c() => false,
         };
         context.printer.note(&if undrained {
-            format!("{hostname} stays a member and takes replicas again.")
+            format!("{hostname} is still a member and is schedulable again.")
         } else {
-            format!("To let {hostname} take replicas again: jaco node undrain {hostname}")
+            format!("To make {hostname} schedulable again, run `jaco node undrain {hostname}`.")
         });
     }
     let answer = removed?;
@@ -67,7 +67,7 @@ pub(super) async fn run(
         })
 }
 
-/// What that node could read and only a person can replace.
+/// Lists the secrets that the node could read and that the operator must replace manually.
 fn advice(exposure: &NodeExposure) -> String {
     let NodeExposure {
         secrets: exposed,
@@ -89,30 +89,32 @@ fn advice(exposure: &NodeExposure) -> String {
         }
     }
     for (kind, name) in cluster_files.iter().filter_map(|it| it.split_once('/')) {
-        text += &format!("It had the {kind} {name}: replace it with `jaco {kind} set {name}`.\n");
+        text += &format!(
+            "It had access to the {kind} {name}: replace it with `jaco {kind} set {name}`.\n"
+        );
     }
     for registry in &exposed.registries {
         text += &format!(
-            "It had the password for {registry}: change it, then run `jaco registry login \
-             {registry}`.\n"
+            "It had access to the password for {registry}: change it, then run `jaco registry \
+             login {registry}`.\n"
         );
     }
     for receiver in &exposed.receivers {
         text += &format!(
-            "It had the URL that notifies {receiver}: replace it there, then run `jaco notify \
-             add`.\n"
+            "It had access to the URL of receiver {receiver}: create a new URL, then run `jaco \
+             notify add`.\n"
         );
     }
     if let Some(store) = &exposed.backup_store {
         text += &format!(
-            "It had the secret key for {store}: replace it there, then run `jaco backup schedule \
-             {store}`.\n"
+            "It had access to the secret key for {store}: create a new key, then run `jaco backup \
+             schedule {store}`.\n"
         );
     }
-    text += "It saw the token of everybody who used it: revoke those (`jaco token list`), and \
-             issue new ones.\n";
+    text += "It received the token of every client that connected to it: revoke those tokens (see \
+        `jaco token list`) and issue new ones.\n";
     if !exposed.environments.is_empty() || !exposed.contents.is_empty() {
-        text += "Change every password in them, then apply them again.\n";
+        text += "Change every password in those deployments, then apply them again.\n";
     }
     text
 }

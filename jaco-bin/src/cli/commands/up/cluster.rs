@@ -1,4 +1,4 @@
-//! Which cluster the hosts of `up` go to, and their way there.
+//! Chooses the cluster for the hosts of `jaco up` and joins them to it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,64 +7,64 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use jaco_core::context::{Claim, Remote};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::provision::{Facts, apart, unready};
+use jaco_core::provision::{Facts, not_ready, unreachable_peers};
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::cluster::ClusterStatus;
 use jaco_core::view::doctor::Finding;
 use serde::Deserialize;
 
-use super::steps::say;
+use super::steps::print_step;
 use crate::cli::contexts::Contexts;
 use crate::cli::ssh::Host;
-use crate::cli::wiring::{Client, client, leads_somewhere, messages, with_retries};
+use crate::cli::wiring::{Client, client, has_target, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-/// The name of a cluster that the operator gave none.
+/// Default name of a new cluster.
 const UNNAMED: &str = "jaco";
-/// How long new members may take until they run containers and reach each other.
+/// Maximum time to wait until new members can run containers and reach each other.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long nobody wonders what is missing.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Each look is a login.
+/// Time to wait silently before reporting which nodes are not ready.
+const REPORT_PROGRESS_AFTER: Duration = Duration::from_secs(10);
+/// Interval between polls. Each poll is an SSH login.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A host that can become a node, or is one.
+/// A host that is already a node or can become one.
 pub(super) struct CandidateHost<'a> {
     pub(super) host: &'a Host,
     pub(super) facts: &'a Facts,
     pub(super) is_member: bool,
 }
 
-/// Which cluster.
-pub(super) enum Goal {
-    /// That of a host that was named.
-    Of(Host, String),
-    /// The one that other commands talk to.
-    Known(Box<Client>, String),
+/// The cluster that the hosts join.
+pub(super) enum TargetCluster {
+    /// The cluster that one of the listed hosts already belongs to.
+    OfHost(Host, String),
+    /// The cluster that other commands connect to.
+    Current(Box<Client>, String),
     New(String),
 }
 
-/// What a member gives to a host that joins.
+/// The peer address and token that a host needs to join.
 #[derive(Deserialize)]
 struct Invitation {
     peer: String,
     token: String,
 }
 
-impl fmt::Display for Goal {
+impl fmt::Display for TargetCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Of(_, name) | Self::Known(_, name) => write!(f, "join cluster \"{name}\""),
+            Self::OfHost(_, name) | Self::Current(_, name) => write!(f, "join cluster \"{name}\""),
             Self::New(name) => write!(f, "become a node of the new cluster \"{name}\""),
         }
     }
 }
 
-impl Goal {
-    /// Its name.
+impl TargetCluster {
+    /// Returns the name of the cluster.
     pub(super) fn cluster(&self) -> &str {
         match self {
-            Self::Of(_, name) | Self::Known(_, name) | Self::New(name) => name,
+            Self::OfHost(_, name) | Self::Current(_, name) | Self::New(name) => name,
         }
     }
 
@@ -78,13 +78,13 @@ impl Goal {
             let own = status.and_then(|it| it.name.clone()).unwrap_or_default();
             if name.is_some_and(|name| name != own) {
                 let host = member.host.name();
-                let message = format!("{host} is a member of cluster \"{own}\" already");
+                let message = format!("{host} is already a member of cluster \"{own}\"");
                 let error = Error::new(ErrorCode::ValidationFailed, message);
                 return Err(error.with("field", "--name").into());
             }
-            return Ok(Self::Of(member.host.clone(), own));
+            return Ok(Self::OfHost(member.host.clone(), own));
         }
-        if name.is_none() && leads_somewhere(&context.global) {
+        if name.is_none() && has_target(&context.global) {
             let known = async {
                 let client = client(&context.global)?;
                 let read = messages::ReadRequest { consistent: false };
@@ -92,12 +92,12 @@ impl Goal {
                 Ok::<_, Failure>((client, status))
             };
             let (client, status) = known.await.inspect_err(|_| {
-                let hint = "The hosts would join the cluster that other commands talk to. To \
-                            create another one, add --name.";
+                let hint = "The hosts would join the cluster that `jaco` currently connects to. \
+                    To create a new cluster, pass --name.";
                 context.printer.note(hint);
             })?;
             if status.initialized {
-                return Ok(Self::Known(
+                return Ok(Self::Current(
                     Box::new(client),
                     status.name.unwrap_or_default(),
                 ));
@@ -106,32 +106,32 @@ impl Goal {
         Ok(Self::New(name.unwrap_or_else(|| UNNAMED.to_owned())))
     }
 
-    /// Makes all of them members, and waits until they work together.
-    pub(super) async fn reach(
+    /// Joins all candidates to the cluster and waits until they are ready.
+    pub(super) async fn join_hosts(
         &self,
         context: &Context,
         candidates: &[CandidateHost<'_>],
-        takes_public: bool,
+        allows_public: bool,
     ) -> Result<ClusterStatus, Vec<Finding>> {
         let mut member = match self {
-            Self::Of(host, _) => Some(host),
-            Self::Known(..) | Self::New(_) => None,
+            Self::OfHost(host, _) => Some(host),
+            Self::Current(..) | Self::New(_) => None,
         };
         for candidate in candidates.iter().filter(|it| !it.is_member) {
             let host = candidate.host;
-            let address = candidate.facts.address(takes_public).ok().flatten();
+            let address = candidate.facts.address(allows_public).ok().flatten();
             let joined = match (member, self) {
                 (Some(member), _) => join(host, invite(member, address).await).await,
-                (None, Self::Known(client, _)) => {
+                (None, Self::Current(client, _)) => {
                     join(host, invite_with(client, host, address).await).await
                 }
-                (None, Self::Of(_, name) | Self::New(name)) => {
+                (None, Self::OfHost(_, name) | Self::New(name)) => {
                     let init = ["jaco_json", "cluster", "init", "--name", name];
                     host.run(&init, &[]).await.map(drop)
                 }
             };
             joined.map_err(|finding| vec![finding])?;
-            say(context, host, "joined the cluster");
+            print_step(context, host, "joined the cluster");
             member = member.or(Some(host));
         }
         let names = candidates.iter().map(|it| it.facts.hostname.as_str());
@@ -140,9 +140,9 @@ impl Goal {
 }
 
 async fn invite(member: &Host, address: Option<String>) -> Result<Invitation, Finding> {
-    let mut words = vec!["node", "issue-join-token"];
-    words.extend(address.iter().flat_map(|address| ["--san", address]));
-    member.jaco(&words).await
+    let mut arguments = vec!["node", "issue-join-token"];
+    arguments.extend(address.iter().flat_map(|address| ["--san", address]));
+    member.jaco(&arguments).await
 }
 
 async fn invite_with(
@@ -157,11 +157,11 @@ async fn invite_with(
     };
     let answer = with_retries(|| client.issue_join_token(request.clone())).await;
     let answer = answer.map_err(|failure| {
-        let problem = format!("the cluster gave no join token: {failure}");
+        let problem = format!("could not get a join token: {failure}");
         Finding::on(
             host.name(),
             problem,
-            "correct that, then run the same command again",
+            "fix the cause, then run the same command again",
         )
     })?;
     let (peer, token) = (answer.peer, answer.token);
@@ -174,17 +174,19 @@ async fn join(host: &Host, invitation: Result<Invitation, Finding>) -> Result<()
     host.run(&["join", &peer], input.as_bytes()).await.map(drop)
 }
 
-/// Waits until the named nodes run containers and reach the others.
+/// Waits until the nodes in `names` can run containers and reach the other nodes.
 pub(super) async fn wait(
     context: &Context,
     member: &Host,
     names: &BTreeSet<&str>,
 ) -> Result<ClusterStatus, Vec<Finding>> {
-    context.printer.note("Waiting until the nodes are ready");
+    context
+        .printer
+        .note("Waiting for the nodes to become ready");
     let begin = Instant::now();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     loop {
-        let missing = match look(member, names).await {
+        let missing = match check_readiness(member, names).await {
             Ok((status, missing)) if missing.is_empty() => return Ok(status),
             Ok((_, missing)) => missing,
             Err(finding) => vec![finding],
@@ -192,35 +194,35 @@ pub(super) async fn wait(
         if begin.elapsed() > READY_TIMEOUT {
             return Err(missing);
         }
-        if begin.elapsed() > PATIENCE && told != missing {
+        if begin.elapsed() > REPORT_PROGRESS_AFTER && reported != missing {
             for finding in &missing {
                 let node = finding.node.as_ref().map_or("", |node| node.as_str());
                 context
                     .printer
                     .note(&format!("{node}: {}", finding.problem));
             }
-            told = missing;
+            reported = missing;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The cluster, and what these nodes lack.
-async fn look(
+/// Returns the cluster status and the reasons why nodes in `names` are not ready.
+async fn check_readiness(
     member: &Host,
     names: &BTreeSet<&str>,
 ) -> Result<(ClusterStatus, Vec<Finding>), Finding> {
     let status: ClusterStatus = member.jaco(&["cluster", "status"]).await?;
-    let mut missing = unready(&status, names);
+    let mut missing = not_ready(&status, names);
     if missing.is_empty() {
         let checked: NetworkCheck = member.read(&["check"]).await?;
-        missing = apart(&checked, names);
+        missing = unreachable_peers(&checked, names);
     }
     Ok((status, missing))
 }
 
-/// Has commands on this machine reach the cluster from now on, through any of these hosts.
-pub(super) async fn leave_context(
+/// Saves a context, so that commands on this machine can reach the cluster through any of `hosts`.
+pub(super) async fn save_context(
     context: &Context,
     hosts: &[Host],
     status: &ClusterStatus,
@@ -247,7 +249,7 @@ pub(super) async fn leave_context(
             let line = urls.join(",");
             if contexts.add(name, &Remote::Ssh(urls)).is_err() {
                 context.printer.note(&format!(
-                    "\nTo reach this cluster from here, save it under a free name:\n  \
+                    "\nTo reach this cluster from this machine, save it under an unused name:\n  \
                      jaco context add {line} --name <name>"
                 ));
                 return Ok(());
@@ -259,15 +261,15 @@ pub(super) async fn leave_context(
         return Ok(());
     }
     let line = if is_default(context, status).await {
-        "\n`jaco` on this machine now talks to this cluster.".to_owned()
+        "\n`jaco` on this machine now connects to this cluster.".to_owned()
     } else {
-        format!("\nTo talk to this cluster from here: jaco --context {name} <command>")
+        format!("\nTo use this cluster from this machine: jaco --context {name} <command>")
     };
     context.printer.note(&line);
     Ok(())
 }
 
-/// The context that leads to this cluster through `ssh`, with its other hosts.
+/// Finds the SSH context of this cluster, and returns its name and its hosts other than `urls`.
 async fn saved(
     contexts: &Contexts,
     urls: &[String],
@@ -277,7 +279,7 @@ async fn saved(
         let Some(others) = row.other_hosts(urls) else {
             continue;
         };
-        let is_node = join_all(others.iter().map(|url| leads_to(url, status))).await;
+        let is_node = join_all(others.iter().map(|url| belongs_to(url, status))).await;
         match row.claim(urls, &is_node) {
             Claim::SameCluster => return Ok(Some((row.name, others))),
             Claim::HostsLeft => contexts.write(&row.name, &Remote::Ssh(others))?,
@@ -287,18 +289,18 @@ async fn saved(
     Ok(None)
 }
 
-/// Whether a host is a node of this cluster; unknown if it does not answer.
-async fn leads_to(url: &str, cluster: &ClusterStatus) -> Option<bool> {
-    let told: Result<ClusterStatus, _> = Host::new(url).jaco(&["cluster", "status"]).await;
-    Some(told.ok()?.cluster_id == cluster.cluster_id)
+/// Returns true if the host is a node of `cluster`, or `None` if it does not respond.
+async fn belongs_to(url: &str, cluster: &ClusterStatus) -> Option<bool> {
+    let reported: Result<ClusterStatus, _> = Host::new(url).jaco(&["cluster", "status"]).await;
+    Some(reported.ok()?.cluster_id == cluster.cluster_id)
 }
 
-/// Whether a command that names no cluster talks to this one.
+/// Returns true if commands connect to this cluster by default.
 async fn is_default(context: &Context, status: &ClusterStatus) -> bool {
     let Ok(client) = client(&context.global) else {
         return false;
     };
     let read = messages::ReadRequest { consistent: false };
-    let told: Result<ClusterStatus, _> = client.cluster_status(read).await;
-    told.is_ok_and(|told| told.cluster_id == status.cluster_id)
+    let reported: Result<ClusterStatus, _> = client.cluster_status(read).await;
+    reported.is_ok_and(|reported| reported.cluster_id == status.cluster_id)
 }

@@ -1,37 +1,39 @@
-//! `down`: from nodes to the hosts that they were.
+//! `jaco down`: removes nodes from their cluster and uninstalls JACO.
 
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use jaco_core::context::{ContextRow, Remote};
-use jaco_core::provision::{Visit, deaf, goes_on_without, silent};
+use jaco_core::provision::{
+    InspectedHost, cluster_survives_without, unreachable_finding, unresponsive_daemon_finding,
+};
 use jaco_core::view::cluster::ClusterStatus;
 use jaco_core::view::doctor::Finding;
 use serde::Serialize;
 
-use super::steps::{all, check, confirm, hosts, say, unless_interrupted, visit};
+use super::steps::{all, check, confirm, hosts, print_step, unless_interrupted, visit};
 use crate::cli::args::Down;
 use crate::cli::contexts::Contexts;
 use crate::cli::ssh::Host;
 use crate::cli::{Context, Failure};
 
-/// How long a daemon may take to leave its cluster once it is removed.
+/// Maximum time to wait for the daemon of a removed node to leave the cluster.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(in crate::cli) async fn run(context: &Context, args: Down) -> Result<(), Failure> {
     let hosts = hosts(&args.hosts);
     let visits = visit(context, &hosts).await;
-    let in_the_way = |visit: &Visit| {
+    let blocker = |visit: &InspectedHost| {
         if args.force {
-            silent(visit)
+            unreachable_finding(visit)
         } else {
-            silent(visit).or_else(|| deaf(visit))
+            unreachable_finding(visit).or_else(|| unresponsive_daemon_finding(visit))
         }
     };
-    check(context, visits.iter().filter_map(in_the_way).collect())?;
-    let leaves = |visit: &Visit| goes_on_without(visit, &visits);
-    let has_jaco = |visit: &Visit| visit.facts().is_some_and(|it| it.has_traces);
+    check(context, visits.iter().filter_map(blocker).collect())?;
+    let leaves = |visit: &InspectedHost| cluster_survives_without(visit, &visits);
+    let has_jaco = |visit: &InspectedHost| visit.facts().is_some_and(|it| it.has_traces);
     let plan = visits.iter().filter(|it| has_jaco(it)).map(|visit| {
         let leave = if leaves(visit) {
             "leave the cluster, "
@@ -46,52 +48,53 @@ pub(in crate::cli) async fn run(context: &Context, args: Down) -> Result<(), Fai
         confirm(context, &plan, args.yes)?;
     }
     let work = async {
-        // One after the other, so that a majority stays.
+        // Remove one node at a time, so that the cluster keeps its quorum.
         for (host, visit) in hosts.iter().zip(&visits).filter(|(_, it)| leaves(it)) {
             let hostname = visit.facts().map_or("", |it| &it.hostname);
-            say(context, host, "leaving the cluster");
+            print_step(context, host, "leaving the cluster");
             match leave(host, hostname, args.force).await {
-                Ok(()) => say(context, host, "left the cluster"),
-                // The cluster may have nobody left who could decide it.
+                Ok(()) => print_step(context, host, "left the cluster"),
+                // The cluster may have lost the quorum that a removal needs.
                 Err(finding) if args.force => {
                     let note = format!(
-                        "{}\n  JACO is removed here all the same. If the cluster goes on, run \
-                         `jaco node remove {hostname} --force` on another node.",
+                        "{}\n  JACO will be removed from this host anyway. If the cluster is \
+                         still in use, run `jaco node remove {hostname} --force` on another node.",
                         finding.problem
                     );
-                    say(context, host, &note);
+                    print_step(context, host, &note);
                 }
                 Err(finding) => return Err(vec![finding]),
             }
         }
         all(join_all(hosts.iter().map(purge)).await)
     };
-    let bare = unless_interrupted(context, work).await?;
+    let purged = unless_interrupted(context, work).await?;
     context
         .printer
-        .document(&BareHosts { hosts: bare }, render)?;
-    context.printer.note("Docker Engine stays.");
-    forget(context, &hosts, visits.iter().any(leaves))
+        .document(&PurgedHosts { hosts: purged }, render)?;
+    context.printer.note("Docker Engine remains installed.");
+    remove_from_contexts(context, &hosts, visits.iter().any(leaves))
 }
 
-/// What `down` leaves.
+/// The state of the hosts after `jaco down`.
 #[derive(Serialize)]
-struct BareHosts {
-    hosts: Vec<BareHost>,
+struct PurgedHosts {
+    hosts: Vec<PurgedHost>,
 }
 
 #[derive(Serialize)]
-struct BareHost {
+struct PurgedHost {
     host: String,
-    /// Those that hold data of deployments.
+    /// Remaining volumes that contain deployment data.
     volumes: Vec<String>,
     /// The path of the state key, which is kept if the host has backups.
     #[serde(skip_serializing_if = "Option::is_none")]
     state_key: Option<String>,
 }
 
-impl BareHost {
-    /// Parses the output of `purge`: names of volumes, and the absolute path of a kept state key.
+impl PurgedHost {
+    /// Parses the output of `purge`: volume names, and the absolute path of the state key if it was
+    /// kept.
     fn parse(host: &str, output: &str) -> Self {
         let lines = output.lines().map(str::to_owned);
         let (mut paths, volumes): (Vec<_>, _) = lines.partition(|line| line.starts_with('/'));
@@ -104,39 +107,39 @@ impl BareHost {
 
     fn render(&self) -> String {
         let host = &self.host;
-        let mut text = format!("{host}: JACO is removed");
+        let mut text = format!("{host}: JACO was removed");
         if !self.volumes.is_empty() {
             let volumes = self.volumes.join(" ");
-            text += ", and data stays in Docker volumes\n";
+            text += "; data remains in Docker volumes\n";
             text += &format!("  -> to delete it: docker volume rm {volumes}");
         }
         if let Some(path) = &self.state_key {
             text += &format!(
-                "\n{host}: backups stay in /var/backups/jaco, with the unencrypted state key that \
-                 opens them\n  -> copy the key to a safe place, then: rm {path}"
+                "\n{host}: backups remain in /var/backups/jaco, along with the unencrypted state \
+                 key that decrypts them\n  -> copy the key to a safe place, then run: rm {path}"
             );
         }
         text + "\n"
     }
 }
 
-fn render(bare: &BareHosts) -> String {
-    bare.hosts.iter().map(BareHost::render).collect()
+fn render(purged: &PurgedHosts) -> String {
+    purged.hosts.iter().map(PurgedHost::render).collect()
 }
 
-async fn purge(host: &Host) -> Result<BareHost, Finding> {
+async fn purge(host: &Host) -> Result<PurgedHost, Finding> {
     let output = host.run(&["purge"], &[]).await?;
-    Ok(BareHost::parse(
+    Ok(PurgedHost::parse(
         host.name(),
         &String::from_utf8_lossy(&output),
     ))
 }
 
-/// Removes the node, and waits until its daemon has handed over what it had.
+/// Removes the node from its cluster and waits until its daemon has left.
 async fn leave(host: &Host, hostname: &str, force: bool) -> Result<(), Finding> {
-    let mut words = vec!["jaco_json", "node", "remove", hostname];
-    words.extend(force.then_some("--force"));
-    host.run(&words, &[]).await?;
+    let mut arguments = vec!["jaco_json", "node", "remove", hostname];
+    arguments.extend(force.then_some("--force"));
+    host.run(&arguments, &[]).await?;
     let begin = Instant::now();
     loop {
         let status: Result<ClusterStatus, Finding> = host.jaco(&["cluster", "status"]).await;
@@ -144,28 +147,33 @@ async fn leave(host: &Host, hostname: &str, force: bool) -> Result<(), Finding> 
             return Ok(());
         }
         if begin.elapsed() > LEAVE_TIMEOUT {
-            let problem = "the node is removed, but its daemon goes on".to_owned();
+            let problem =
+                "the node was removed, but its daemon has not left the cluster".to_owned();
             return Err(Finding::on(
                 host.name(),
                 problem,
-                "look at `journalctl --unit jaco` there",
+                "check `journalctl --unit jaco` on that host",
             ));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Has contexts lead through these hosts no more; one that is left without any goes.
-fn forget(context: &Context, hosts: &[Host], goes_on: bool) -> Result<(), Failure> {
+/// Removes `hosts` from all contexts, and deletes contexts that have no host left.
+fn remove_from_contexts(
+    context: &Context,
+    hosts: &[Host],
+    cluster_survives: bool,
+) -> Result<(), Failure> {
     let contexts = Contexts::of_user();
     for ContextRow {
         name, addresses, ..
     } in contexts.list()?.contexts
     {
-        let is_bare = |url: &&String| hosts.iter().any(|host| host.url() == *url);
+        let is_purged = |url: &&String| hosts.iter().any(|host| host.url() == *url);
         let others: Vec<String> = addresses
             .iter()
-            .filter(|it| !is_bare(it))
+            .filter(|it| !is_purged(it))
             .cloned()
             .collect();
         if others.len() == addresses.len() {
@@ -177,9 +185,9 @@ fn forget(context: &Context, hosts: &[Host], goes_on: bool) -> Result<(), Failur
         }
         contexts.remove(&name)?;
         let url = addresses.join(" ");
-        let note = format!("Removed the context {name}, which led through {url}.");
+        let note = format!("Removed context {name}, which connected through {url}.");
         context.printer.note(&note);
-        if goes_on {
+        if cluster_survives {
             let line = format!("jaco context add ssh://<host> --name {name}");
             let note = format!("To reach the cluster through another node:\n  {line}");
             context.printer.note(&note);
@@ -193,10 +201,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn down_reports_a_state_key_that_stays_on_the_host() {
-        let text = BareHost::parse("n1", "/var/backups/jaco-state.key\njaco_shop_db\n").render();
+    fn down_reports_kept_state_key() {
+        let text = PurgedHost::parse("n1", "/var/backups/jaco-state.key\njaco_shop_db\n").render();
         assert!(text.contains("docker volume rm jaco_shop_db\n"), "{text}");
         assert!(text.ends_with("rm /var/backups/jaco-state.key\n"), "{text}");
-        assert_eq!(BareHost::parse("n1", "").render(), "n1: JACO is removed\n");
+        assert_eq!(
+            PurgedHost::parse("n1", "").render(),
+            "n1: JACO was removed\n"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The packages that `up` installs: a named file, those of a release, or this machine's own.
+//! The packages that `jaco up` installs: a specified file, a release download or the local
+//! installation.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -15,14 +16,14 @@ use crate::cli::printer::Printer;
 use crate::cli::releases::{self, SignedRelease};
 use crate::cli::{Failure, exit};
 
-/// Packs what it has installed.
+/// The installer script, which can also pack the local installation.
 const INSTALLER: &str = "/usr/lib/jaco/install.sh";
 
-/// The origin of the hosts' packages.
+/// The source of the packages for the hosts.
 pub(super) enum PackageSource {
     /// One package for all hosts.
     Single(Rc<PackageFile>),
-    /// A release, and its files that have been downloaded.
+    /// A release, with the files downloaded from it so far.
     Release {
         url: String,
         downloads: BTreeMap<String, Rc<PackageFile>>,
@@ -30,7 +31,8 @@ pub(super) enum PackageSource {
 }
 
 impl PackageSource {
-    /// Returns `None` if nothing is named and this `jaco` is from neither a release nor a package.
+    /// Chooses the package source. Returns `None` if the arguments specify none and this `jaco`
+    /// came from neither a release nor a package.
     pub(super) fn find(args: &Up) -> Result<Option<Self>, Failure> {
         if let Some(path) = &args.package {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -38,7 +40,8 @@ impl PackageSource {
             let bytes = std::fs::read(path).map_err(|error| exit::file("read", path, &error))?;
             return Ok(Some(Self::Single(PackageFile::new(about, bytes))));
         }
-        // A node needs no access to the release to add another one.
+        // Prefer the local installation, so that a node can add hosts without access to the
+        // release.
         if args.release_url.is_none() && Path::new(INSTALLER).exists() {
             let about = provision::Package {
                 is_debian: false,
@@ -51,7 +54,8 @@ impl PackageSource {
         Ok(url.map(|url| Self::Release { url, downloads }))
     }
 
-    /// Returns what hosts must be able to install. A release has a package for each kind of host.
+    /// Returns the requirements that the package puts on hosts. A release has none, because it
+    /// includes a package for each kind of host.
     pub(super) fn about(&self) -> provision::Package {
         match self {
             Self::Single(package) => package.about.clone(),
@@ -62,7 +66,7 @@ impl PackageSource {
         }
     }
 
-    /// Returns the package for a host; downloads each file of a release once.
+    /// Returns the package for a host. Each release file is downloaded only once.
     pub(super) async fn for_host(
         &mut self,
         printer: Printer,
@@ -104,7 +108,7 @@ impl PackageFile {
         &self.hash
     }
 
-    pub(super) fn ending(&self) -> &'static str {
+    pub(super) fn extension(&self) -> &'static str {
         if self.about.is_debian {
             "deb"
         } else {
@@ -120,7 +124,7 @@ fn pack() -> Result<Vec<u8>, Failure> {
         return Ok(packed.stdout);
     }
     let reason = String::from_utf8_lossy(&packed.stderr).trim().to_owned();
-    let message = format!("cannot pack what is installed here: {reason}; name a package");
+    let message = format!("cannot pack the local installation: {reason}; pass --package");
     let error = Error::new(ErrorCode::ValidationFailed, message);
     Err(error.with("field", "--package").into())
 }

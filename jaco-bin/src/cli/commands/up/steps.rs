@@ -1,4 +1,4 @@
-//! What `up` and `down` have in common.
+//! Steps shared by `jaco up`, `jaco down` and `jaco cluster upgrade`.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::provision::Visit;
+use jaco_core::provision::InspectedHost;
 use jaco_core::view::doctor::{Diagnosis, Finding};
 use tokio::time::timeout;
 
@@ -17,27 +17,28 @@ use crate::cli::exit::{self, INTERRUPTED};
 use crate::cli::ssh::Host;
 use crate::cli::{Context, Failure};
 
-/// How much later than the end of `ssh` a signal may be seen.
-const A_MOMENT: Duration = Duration::from_millis(100);
+/// Time to wait for Ctrl-C after `ssh` exits, since the signal may be observed later than the exit.
+const SIGNAL_GRACE: Duration = Duration::from_millis(100);
 
-/// Each host once, however often it is named.
+/// Returns the hosts for `urls`, without duplicates.
 pub(super) fn hosts(urls: &[String]) -> Vec<Host> {
     let mut known = BTreeSet::new();
     let new = urls.iter().filter(|url| known.insert(*url));
     new.map(|url| Host::new(url)).collect()
 }
 
-pub(super) async fn visit(context: &Context, hosts: &[Host]) -> Vec<Visit> {
+pub(super) async fn visit(context: &Context, hosts: &[Host]) -> Vec<InspectedHost> {
     context.printer.note("Checking the hosts");
     join_all(hosts.iter().map(Host::visit)).await
 }
 
-/// Tells of a step on a host.
-pub(super) fn say(context: &Context, host: &Host, text: &str) {
+/// Prints a progress line for a host.
+pub(super) fn print_step(context: &Context, host: &Host, text: &str) {
     context.printer.note(&format!("{}: {text}", host.name()));
 }
 
-/// Does what changes hosts. After Ctrl-C, each of them finishes the step that it is at.
+/// Runs `work`, which changes hosts, until it finishes or the user presses Ctrl-C. After Ctrl-C,
+/// each host still finishes its current step.
 pub(super) async fn unless_interrupted<T>(
     context: &Context,
     work: impl Future<Output = Result<T, Vec<Finding>>>,
@@ -50,8 +51,8 @@ pub(super) async fn unless_interrupted<T>(
     };
     match done {
         Some(Ok(done)) => return Ok(done),
-        // A terminal interrupts `ssh` too, whose end may be seen first.
-        Some(Err(findings)) if timeout(A_MOMENT, interrupted).await.is_err() => {
+        // Ctrl-C also interrupts `ssh`, and its exit may be observed before the signal.
+        Some(Err(findings)) if timeout(SIGNAL_GRACE, interrupted).await.is_err() => {
             return Err(failed(context, findings));
         }
         _ => {}
@@ -61,7 +62,7 @@ pub(super) async fn unless_interrupted<T>(
     Err(Failure::Silent(INTERRUPTED))
 }
 
-/// Everything that went wrong on several hosts.
+/// Returns all results, or all findings if any host failed.
 pub(super) fn all<T>(outcomes: Vec<Result<T, Finding>>) -> Result<Vec<T>, Vec<Finding>> {
     let (done, failed): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(Result::is_ok);
     if failed.is_empty() {
@@ -71,14 +72,16 @@ pub(super) fn all<T>(outcomes: Vec<Result<T, Finding>>) -> Result<Vec<T>, Vec<Fi
     }
 }
 
-/// Prints what is in the way.
+/// Prints the findings and returns the matching failure.
 fn failed(context: &Context, findings: Vec<Finding>) -> Failure {
     let found = Diagnosis { findings };
-    let told = context.printer.document(&found, doctor::render);
-    told.err().unwrap_or(Failure::Silent(doctor::FOUND))
+    let printed = context.printer.document(&found, doctor::render);
+    printed
+        .err()
+        .unwrap_or(Failure::Silent(doctor::EXIT_PROBLEMS_FOUND))
 }
 
-/// Ends the command, before it changes anything, if something is in the way.
+/// Fails if there are findings. Call this before changing any host.
 pub(super) fn check(context: &Context, findings: Vec<Finding>) -> Result<(), Failure> {
     if findings.is_empty() {
         return Ok(());
@@ -88,7 +91,7 @@ pub(super) fn check(context: &Context, findings: Vec<Finding>) -> Result<(), Fai
     Err(failure)
 }
 
-/// Shows what is about to be done, and asks whether it may.
+/// Prints the plan and asks for confirmation, unless `is_confirmed` is set.
 pub(super) fn confirm(
     context: &Context,
     plan: &[String],
@@ -99,7 +102,7 @@ pub(super) fn confirm(
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        let message = "nobody is there to confirm this; add --yes";
+        let message = "stdin is not a terminal: pass --yes to confirm";
         let error = Error::new(ErrorCode::ValidationFailed, message);
         return Err(error.with("field", "--yes").into());
     }
@@ -111,7 +114,7 @@ pub(super) fn confirm(
         "y" | "yes" => Ok(()),
         _ => {
             context.printer.note("No host was changed.");
-            Err(Failure::Silent(doctor::FOUND))
+            Err(Failure::Silent(doctor::EXIT_PROBLEMS_FOUND))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `cluster upgrade`: another version on every node, one after the other.
+//! `jaco cluster upgrade`: upgrades all nodes, one at a time.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,20 @@ use jaco_core::view::doctor::Finding;
 use serde::Serialize;
 
 use super::cluster::wait;
-use super::steps::{check, confirm, hosts, say, unless_interrupted, visit};
+use super::steps::{check, confirm, hosts, print_step, unless_interrupted, visit};
 use crate::cli::args::ClusterUpgrade;
 use crate::cli::ssh::Host;
 use crate::cli::{Context, Failure};
 
-/// What went back to the version before.
-const BACK: &str = "cd /usr/bin && mv jaco.prev jaco && mv jacod.prev jacod && \
+/// Shell command that restores the previous version on a host.
+const ROLLBACK_COMMAND: &str = "cd /usr/bin && mv jaco.prev jaco && mv jacod.prev jacod && \
                     systemctl restart jaco";
 
-/// What `cluster upgrade` did.
+/// The result of `jaco cluster upgrade`.
 #[derive(Serialize)]
 struct Upgraded {
     version: String,
-    /// Those that had another one.
+    /// Hosts that were running a different version.
     hosts: Vec<String>,
 }
 
@@ -49,13 +49,13 @@ pub(in crate::cli) async fn run(context: &Context, args: ClusterUpgrade) -> Resu
     let names: BTreeSet<&str> = names.collect();
     let work = async {
         if let Some(first) = order.first() {
-            // One of them may be back from a restart just now.
+            // A node may still be recovering from a restart.
             wait(context, &hosts[first.host], &names).await?;
         }
         for (done, it) in order.iter().enumerate() {
             let upgraded = upgrade(context, (&hosts[it.host], it), version, &names).await;
             let done: Vec<String> = order[..done].iter().map(name).collect();
-            upgraded.map_err(|findings| stopped(findings, &done, version))?;
+            upgraded.map_err(|findings| with_partial_upgrade(findings, &done, version))?;
         }
         Ok(())
     };
@@ -69,30 +69,34 @@ pub(in crate::cli) async fn run(context: &Context, args: ClusterUpgrade) -> Resu
         .document(&upgraded, |it| format!("All nodes run {}\n", it.version))
 }
 
-/// Upgrades one node, and waits until the cluster could do without the next one for a moment.
+/// Upgrades one node, then waits until the cluster can tolerate the restart of the next.
 async fn upgrade(
     context: &Context,
     (host, upgrade): (&Host, &Upgrade),
     version: Version,
     names: &BTreeSet<&str>,
 ) -> Result<(), Vec<Finding>> {
-    say(context, host, &format!("installing {version}"));
-    let words = ["jaco_json", "self-upgrade", "--url", &upgrade.url];
-    let installed = host.run(&words, &[]).await;
+    print_step(context, host, &format!("installing {version}"));
+    let arguments = ["jaco_json", "self-upgrade", "--url", &upgrade.url];
+    let installed = host.run(&arguments, &[]).await;
     installed.map_err(|finding| vec![finding])?;
-    say(context, host, &format!("runs {version}"));
+    print_step(context, host, &format!("running {version}"));
     wait(context, host, names).await.map(drop)
 }
 
-/// Says as well where that leaves the cluster.
-fn stopped(mut findings: Vec<Finding>, done: &[String], version: Version) -> Vec<Finding> {
+/// Adds a finding that lists the hosts that were already upgraded.
+fn with_partial_upgrade(
+    mut findings: Vec<Finding>,
+    done: &[String],
+    version: Version,
+) -> Vec<Finding> {
     if !done.is_empty() {
         findings.push(Finding {
             node: None,
-            problem: format!("{version} runs on {} already", done.join(", ")),
+            problem: format!("{version} is already running on {}", done.join(", ")),
             advice: format!(
-                "both versions work together: continue with the same command, or go back on those \
-                 hosts: {BACK}"
+                "the two versions are compatible: run the command again to continue, or roll back \
+                 those hosts: {ROLLBACK_COMMAND}"
             ),
         });
     }

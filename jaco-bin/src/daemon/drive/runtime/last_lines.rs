@@ -8,20 +8,20 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::failed_run::{KEPT_LINES, LastLine, last_lines};
 use jaco_core::id::ReplicaId;
-use jaco_core::node::containers::Desired;
+use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::report;
 use jaco_core::ports::ContainerLogs;
 use jaco_core::ports::container_logs::LogOptions;
 
 use crate::daemon::member::LocalMember;
 
-/// An engine that is slower does not delay the report.
+/// Maximum time to wait for a log, so that a slow engine does not delay the report.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Adds the last lines to the reports on containers that have just failed.
+/// Attaches the last log lines to the observations of containers that have just failed.
 pub(super) async fn add(
     logs: &dyn ContainerLogs,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     changes: &mut [Observed],
 ) {
     let failed = changes
@@ -62,9 +62,12 @@ async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
     match tokio::time::timeout(READ_TIMEOUT, read).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::debug!(subsystem = "runtime", %replica, %error, "read the end of its log");
+            tracing::debug!(subsystem = "runtime", %replica, %error, "failed to read container \
+                log");
         }
-        Err(_) => tracing::debug!(subsystem = "runtime", %replica, "its log took too long"),
+        Err(_) => {
+            tracing::debug!(subsystem = "runtime", %replica, "timed out reading container log");
+        }
     }
     last_lines(lines)
 }

@@ -1,4 +1,5 @@
-//! Runtime: starts and removes the containers of this node as the state says, and reports them.
+//! Runtime driver: starts and removes this node's containers to match the state, and reports their
+//! status.
 
 mod last_lines;
 mod tasks;
@@ -12,9 +13,9 @@ use async_trait::async_trait;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::ReplicaId;
-use jaco_core::node::containers::{self, ContainerAction, Desired};
+use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
 use jaco_core::node::intervals::{CONTAINERS_INTERVAL, ENGINE_RETRY_AFTER, RESYNC_INTERVAL};
-use jaco_core::node::report::{self, Work};
+use jaco_core::node::report::{self, ReplicaActivity};
 use jaco_core::node::supervision::TASK_DEADLINE;
 use jaco_core::node::{health, mesh};
 use jaco_core::ports::container_runtime::{ObservedContainer, RuntimeEvents};
@@ -26,7 +27,7 @@ use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler, Wake};
 
 pub(super) use tasks::{ReplicaTasks, RuntimeState};
 
-/// A port that does not accept in this time counts as closed.
+/// A port that does not accept a connection within this time is considered closed.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 pub(super) struct RuntimeLoop {
@@ -55,18 +56,21 @@ impl Reconciler for RuntimeLoop {
         let tasks = &self.tasks;
         let (member, shared) = (&tasks.member, &*tasks.shared);
         tasks.unnamed.recover(member).await?;
-        // The first recovery may have taken long.
+        // Read the state again, because the first recovery can take a long time.
         let state = &member.state();
-        shared.local.lock().pulls.pull_with(&state.registries);
+        shared.local.lock().pulls.set_credentials(&state.registries);
         let desired = Arc::new(containers::desired(state, &member.name));
-        // A task that ends meanwhile may have changed what is about to be listed.
+        // Record busy replicas first: a task that finishes during the listing makes its result
+        // stale.
         let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
         let observed = tasks.runtime.observe(&member.cluster).await?;
         probe(shared, state, &desired, &observed).await;
         dispatch(tasks, &desired, &observed, &busy);
-        tasks.fetch_ahead(&desired);
-        if let Some(index) = containers::swept(state, &member.name, &desired, &observed) {
+        tasks.prefetch(&desired);
+        if let Some(index) =
+            containers::cleanup_report_index(state, &member.name, &desired, &observed)
+        {
             let node = member.name.clone();
             member.write(Command::Swept { node, index }).await;
         }
@@ -75,7 +79,8 @@ impl Reconciler for RuntimeLoop {
             local.containers = by_replica(observed);
             local.unnamed = tasks.unnamed.record().by_replica();
             local.paused = paused;
-            // One that was let go on meanwhile may have been listed before.
+            // A container may have been paused when it was listed and resumed since, so combine
+            // both sets.
             local.paused.extend(tasks.volumes.paused());
             local
                 .refused
@@ -113,11 +118,11 @@ fn by_replica(observed: Vec<ObservedContainer>) -> BTreeMap<ReplicaId, ObservedC
         .collect()
 }
 
-/// Starts a task for each action, unless its replica has one or had one when containers were
+/// Spawns a task for each action, unless its replica has a task or had one when the containers were
 /// listed.
 fn dispatch(
     tasks: &Arc<ReplicaTasks>,
-    desired: &Arc<BTreeMap<ReplicaId, Desired>>,
+    desired: &Arc<BTreeMap<ReplicaId, DesiredReplica>>,
     observed: &[ObservedContainer],
     busy: &BTreeSet<ReplicaId>,
 ) {
@@ -132,7 +137,9 @@ fn dispatch(
                 replica,
                 container_id,
             } => {
-                local.work.insert(replica.clone(), Work::Removing);
+                local
+                    .work
+                    .insert(replica.clone(), ReplicaActivity::Removing);
                 let unhealthy = desired.get(&replica).and_then(report::never_healthy);
                 let task = Arc::clone(tasks).remove(replica.clone(), container_id, unhealthy);
                 tasks
@@ -142,7 +149,9 @@ fn dispatch(
             ContainerAction::Start { replica } => {
                 let wanted = &desired[&replica];
                 if report::may_start(wanted, &local, now) {
-                    local.work.insert(replica.clone(), Work::Starting);
+                    local
+                        .work
+                        .insert(replica.clone(), ReplicaActivity::Starting);
                     let task = Arc::clone(tasks).start(Arc::clone(desired), replica.clone());
                     tasks
                         .supervisor
@@ -153,11 +162,11 @@ fn dispatch(
     }
 }
 
-/// Probes the ports of replicas that have not answered on all of them yet.
+/// Probes the ports of replicas that have not yet accepted a connection on every port.
 async fn probe(
     shared: &RuntimeState,
     state: &ClusterState,
-    desired: &BTreeMap<ReplicaId, Desired>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
     observed: &[ObservedContainer],
 ) {
     let mut targets: Vec<(String, Ipv4Addr, u16)> = Vec::new();
@@ -165,7 +174,7 @@ async fn probe(
         let Some(wanted) = desired.get(&container.replica) else {
             continue;
         };
-        let address = mesh::dialled_at(state, &wanted.deployment, &wanted.replica);
+        let address = mesh::dial_address(state, &wanted.deployment, &wanted.replica);
         let Some(address) = address else {
             continue;
         };

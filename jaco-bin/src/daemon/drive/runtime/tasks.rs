@@ -1,4 +1,4 @@
-//! The tasks for one replica: starting its container, fetching its next image, removing it.
+//! Per-replica tasks: starting a container, prefetching its next image and removing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
 use jaco_core::manifest::spec::ServiceSpec;
 use jaco_core::node::bridges;
-use jaco_core::node::containers::{self, Desired};
+use jaco_core::node::containers::{self, DesiredReplica};
 use jaco_core::node::intervals::{ENGINE_RETRY_AFTER, REPORT_RETRY_AFTER};
 use jaco_core::node::pulls::{Fetch, ImageNeed};
-use jaco_core::node::report::{self, LocalReportInputs, Work};
+use jaco_core::node::report::{self, LocalReportInputs, ReplicaActivity};
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
 use jaco_core::ports::{
     ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
@@ -35,20 +35,21 @@ use crate::daemon::signals::Signals;
 use crate::daemon::supervisor::{Supervisor, report_progress, without_deadline};
 use crate::daemon::wiring::{SPANS, continue_trace, with_alias};
 
-/// Containers that are started at once. The engine works on them one after the other anyway, so
-/// more would only wait inside it.
+/// Maximum number of concurrent container starts. The engine serializes them anyway, so more would
+/// only queue inside it.
 const MAX_STARTS: usize = 8;
 
 /// The state that the runtime loop shares with its tasks.
 pub(crate) struct RuntimeState {
     pub(super) local: Mutex<LocalReportInputs>,
-    /// Notified when a task is done, the engine changed, or a pull made progress.
+    /// Notified when a task finishes, the engine reports an event or a pull makes progress.
     pub(super) wake: Notify,
     slots: Semaphore,
-    /// Held while an image is pulled; holds the newest revision that it was pulled for.
+    /// A lock per image, held during a pull. It guards the newest revision that the image was
+    /// pulled for.
     pulls: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<u64>>>>,
-    /// Images that are being fetched for future replicas.
-    ahead: Mutex<BTreeSet<String>>,
+    /// Images that are being prefetched for future replicas.
+    prefetching: Mutex<BTreeSet<String>>,
 }
 
 impl Default for RuntimeState {
@@ -58,12 +59,12 @@ impl Default for RuntimeState {
             wake: Notify::new(),
             slots: Semaphore::new(MAX_STARTS),
             pulls: Mutex::default(),
-            ahead: Mutex::default(),
+            prefetching: Mutex::default(),
         }
     }
 }
 
-/// Everything that is needed to start and remove containers.
+/// The services needed to start and remove containers.
 pub(in crate::daemon) struct ReplicaTasks {
     pub(crate) member: LocalMember,
     pub(crate) config: Arc<Config>,
@@ -93,9 +94,9 @@ impl ReplicaTasks {
             last_lines::save(&self.member, &*self.logs, seen).await;
         }
         tracing::info!(subsystem = "runtime", %replica, "removing container");
-        // The service chooses its grace period, and the adapter enforces it.
+        // No deadline: the service sets its own grace period, and the adapter enforces it.
         if let Err(error) = without_deadline(self.runtime.remove(&container_id)).await {
-            tracing::warn!(subsystem = "runtime", %replica, %error, "remove container");
+            tracing::warn!(subsystem = "runtime", %replica, %error, "failed to remove container");
             tokio::time::sleep(ENGINE_RETRY_AFTER).await;
         }
         self.shared.local.lock().work.remove(&replica);
@@ -105,7 +106,7 @@ impl ReplicaTasks {
     /// Starts the container of one replica and records the result.
     pub(super) async fn start(
         self: Arc<Self>,
-        desired: Arc<BTreeMap<ReplicaId, Desired>>,
+        desired: Arc<BTreeMap<ReplicaId, DesiredReplica>>,
         replica: ReplicaId,
     ) {
         let wanted = &desired[&replica];
@@ -126,7 +127,8 @@ impl ReplicaTasks {
                 local.refused.remove(&replica);
             }
             Err(error) => {
-                tracing::warn!(subsystem = "runtime", %replica, %error, "start container");
+                tracing::warn!(subsystem = "runtime", %replica, %error, "failed to start \
+                    container");
                 local.note_refusal(&desired[&replica].replica, error);
             }
         }
@@ -136,7 +138,7 @@ impl ReplicaTasks {
 
     async fn try_start(
         &self,
-        desired: &BTreeMap<ReplicaId, Desired>,
+        desired: &BTreeMap<ReplicaId, DesiredReplica>,
         replica: &ReplicaId,
     ) -> Result<(), RuntimeError> {
         let wanted = &desired[replica];
@@ -144,7 +146,7 @@ impl ReplicaTasks {
             return Ok(());
         };
         let show = |progress: Option<PullProgress>| {
-            let work = progress.map_or(Work::Starting, Work::Pulling);
+            let work = progress.map_or(ReplicaActivity::Starting, ReplicaActivity::Pulling);
             self.shared.local.lock().work.insert(replica.clone(), work);
             self.shared.wake.notify_one();
         };
@@ -154,13 +156,13 @@ impl ReplicaTasks {
         let Some(mut request) =
             containers::request(&member.cluster, desired, replica, &self.config.workloads)
         else {
-            // The container that it shares its network with is gone; the next check decides.
+            // The container whose network it shares no longer exists. Leave it to the next pass.
             return Ok(());
         };
         self.check_host_access(&request)?;
         let filled = self.blobs.fill(&mut request.contents).await;
         filled.map_err(|reason| {
-            RuntimeError::Refused(format!("a file of the service cannot be had: {reason}"))
+            RuntimeError::Refused(format!("cannot fetch a file of the service: {reason}"))
         })?;
         let state = member.state();
         self.unnamed.mount(&state, wanted, &mut request).await?;
@@ -181,7 +183,7 @@ impl ReplicaTasks {
         }
         self.signals.isolation_ready(member.state().index).await?;
         self.signals.dns_ready(member.state().index).await;
-        // A path may have become a link during the waits above.
+        // Check again: a path may have been replaced by a symlink during the waits above.
         self.check_host_access(&request)?;
         tracing::info!(subsystem = "runtime", %replica, "starting container");
         self.runtime.start(&request).await?;
@@ -189,7 +191,7 @@ impl ReplicaTasks {
         Ok(())
     }
 
-    /// Waits until the volumes of a container have been filled.
+    /// Waits until any restore into the container's volumes has finished.
     async fn await_volumes(&self, replica: &ReplicaId, request: &ContainerRequest) {
         let volumes = &self.volumes;
         let names = request.volumes.values().map(|it| it.engine_name.clone());
@@ -199,14 +201,15 @@ impl ReplicaTasks {
                 self.shared.local.lock().work.insert(replica.clone(), work);
                 self.shared.wake.notify_one();
             };
-            show(Work::AwaitingVolume(filling));
+            show(ReplicaActivity::AwaitingVolume(filling));
             without_deadline(volumes.wait_for(names)).await;
-            show(Work::Starting);
+            show(ReplicaActivity::Starting);
         }
     }
 
-    /// Waits until the cluster knows that this node has data of the service: it must not start the
-    /// service elsewhere without it. False when the replica is not wanted any more.
+    /// Waits until the state records that this node holds the service's data, so that the scheduler
+    /// does not start the service elsewhere without it. Returns false if the replica is no longer
+    /// active.
     async fn report_volumes(&self, replica: &ReplicaId) -> bool {
         let member = &self.member;
         let paths = self.unnamed.record().paths_of(replica);
@@ -224,34 +227,36 @@ impl ReplicaTasks {
         }
     }
 
-    /// Fetches the images of replicas that are to replace those of this node.
-    pub(super) fn fetch_ahead(self: &Arc<Self>, desired: &BTreeMap<ReplicaId, Desired>) {
+    /// Prefetches the images of replicas that will replace replicas on this node.
+    pub(super) fn prefetch(self: &Arc<Self>, desired: &BTreeMap<ReplicaId, DesiredReplica>) {
         let now = self.member.clock.now();
         let local = self.shared.local.lock();
         for (image, (service, revision)) in report::to_fetch(desired, &local, now) {
-            if self.shared.ahead.lock().insert(image.clone()) {
-                let (starts, service) = (Arc::clone(self), service.clone());
-                self.supervisor.spawn_task("image_fetch", &image.clone(), async move {
-                    let fetched = starts.ensure_image(&service, revision, &|_| {}).await;
-                    match fetched {
-                        Ok(()) => {
-                            let mut local = starts.shared.local.lock();
-                            local.fetched.insert(image.clone(), revision);
+            if self.shared.prefetching.lock().insert(image.clone()) {
+                let (tasks, service) = (Arc::clone(self), service.clone());
+                self.supervisor
+                    .spawn_task("image_fetch", &image.clone(), async move {
+                        let fetched = tasks.ensure_image(&service, revision, &|_| {}).await;
+                        match fetched {
+                            Ok(()) => {
+                                let mut local = tasks.shared.local.lock();
+                                local.fetched.insert(image.clone(), revision);
+                            }
+                            Err(error) => {
+                                tracing::debug!(subsystem = "runtime", image, %error, "failed to \
+                                prefetch image");
+                                tokio::time::sleep(ENGINE_RETRY_AFTER).await;
+                            }
                         }
-                        Err(error) => {
-                            tracing::debug!(subsystem = "runtime", image, %error, "fetch ahead");
-                            tokio::time::sleep(ENGINE_RETRY_AFTER).await;
-                        }
-                    }
-                    starts.shared.ahead.lock().remove(&image);
-                    starts.shared.wake.notify_one();
-                });
+                        tasks.shared.prefetching.lock().remove(&image);
+                        tasks.shared.wake.notify_one();
+                    });
             }
         }
     }
 
-    /// The node's own check of host access: only the node knows where a path leads, and it does not
-    /// rely on what another one has decided.
+    /// Checks host access locally. Only this node can resolve its symlinks, and it does not trust
+    /// another node's decision.
     fn check_host_access(&self, request: &ContainerRequest) -> Result<(), RuntimeError> {
         let config = &self.config;
         let own = [&config.data_dir, &config.state_key, &config.unix_socket];
@@ -268,14 +273,14 @@ impl ReplicaTasks {
             let demands = demands.iter().map(|it| format!("{}: {}", it.key, it.value));
             let demands: Vec<String> = demands.collect();
             RuntimeError::Denied(format!(
-                "the service asks its host for more than it was granted: {}",
+                "the service requires host access that was not granted: {}",
                 demands.join(", ")
             ))
         })
     }
 
-    /// Makes sure that the engine has the image of a service. `show` learns of the progress of a
-    /// pull, and of its end.
+    /// Ensures that the engine has the image of a service. Calls `show` with the progress of a
+    /// pull, and with `None` when the pull ends.
     async fn ensure_image(
         &self,
         service: &ServiceSpec,
@@ -302,7 +307,8 @@ impl ReplicaTasks {
             Fetch::Nothing => return Ok(()),
             Fetch::Wait(reason) => return Err(RuntimeError::Pull(reason)),
             Fetch::Refuse => {
-                let reason = "this node lacks the image: use `jaco image push` or `apply --build`";
+                let reason =
+                    "image is not present on this node: use `jaco image push` or `apply --build`";
                 return Err(RuntimeError::Refused(reason.to_owned()));
             }
             Fetch::Pull => {}
@@ -328,7 +334,8 @@ impl ReplicaTasks {
         };
         let pulled = match service.container.digest {
             Some(Digest::Loaded(_)) => Err(RuntimeError::Pull(
-                "only other nodes have it; `jaco image push` sends it to this one".to_owned(),
+                "image is present only on other nodes; `jaco image push` copies it to this one"
+                    .to_owned(),
             )),
             _ => {
                 let platform = service.container.platform.as_deref();
@@ -340,10 +347,10 @@ impl ReplicaTasks {
             let mut local = self.shared.local.lock();
             match &pulled {
                 Ok(()) => local.pulls.succeeded(image),
-                // The scheduler tries again, or elsewhere.
+                // The scheduler retries, possibly on another node.
                 Err(RuntimeError::Refused(_)) => {}
                 Err(error) => {
-                    tracing::warn!(subsystem = "runtime", image, %error, "pull failed");
+                    tracing::warn!(subsystem = "runtime", image, %error, "failed to pull image");
                     let reason = error.to_string();
                     local.pulls.failed(image, revision, &reason, now);
                 }

@@ -1,7 +1,7 @@
-//! Ports, domains and replica names that only one service or deployment can have.
+//! Ports, domains and replica names that must belong to a single service or deployment.
 //!
-//! The new deployment is indexed once, and every other one is read once. Of several conflicts, the
-//! error names the first in the order of the new deployment.
+//! The new deployment is indexed once, and each other deployment is scanned once. If there are
+//! several conflicts, the error names the first in the order of the new deployment.
 
 use std::collections::BTreeMap;
 
@@ -51,8 +51,8 @@ impl<'a> Claims<'a> {
         }
     }
 
-    /// Checks that no port of a node belongs to two services: clients of the second one would reach
-    /// the first.
+    /// Checks that no two services use the same port on a node. Otherwise, clients of the second
+    /// service would reach the first.
     pub(super) fn check_ports(&self, other: &'a DeploymentSpec) -> Result<(), Error> {
         let is_same_deployment = self.spec.name == other.name;
         let conflicts = host_ports(other).filter_map(|theirs| {
@@ -98,7 +98,8 @@ impl<'a> Claims<'a> {
             .with("owner", &other.name))
     }
 
-    /// Checks names of containers: `a-b` with service `c` collides with `a` with service `b-c`.
+    /// Checks for container name collisions, such as deployment `a-b` with service `c` and
+    /// deployment `a` with service `b-c`.
     pub(super) fn check_replica_ids(&self, other: &DeploymentSpec) -> Result<(), Error> {
         let collisions = other.services.keys().filter_map(|theirs| {
             let ours = self.prefixes.get(&format!("{}-{theirs}", other.name))?;
@@ -108,8 +109,8 @@ impl<'a> Claims<'a> {
             return Ok(());
         };
         let message = format!(
-            "replicas of service \"{name}\" would be named like those of service \
-             \"{theirs}\" of deployment \"{}\"",
+            "replica names of service \"{name}\" would collide with those of service \"{theirs}\" \
+             in deployment \"{}\"",
             other.name
         );
         Err(Error::new(ErrorCode::ValidationFailed, message)
@@ -117,12 +118,12 @@ impl<'a> Claims<'a> {
     }
 }
 
-/// A port of the host that a service needs.
+/// A host port that a service needs.
 pub(super) struct HostPort<'a> {
     pub(super) service: &'a ServiceName,
     pub(super) port: u16,
     protocol: Protocol,
-    /// The service itself, if it listens where it runs and nowhere else.
+    /// The service, if it listens only on the nodes where it runs. `None` for a published port.
     listener: Option<&'a ServiceSpec>,
 }
 
@@ -179,8 +180,8 @@ impl<'a> HostPort<'a> {
     }
 }
 
-/// The ports that a deployment publishes, and those on which routes expect its services on the
-/// host's network.
+/// Returns the ports that a deployment publishes, and the routed ports of its services on the host
+/// network.
 pub(super) fn host_ports(spec: &DeploymentSpec) -> impl Iterator<Item = HostPort<'_>> {
     let routed = spec.routes.iter().filter_map(|route| {
         let service = spec.services.get(&route.service)?;

@@ -1,4 +1,4 @@
-//! Rules of a deployment that only the whole cluster can check (spec 02).
+//! Validation rules for a deployment that depend on the state of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,12 @@ use crate::manifest::host_access::{self, Allowed, Class};
 use crate::manifest::spec::{DeploymentSpec, FileKind, Placement, ServiceSpec};
 use crate::manifest::{BindKind, Bundle};
 
-/// Says whether the cluster as it is now can take this deployment.
+/// Checks that the cluster can accept this deployment in its current state.
 ///
 /// # Errors
+///
 /// `permission_denied`, `unknown_host`, `port_conflict`, `subnet_pool_exhausted`, or
-/// `validation_failed` for a domain or replica ids that another deployment owns.
+/// `validation_failed` if another deployment owns a domain or replica id.
 pub(in crate::cluster) fn check(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -48,7 +49,7 @@ pub(in crate::cluster) fn check(
     Ok(())
 }
 
-/// No deployment is too large, and all of them together are not.
+/// Checks the size limits of the deployment and of the cluster as a whole.
 fn check_bounds(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     bounds::check(spec)?;
     let nodes = state.nodes.len();
@@ -65,7 +66,7 @@ fn check_bounds(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error
     Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"))
 }
 
-/// No service takes a port of a daemon or of the mesh (spec 08).
+/// Checks that no service uses a port reserved for a daemon or the mesh.
 fn check_reserved_ports(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let mut taken = BTreeMap::new();
     for node in state.nodes.values() {
@@ -77,8 +78,8 @@ fn check_reserved_ports(state: &ClusterState, spec: &DeploymentSpec) -> Result<(
         let HostPort { service, port, .. } = it;
         if let Some(node) = taken.get(&port) {
             let message = format!(
-                "service \"{service}\" {} host port {port}, on which the daemon of \"{node}\" \
-                 listens",
+                "service \"{service}\" {} host port {port}, which is used by the daemon \
+                 on \"{node}\"",
                 it.verb()
             );
             return Err(Error::new(ErrorCode::ReservedPort, message)
@@ -89,7 +90,7 @@ fn check_reserved_ports(state: &ClusterState, spec: &DeploymentSpec) -> Result<(
     Ok(())
 }
 
-/// Whoever brings a deployment has the rights that its services ask for (spec 10).
+/// Checks that the caller has the rights that every service of the deployment requires.
 fn check_host_access(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -101,9 +102,10 @@ fn check_host_access(
     Ok(())
 }
 
-/// Whether somebody has the rights that a service asks for.
+/// Checks that `rights` include those that the service requires.
 ///
 /// # Errors
+///
 /// `permission_denied`.
 pub(in crate::cluster) fn may_run(
     state: &ClusterState,
@@ -126,11 +128,13 @@ pub(in crate::cluster) fn may_run(
     Ok(())
 }
 
-/// Whether somebody may run commands in a replica's container: there they can do all that it can.
+/// Checks that `rights` allow running commands in a replica's container. This requires the same
+/// rights as deploying it, since the commands get all of the container's access.
 ///
 /// # Errors
+///
 /// `permission_denied`.
-pub(in crate::cluster) fn may_enter(
+pub(in crate::cluster) fn may_exec(
     state: &ClusterState,
     replica: &Replica,
     rights: &Rights,
@@ -142,7 +146,7 @@ pub(in crate::cluster) fn may_enter(
     }
 }
 
-/// What every node allows where a service may run.
+/// Returns the host access that is allowed on every node where the service can run.
 fn allowed(state: &ClusterState, service: &ServiceSpec) -> Allowed {
     let may_run_on = |name: &NodeName| match &service.placement {
         Placement::Hosts(hosts) => hosts.contains(name),
@@ -195,7 +199,7 @@ fn check_network_sizes(spec: &DeploymentSpec) -> Result<(), Error> {
 
 fn network_full(spec: &DeploymentSpec, network: &NetworkName, wanted: usize) -> Error {
     let message = format!(
-        "network \"{network}\" of \"{}\" would need {wanted} addresses and has \
+        "network \"{network}\" of \"{}\" would need {wanted} addresses, but has only \
          {ADDRESSES_PER_NETWORK}",
         spec.name
     );
@@ -204,7 +208,7 @@ fn network_full(spec: &DeploymentSpec, network: &NetworkName, wanted: usize) -> 
         .with("allocated", ADDRESSES_PER_NETWORK)
 }
 
-/// The networks that the cluster does not make for the deployment exist already.
+/// Checks that every shared network that the deployment uses exists.
 fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let scope = |network: &NetworkName| Scope::new(&spec.name, network);
     let mut shared = spec.networks.keys().filter(|network| network.is_shared());
@@ -217,17 +221,18 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
         .keys()
         .filter(|scope| scope.network.is_shared());
     let known: Vec<&str> = known.map(|scope| scope.network.as_str()).collect();
-    let message =
-        format!("there is no shared network \"{name}\"; create it: `jaco network create {name}`");
+    let message = format!(
+        "shared network \"{name}\" does not exist; create it with `jaco network create {name}`"
+    );
     let error = Error::new(ErrorCode::UnknownNetwork, message);
     Err(error
         .with("network", name)
         .with("declared", known.join(", ")))
 }
 
-/// A relative bind does not turn from a volume into files, or back, only because of what the client
-/// found at its path: the containers would no longer see what they wrote, or lose their settings.
-pub(super) fn binds_keep_their_kind(old: &Deployment, new: &Bundle) -> Result<(), Error> {
+/// Rejects a relative bind whose inferred kind changed between data and config. The containers
+/// would lose sight of their data or their configuration.
+pub(super) fn check_bind_kinds(old: &Deployment, new: &Bundle) -> Result<(), Error> {
     let word = |kind| match kind {
         BindKind::Config => "config",
         BindKind::Data => "data",
@@ -248,10 +253,11 @@ pub(super) fn binds_keep_their_kind(old: &Deployment, new: &Bundle) -> Result<()
     Ok(())
 }
 
-/// Refuses a caller who is bound to deployments and would let one of them have another secret of
-/// the cluster: that may be anybody's.
+/// Prevents a caller limited to certain deployments from adding a cluster secret to one of them,
+/// since the secret may belong to another team.
 ///
 /// # Errors
+///
 /// `permission_denied`.
 pub(super) fn may_use_files(
     state: &ClusterState,
@@ -268,8 +274,8 @@ pub(super) fn may_use_files(
         return Ok(());
     };
     let message = format!(
-        "\"{}\" did not use the cluster's secret \"{name}\" before: only a token for all \
-         deployments can give it",
+        "\"{}\" did not use the cluster secret \"{name}\" before; granting it requires a token \
+         for all deployments",
         spec.name
     );
     Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))

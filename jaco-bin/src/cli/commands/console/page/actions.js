@@ -1,4 +1,4 @@
-// Changes, each after a question that names what will happen.
+// Actions that change the cluster, each behind a confirmation dialog.
 
 import { h, render } from "./dom.js";
 import { renew, send } from "./data.js";
@@ -7,14 +7,14 @@ import { prose } from "./format.js";
 const dialog = document.getElementById("question");
 const notice = document.getElementById("notice");
 
-/// The question that is open: its words, and where it stands.
+/// The text and state of the open dialog.
 let question = null;
 
 export function restart(deployment, service) {
   const name = service ? `${deployment}/${service}` : deployment;
   ask({
     title: `Restart ${name}?`,
-    text: "Its replicas are replaced by new ones, a few at a time, as in a rollout.",
+    text: "Its replicas are replaced a few at a time, as in a rollout.",
     verb: "Restart",
     change: () => ({ action: "restart", deployment, service }),
     done: `Restarting ${name}`,
@@ -25,9 +25,9 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
   ask({
     title: `Scale ${deployment}/${service}`,
     text: isSplit
-      ? "Each replica has a volume of its own, and that of a new one starts empty. Clients reach "
-        + "all of them under the same name, so that a database would answer with different data."
-      : "The number stays until the deployment is applied with another one.",
+      ? "Each replica has its own volume, and new volumes start empty. Clients reach all replicas "
+        + "under the same name, so a database would return different data from each."
+      : "The replica count is kept until the deployment is applied with a different count.",
     verb: "Scale",
     number: wanted,
     change: (number) => ({ action: "scale", deployment, service, replicas: number }),
@@ -38,7 +38,7 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
 export function rollback(deployment, revision) {
   ask({
     title: `Roll ${deployment} back to revision ${revision}?`,
-    text: "It is applied again as a new revision, with a rollout. Data in volumes stays as it is.",
+    text: "It is rolled out again as a new revision. Data in volumes is not changed.",
     verb: "Roll back",
     change: () => ({ action: "rollback", deployment, to: revision }),
     done: `Rolling back ${deployment}`,
@@ -47,13 +47,13 @@ export function rollback(deployment, revision) {
 
 export function drain(node, isWanted) {
   ask({
-    title: isWanted ? `Drain ${node}?` : `Let ${node} take replicas again?`,
+    title: isWanted ? `Drain ${node}?` : `Undrain ${node}?`,
     text: isWanted
-      ? "Its replicas move to other nodes. Those with data on it stay, and it takes no new ones."
-      : "New replicas may be placed on it from now on.",
+      ? "Its replicas move to other nodes, except those with local data. It accepts no new ones."
+      : "New replicas can be placed on it again.",
     verb: isWanted ? "Drain" : "Undrain",
     change: () => ({ action: "drain", node, drain: isWanted }),
-    done: isWanted ? `Draining ${node}` : `${node} takes replicas again`,
+    done: isWanted ? `Draining ${node}` : `${node} accepts replicas again`,
   });
 }
 
@@ -86,7 +86,7 @@ function draw() {
     h("div", { class: "buttons" },
       h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
       h("button", { type: "button", class: "verb", disabled: isSent, onclick: confirm },
-        isSent ? "Asking the cluster…" : verb)),
+        isSent ? "Sending…" : verb)),
   ]);
 }
 
@@ -99,14 +99,14 @@ async function act(asked) {
   const change = asked.change(input?.valueAsNumber);
   draw();
   try {
-    const said = await send(change);
-    tell(said.revision ? `${asked.done}: revision ${said.revision}` : asked.done);
+    const result = await send(change);
+    notify(result.revision ? `${asked.done}: revision ${result.revision}` : asked.done);
     if (question === asked) {
       dialog.close();
     }
   } catch (error) {
-    const gone = { message: "The console does not answer: run `jaco console` again." };
-    asked.error = error.message && !(error instanceof Error) ? error : gone;
+    const unreachable = { message: "The console is not responding: run `jaco console` again." };
+    asked.error = error.message && !(error instanceof Error) ? error : unreachable;
     asked.isSent = false;
     if (question === asked) {
       draw();
@@ -115,9 +115,9 @@ async function act(asked) {
   renew();
 }
 
-function tell(words) {
-  notice.textContent = words;
+function notify(message) {
+  notice.textContent = message;
   notice.className = "shown";
-  clearTimeout(tell.timer);
-  tell.timer = setTimeout(() => { notice.className = ""; }, 6000);
+  clearTimeout(notify.timer);
+  notify.timer = setTimeout(() => { notice.className = ""; }, 6000);
 }

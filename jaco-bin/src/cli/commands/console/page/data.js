@@ -1,23 +1,23 @@
-// Asks for documents for as long as the page shows them, and keeps the last good answer of each.
+// Polls the documents that the page shows and caches the last successful response for each.
 
-/// What is not shown any more is kept for who comes back soon.
-const FORGOTTEN_AFTER = 300e3;
-/// A cluster that takes long to answer is asked more seldom: after so many times as long.
-const CALM = 5;
+/// Time that an unused response stays cached, in case the user navigates back.
+const CACHE_TTL = 300e3;
+/// Minimum polling interval as a multiple of the response time, to spare a slow cluster.
+const BACKOFF_FACTOR = 5;
 
 const answers = new Map();
 let wanted = new Map();
 let draw = () => {};
 let isDrawing = false;
 
-/// Begins; `drawPage` is called after each answer.
+/// Starts polling and calls `drawPage` after each response.
 export function start(drawPage) {
   draw = drawPage;
-  setInterval(ask, 250);
-  document.addEventListener("visibilitychange", ask);
+  setInterval(poll, 250);
+  document.addEventListener("visibilitychange", poll);
 }
 
-/// Draws the page anew, once for all that has changed.
+/// Schedules one redraw for all pending changes.
 export function redraw() {
   if (!isDrawing) {
     isDrawing = true;
@@ -28,13 +28,13 @@ export function redraw() {
   }
 }
 
-/// Before the page is drawn: what it does not want again is not asked for any more.
+/// Resets the polled paths before a draw, so that polling stops for those no longer needed.
 export function begin() {
   wanted = new Map();
 }
 
-/// The answer to a question that is repeated every few seconds: `data` and when it was true (`at`),
-/// and the `error` if the last attempt failed.
+/// Polls `path` every `seconds` and returns its cache entry: `data`, the time it was received
+/// (`at`), and `error` if the last attempt failed.
 export function want(path, seconds) {
   wanted.set(path, seconds);
   if (!answers.has(path)) {
@@ -43,37 +43,37 @@ export function want(path, seconds) {
   return answers.get(path);
 }
 
-/// Asks for everything at once, because something was changed.
+/// Refetches all documents immediately, after a change.
 export function renew() {
   for (const answer of answers.values()) {
     answer.asked = 0;
   }
-  ask();
+  poll();
 }
 
-/// Sends a change. Its answer, or throws what was said against it.
+/// Sends a change and returns the response. Throws the error document if it is rejected.
 export async function send(change) {
   const response = await fetch("api/act", { method: "POST", body: JSON.stringify(change) });
-  const said = await response.json();
+  const body = await response.json();
   if (!response.ok) {
-    throw said;
+    throw body;
   }
-  return said;
+  return body;
 }
 
-function ask() {
+function poll() {
   if (document.hidden) {
     return;
   }
   for (const [path, answer] of answers) {
-    if (!wanted.has(path) && Date.now() - answer.asked > FORGOTTEN_AFTER) {
+    if (!wanted.has(path) && Date.now() - answer.asked > CACHE_TTL) {
       answers.delete(path);
     }
   }
   for (const [path, seconds] of wanted) {
     const answer = answers.get(path);
-    const pause = Math.max(seconds * 1000, CALM * (answer.took ?? 0));
-    if (!answer.isAsking && Date.now() - answer.asked >= pause) {
+    const pause = Math.max(seconds * 1000, BACKOFF_FACTOR * (answer.took ?? 0));
+    if (!answer.isPending && Date.now() - answer.asked >= pause) {
       read(path, answer);
     }
   }
@@ -81,19 +81,19 @@ function ask() {
 
 async function read(path, answer) {
   answer.asked = Date.now();
-  answer.isAsking = true;
+  answer.isPending = true;
   try {
     const response = await fetch(`api/${path}`);
-    const said = await response.json();
-    answer.error = response.ok ? undefined : said;
+    const body = await response.json();
+    answer.error = response.ok ? undefined : body;
     if (response.ok) {
-      answer.data = said;
+      answer.data = body;
       answer.at = Date.now();
     }
   } catch {
     answer.error = { hasEnded: true };
   }
   answer.took = Date.now() - answer.asked;
-  answer.isAsking = false;
+  answer.isPending = false;
   redraw();
 }

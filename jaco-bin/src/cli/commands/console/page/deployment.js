@@ -1,4 +1,4 @@
-// One deployment with everything that can be done with it, and one replica.
+// The detail pages of a deployment and of a replica.
 
 import * as actions from "./actions.js";
 import { want } from "./data.js";
@@ -14,7 +14,7 @@ export function deployment(name) {
     return missing(detail);
   }
   if (detail.error?.code === "deployment_not_found") {
-    return h("p", { class: "empty" }, `There is no deployment ${name} any more.`);
+    return h("p", { class: "empty" }, `Deployment ${name} no longer exists.`);
   }
   const status = want("status", 2).data;
   const top = want("top", 2).data;
@@ -48,7 +48,7 @@ function services({ name, services: rows, rollouts = {} }) {
         button("Restart", () => actions.restart(name, row.service)),
       ],
     ], "do"],
-  ], rows, (row) => row.service, "It has no services.");
+  ], rows, (row) => row.service, "No services.");
 }
 
 function ready({ ready: count, wanted, leaving, failed }) {
@@ -69,7 +69,7 @@ function replicas(rows, measured) {
     ["Cores", (row) => cores(use.get(row.id)?.cpu_millis), "number"],
     ["Memory", (row) => bytes(use.get(row.id)?.memory_bytes), "number"],
     ["Started", (row) => ago(row.started_at), "number"],
-  ], rows, (row) => row.id, "It has no replicas.");
+  ], rows, (row) => row.id, "No replicas.");
 }
 
 export function routes(rows) {
@@ -81,7 +81,7 @@ export function routes(rows) {
     ["Errors", (row) => rate(row.errors_per_minute), "number"],
     ["Median", (row) => duration(row.median_micros), "number"],
     ["95%", (row) => duration(row.p95_micros), "number"],
-  ], rows, (row) => `${row.domain}${row.path}`, "No domain is routed.");
+  ], rows, (row) => `${row.domain}${row.path}`, "No routes.");
 }
 
 function revisions({ deployment: name, revisions: rows }) {
@@ -97,10 +97,10 @@ function revisions({ deployment: name, revisions: rows }) {
     ["", (row) => !row.current && may("deploy", name) && h("button", {
       type: "button", onclick: () => actions.rollback(name, row.revision),
     }, "Roll back"), "do"],
-  ], rows, (row) => row.revision, "It has no revisions.");
+  ], rows, (row) => row.revision, "No revisions.");
 }
 
-/// Where a replica runs and why, or why it does not.
+/// Renders a replica with its state and the reasons for its placement.
 export function replica(id) {
   const detail = want(`replica/${id}`, 2);
   if (!detail.data || detail.error?.code === "replica_not_found") {
@@ -125,17 +125,17 @@ export function replica(id) {
     row.message && h("p", { key: "why", class: "why" }, prose(row.message)),
     h("dl", { key: "facts" }, facts.map(([name, value]) =>
       h("div", null, h("dt", null, name), h("dd", null, value)))),
-    row.depends_on.length > 0 && section("Waits for", null, table("Waits for", [
+    row.depends_on.length > 0 && section("Dependencies", null, table("Dependencies", [
       ["Service", (gate) => gate.service, "name"],
       ["Condition", (gate) => words(gate.condition)],
       ["State", (gate) => words(gate.state)],
       ["Met", (gate) => (gate.satisfied ? "yes" : "no")],
     ], row.depends_on, (gate) => gate.service, "")),
-    section("Why this node", null, table("Why this node", [
+    section("Placement", null, table("Placement", [
       ["Node", (place) => [
         place.node, place.chosen && h("span", { class: "tag" }, "chosen"),
       ], "name"],
       ["Reason", (place) => prose(place.reason), "wide"],
-    ], row.placement, (place) => place.node, "No node was looked at.")),
+    ], row.placement, (place) => place.node, "No nodes were considered.")),
   ];
 }

@@ -1,16 +1,16 @@
-// Elements as plain data, and a function that makes the page equal to them without replacing what
-// has not changed: focus, selection and scroll positions stay. Text becomes text, never markup.
+// A minimal virtual DOM. Rendering reuses unchanged nodes, which preserves focus, selection and
+// scroll positions. Strings are always rendered as text, never as markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/// An element. Properties that begin with `on` are handlers; `key` finds it again when its place
-/// changes; `own` is called once with an element that looks after its content itself.
+/// Describes an element. Properties that start with `on` are event handlers. `key` identifies the
+/// element when it moves. `own` is called once with the DOM node and then manages its content.
 export function h(tag, properties, ...children) {
   const { key, own, ...rest } = properties ?? {};
   return { tag, key, own, properties: rest, children };
 }
 
-/// Gives `parent` these children.
+/// Updates the children of `parent` to match `children`.
 export function render(parent, children) {
   const isShown = (child) => child !== null && child !== undefined && child !== false;
   const shown = [children].flat(Infinity).filter(isShown);
@@ -20,7 +20,7 @@ export function render(parent, children) {
     if (keys.has(node.ourKey)) {
       kept.set(node.ourKey, node);
     } else {
-      // What comes after it stays where it is: a moved element forgets its scroll position.
+      // Remove it first so that its siblings need not move, which would reset their scroll.
       node.remove();
     }
   }

@@ -1,4 +1,4 @@
-// Numbers, times and states in words.
+// Formatting of numbers, times and states.
 
 import { h } from "./dom.js";
 
@@ -9,7 +9,7 @@ const BAD = [
 ];
 const IDLE = ["stopped"];
 
-/// A state with its color, which never is the only sign of it.
+/// Renders a state as colored text, so that color is never the only indicator.
 export function state(name) {
   const kind = GOOD.includes(name) ? "good"
     : BAD.includes(name) ? "bad"
@@ -17,17 +17,17 @@ export function state(name) {
   return h("span", { class: `state ${kind}` }, words(name));
 }
 
-/// `rolled_back` as people write it.
+/// Turns a name such as `rolled_back` into "rolled back".
 export function words(name) {
   return name.replaceAll("_", " ");
 }
 
-/// What stands in backticks becomes code.
+/// Renders text in backticks as code.
 export function prose(text) {
   return text.split("`").map((part, index) => (index % 2 ? h("code", null, part) : part));
 }
 
-/// A rate that is given by the minute.
+/// Formats a per-minute rate, switching to per-second from 60 upwards.
 export function rate(perMinute) {
   if (perMinute === 0) {
     return "0";
@@ -54,12 +54,12 @@ export function bytes(count) {
   return mebi < 1024 ? `${Math.round(mebi)} MiB` : `${digits(mebi / 1024)} GiB`;
 }
 
-/// Three digits are enough to compare.
+/// Rounds a number to one decimal below 10, and to an integer otherwise.
 function digits(number) {
   return number < 10 ? number.toFixed(1) : Math.round(number).toLocaleString("en");
 }
 
-/// `5 s`, `12 min`, `3 h`, `8 d`.
+/// Formats a time span, such as `5 s`, `12 min`, `3 h` or `8 d`.
 export function span(milliseconds) {
   const seconds = Math.max(0, Math.round(milliseconds / 1000));
   for (const [limit, size, unit] of [[120, 1, "s"], [7200, 60, "min"], [172800, 3600, "h"]]) {
@@ -70,7 +70,7 @@ export function span(milliseconds) {
   return `${Math.floor(seconds / 86400)} d`;
 }
 
-/// How long ago something was, with the exact time for who points at it.
+/// Renders a relative time, with the exact time as a tooltip.
 export function ago(at) {
   if (!at) {
     return "–";

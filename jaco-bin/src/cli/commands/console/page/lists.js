@@ -1,4 +1,4 @@
-// Routes with their certificates, and the audit log.
+// The routes page, with certificates, and the audit log page.
 
 import { redraw, want } from "./data.js";
 import { routes } from "./deployment.js";
@@ -6,14 +6,14 @@ import { h } from "./dom.js";
 import { ago, prose, span, state, words } from "./format.js";
 import { missing, section, table } from "./table.js";
 
-/// Events that are shown at once.
+/// Maximum number of events shown.
 const SHOWN = 500;
 
 export function routing() {
   const top = want("top", 2);
   const status = want("status", 2);
   return [
-    section("Routes", "over all nodes, as of their last reports",
+    section("Routes", "across all nodes, as of their latest reports",
       top.data ? routes(top.data.routes ?? []) : missing(top)),
     section("Certificates", null,
       status.data ? certificates(status.data.certs) : missing(status)),
@@ -36,9 +36,9 @@ function certificates(rows) {
   ], rows, (row) => row.domain, "No route uses TLS.");
 }
 
-/// The events that have come so far, by index.
+/// The events received so far, keyed by index, type and payload.
 const events = new Map();
-/// Since when they are asked for: a time, or how long ago.
+/// Start of the next query, as a timestamp or a duration.
 let since = "24h";
 let filter = "";
 
@@ -60,12 +60,12 @@ export function audit() {
       redraw();
     },
   });
-  const empty = filter ? "No event matches." : "Nothing was recorded in the last day.";
-  return section("Audit log of the last day", search,
+  const empty = filter ? "No matching events." : "No events in the last 24 hours.";
+  return section("Audit log (last 24 hours)", search,
     events.size === 0 && !answer.data ? missing(answer) : table("Audit log", [
-      ["When", (event) => ago(event.at)],
-      ["What", (event) => words(event.type), "name"],
-      ["Who", (event) => event.identity],
+      ["Time", (event) => ago(event.at)],
+      ["Event", (event) => words(event.type), "name"],
+      ["Identity", (event) => event.identity],
       ["Details", (event) => Object.entries(event.payload ?? {}).map(([name, value]) =>
         h("span", { class: "pair" }, `${words(name)} `, h("b", null, value))), "wide"],
     ], rows.slice(0, SHOWN), (event) => event.index + event.type + JSON.stringify(event.payload),

@@ -1,13 +1,13 @@
-// The lines of a service, from all nodes, as they are written.
+// The live log of a service, from all nodes.
 
 import { h } from "./dom.js";
 import { clock } from "./format.js";
 
-/// Lines that are kept on the page.
+/// Maximum number of lines kept on the page.
 const KEPT = 5000;
-/// Of so many lines it is known that they were shown, when a stream is begun again.
+/// Number of recent lines remembered to skip duplicates after a reconnect.
 const OVERLAP = 2000;
-/// What programs send to color a terminal.
+/// Terminal escape sequences, such as colors.
 const ESCAPES = /\u001b(\[[0-9;?]*[ -/]*[@-~]|\][^\u0007]*\u0007|.)/g;
 
 let filter = "";
@@ -33,8 +33,7 @@ export function logs(deployment, service) {
   ];
 }
 
-/// Shows lines for as long as the element is on the page. What breaks off is begun again where it
-/// ended.
+/// Streams log lines into `node` while it is on the page, and resumes after an interruption.
 async function follow(node, path) {
   const stop = new AbortController();
   const seen = new Set();
@@ -47,7 +46,7 @@ async function follow(node, path) {
       for await (const lines of documents(response.body)) {
         for (const { message, missing, replica, host } of lines) {
           if (message || missing) {
-            tell(node, message ?? `The log of ${replica} on ${host} is missing: ${missing}`);
+            showError(node, message ?? `No log for ${replica} on ${host}: ${missing}`);
           }
         }
         const fresh = lines.filter((line) => line.stream && !seen.has(JSON.stringify(line)));
@@ -55,10 +54,10 @@ async function follow(node, path) {
         latest = [...latest, ...fresh].slice(-OVERLAP);
       }
     } catch {
-      // The console has ended, which the page says, or a node has: another one is asked.
+      // Either the console exited, which the page reports, or a node failed. Retry in both cases.
     }
     if (latest.length > 0) {
-      // Some replicas may have been behind others.
+      // Resume a little earlier, because some replicas may lag behind others.
       since = `/${new Date(Date.parse(latest.at(-1).at) - 5000).toISOString()}`;
       latest.forEach((line) => seen.add(JSON.stringify(line)));
     }
@@ -67,7 +66,7 @@ async function follow(node, path) {
   clearInterval(watch);
 }
 
-/// The documents of a stream that has one a line, as many at once as have come.
+/// Parses a stream of newline-delimited JSON and yields the documents in batches.
 async function* documents(body) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
@@ -82,7 +81,7 @@ async function* documents(body) {
   }
 }
 
-function tell(node, message) {
+function showError(node, message) {
   const line = document.createElement("div");
   line.className = "refusal";
   line.textContent = message;
@@ -106,7 +105,7 @@ function add(node, lines) {
   }));
 }
 
-/// Stays at the end if that is what is looked at.
+/// Appends lines and keeps the view at the bottom if it was already there.
 function append(node, lines) {
   const isAtEnd = node.scrollHeight - node.scrollTop - node.clientHeight < 40;
   node.append(...lines);

@@ -1,4 +1,4 @@
-// The frame of the page: where one is, how the cluster is, and which part is shown.
+// The page layout: navigation, the cluster status banner and routing.
 
 import { begin, redraw, start, want } from "./data.js";
 import { deployment, replica } from "./deployment.js";
@@ -12,8 +12,8 @@ import { own } from "./rights.js";
 const PARTS = { "": overview, audit, deployment, logs, replica, routes: routing };
 const MENU = [["", "Overview"], ["routes", "Routes"], ["audit", "Audit log"]];
 
-/// An answer that is older than this is called old.
-const PATIENCE = 10e3;
+/// Age after which a response is marked as stale.
+const STALE_AFTER = 10e3;
 
 const top = document.getElementById("top");
 const main = document.getElementById("main");
@@ -25,7 +25,7 @@ function draw() {
   const [part, ...names] = place.split("/");
   const cluster = want("cluster", 4);
   render(top, head(cluster, part));
-  const content = PARTS[part]?.(...names) ?? h("p", { class: "empty" }, "There is no such page.");
+  const content = PARTS[part]?.(...names) ?? h("p", { class: "empty" }, "Page not found.");
   render(main, [trouble(cluster), h("div", { key: place }, content)]);
   const name = cluster.data?.name ?? "JACO";
   document.title = [names.join("/"), name].filter(Boolean).join(" · ");
@@ -39,35 +39,35 @@ function head({ data }, part) {
   const rights = own();
   return [
     h("a", { class: "brand", href: "#/" }, data?.name ?? "JACO"),
-    h("nav", { "aria-label": "Parts" }, MENU.map(([name, label]) => h("a", {
+    h("nav", { "aria-label": "Sections" }, MENU.map(([name, label]) => h("a", {
       href: `#/${name}`, "aria-current": part === name && "page",
     }, label))),
-    rights && h("span", { class: "who", title: "Whose rights this page has" },
+    rights && h("span", { class: "who", title: "Identity and role used by this page" },
       `${rights.name} · ${rights.role}`),
   ];
 }
 
-/// What stands between the page and the cluster, if anything.
+/// Renders a banner if the console or the cluster is unavailable.
 function trouble({ data, error, at }) {
-  const say = (...words) => h("p", { key: "trouble", class: "trouble", role: "status" }, words);
-  const old = at && Date.now() - at > PATIENCE
-    && ` What is shown is ${span(Date.now() - at)} old.`;
+  const banner = (...words) => h("p", { key: "trouble", class: "trouble", role: "status" }, words);
+  const old = at && Date.now() - at > STALE_AFTER
+    && ` The data shown is ${span(Date.now() - at)} old.`;
   if (error?.hasEnded) {
-    return say("This console has ended. Run ", h("code", null, "jaco console"),
-      " again, and open the address that it prints.", old);
+    return banner("This console has exited. Run ", h("code", null, "jaco console"),
+      " again and open the address that it prints.", old);
   }
   if (error) {
-    const cause = error.code ? "" : "The cluster does not answer: ";
-    return say(`${cause}${error.message}.`, error.hint && [" ", prose(error.hint), "."], old);
+    const cause = error.code ? "" : "The cluster is not responding: ";
+    return banner(`${cause}${error.message}.`, error.hint && [" ", prose(error.hint), "."], old);
   }
   if (data && !data.initialized) {
-    return say("This node belongs to no cluster yet.");
+    return banner("This node is not part of a cluster yet.");
   }
   if (data && !data.leader) {
-    return say("The cluster has no leader. Containers go on running; changes have to wait until a ",
-      "majority of the nodes answers.");
+    return banner("The cluster has no leader. Containers keep running, but changes must wait ",
+      "until a majority of the nodes is reachable.");
   }
-  return old ? say("No answer so far.", old) : null;
+  return old ? banner("Waiting for a response.", old) : null;
 }
 
 addEventListener("hashchange", redraw);
@@ -80,5 +80,5 @@ addEventListener("keydown", (event) => {
 });
 start(draw);
 draw();
-// Times go on while nothing else changes.
+// Keep relative times current even if nothing else changes.
 setInterval(redraw, 5000);

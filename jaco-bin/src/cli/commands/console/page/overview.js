@@ -1,4 +1,4 @@
-// The first page: what needs attention, the last hour, deployments and nodes.
+// The overview page: findings, usage in the last hour, deployments and nodes.
 
 import * as actions from "./actions.js";
 import { redraw, want } from "./data.js";
@@ -8,7 +8,7 @@ import { plots } from "./plots.js";
 import { limits, may } from "./rights.js";
 import { missing, section, table } from "./table.js";
 
-/// Findings that are shown at once.
+/// Maximum number of findings shown.
 const SHOWN = 6;
 
 export function overview() {
@@ -19,7 +19,7 @@ export function overview() {
   return [
     limits() && h("p", { key: "limits", class: "note" }, limits()),
     attention(want("doctor", 10).data?.findings ?? []),
-    section("Last hour", "since this console began; CPU and memory averaged over five minutes",
+    section("Last hour", "since the console started; CPU and memory averaged over five minutes",
       usage.data ? plots(usage.data.samples, redraw) : missing(usage)),
     section("Deployments", null,
       status.data ? deployments(status.data, top.data?.routes ?? []) : missing(status)),
@@ -32,7 +32,7 @@ function attention(findings) {
   if (findings.length === 0) {
     return null;
   }
-  // What several nodes have in common is told once.
+  // Show a problem only once if several nodes share it.
   const problems = new Map();
   for (const { node, problem, advice } of findings) {
     const same = problems.get(problem + advice) ?? { nodes: [], problem, advice };
@@ -44,11 +44,11 @@ function attention(findings) {
     [...problems.values()].slice(0, SHOWN).map(({ nodes: where, problem, advice }) => h("li", null,
       h("strong", null, where.length > 0 && `${where.join(", ")}: `, prose(problem)),
       h("span", null, prose(advice)))),
-    rest > 0 && h("li", null, h("span", null, `and ${rest} more, which `,
-      h("code", null, "jaco doctor"), " shows"))));
+    rest > 0 && h("li", null, h("span", null, `and ${rest} more; run `,
+      h("code", null, "jaco doctor"), " to see all"))));
 }
 
-/// `3 running, 1 starting`.
+/// Counts replicas by state, such as `3 running, 1 starting`.
 export function counts(replicas) {
   const states = new Map();
   for (const { state: name } of replicas) {
@@ -58,7 +58,7 @@ export function counts(replicas) {
   return parts.join(", ") || "none";
 }
 
-/// Why a deployment, or a service of it, is not as wanted.
+/// Renders the reasons why a deployment's services are not in the desired state.
 export function reasons(deployment) {
   const details = Object.entries(deployment.status_details ?? {});
   return details.map(([service, why]) => h("div", { class: "why" }, `${service}: `, prose(why)));
@@ -75,8 +75,8 @@ function deployments(status, routes) {
     ["Requests", (row) => (of(routes, row).length > 0 ? rate(requests(row)) : "–"), "number"],
     ["Revision", (row) => row.applied_revision, "number"],
   ], status.deployments, (row) => row.name, [
-    "There are no deployments. ", h("code", null, "jaco deploy"),
-    " in a folder with a compose file makes one.",
+    "No deployments. Run ", h("code", null, "jaco deploy"),
+    " in a directory with a compose file to create one.",
   ]);
 }
 
@@ -94,7 +94,7 @@ function nodes({ nodes: rows, replicas }, leader) {
     ["", (row) => may("admin") && h("button", {
       type: "button", onclick: () => actions.drain(row.hostname, !isDrained(row)),
     }, isDrained(row) ? "Undrain" : "Drain"), "do"],
-  ], rows, (row) => row.hostname, "No node is seen.");
+  ], rows, (row) => row.hostname, "No nodes.");
 }
 
 function drained({ drain }) {
@@ -103,16 +103,16 @@ function drained({ drain }) {
   }
   const { remaining, staying } = drain;
   const words = remaining.length > 0 ? `${remaining.length} replicas left to move` : "empty";
-  const stay = staying.length > 0 && `; with their data stay ${staying.join(", ")}`;
+  const stay = staying.length > 0 && `; staying with their data: ${staying.join(", ")}`;
   return h("div", { class: "why" }, words, stay);
 }
 
 function trouble(row) {
-  const why = row.isolation_reason ?? (row.mesh === "down" ? "it is not on the mesh" : null);
+  const why = row.isolation_reason ?? (row.mesh === "down" ? "not connected to the mesh" : null);
   return why && h("div", { class: "why" }, prose(why));
 }
 
-/// What is used of what there is, as a bar and in numbers.
+/// Renders usage against capacity, as a bar and as numbers.
 function used({ used: now, capacity }, words) {
   const share = now === undefined || !capacity ? 0 : Math.min(100, (100 * now) / capacity);
   return [

@@ -1,21 +1,21 @@
-// The last hour, as far as this console has seen it: lines over time, with the values at the
-// pointer, or the latest.
+// Line charts of the samples that the console collected in the last hour. The legend shows the
+// values at the pointer, or else the latest ones.
 
 import { h } from "./dom.js";
 import { rate, span } from "./format.js";
 
 const HOUR = 3600e3;
-/// A plot that has just begun is not squeezed into its right edge.
+/// Minimum time range, so that the first samples are not squeezed against the right edge.
 const SHORTEST = 600e3;
-/// Samples come every ten seconds; a line breaks where some are missing.
+/// Gap between samples that breaks a line. Samples normally arrive every ten seconds.
 const GAP = 35e3;
 const WIDTH = 1000;
 const HEIGHT = 100;
 
-/// The moment that the pointer is at, for all plots.
+/// The time under the pointer, shared by all plots.
 let pointed = null;
 
-/// Plots of everything that is sampled. `redraw` follows the pointer.
+/// Renders all plots. Calls `redraw` when the pointer moves.
 export function plots(samples, redraw) {
   const times = samples.map((sample) => Date.parse(sample.at));
   const end = times.at(-1) ?? Date.now();
@@ -36,7 +36,7 @@ export function plots(samples, redraw) {
     plot("Requests", traffic, round(most), rate, scene));
 }
 
-/// The next number that reads well at the top of a scale.
+/// Rounds up to a readable maximum for an axis.
 function round(most) {
   const unit = 6 * 10 ** Math.floor(Math.log10(most / 6));
   return Math.ceil(most / unit) * unit;
@@ -87,7 +87,7 @@ function plot(title, lines, top, format, { times, end, length, redraw }) {
     h("ul", null, legend));
 }
 
-/// The index of the sample next to a moment; the last one for none.
+/// Returns the index of the sample closest to `moment`, or of the last one if `moment` is null.
 function nearest(times, moment) {
   if (moment === null) {
     return times.length - 1;

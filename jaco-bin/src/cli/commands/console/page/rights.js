@@ -1,4 +1,4 @@
-// What the caller may do. Buttons for everything else are not shown; the cluster would refuse it.
+// The caller's permissions. Buttons are hidden for actions that the cluster would reject.
 
 import { want } from "./data.js";
 
@@ -8,7 +8,7 @@ export function own() {
   return want("rights", 30).data;
 }
 
-/// Whether the caller has a role, for a deployment where one is named.
+/// Returns true if the caller has at least `role`, and access to `deployment` if one is given.
 export function may(role, deployment) {
   const rights = own();
   if (!rights || ROLES.indexOf(rights.role) < ROLES.indexOf(role)) {
@@ -17,7 +17,7 @@ export function may(role, deployment) {
   return !deployment || !rights.deployments || rights.deployments.includes(deployment);
 }
 
-/// What a caller with fewer rights should know; nothing for others.
+/// Describes the caller's restrictions. Returns nothing for an unrestricted admin.
 export function limits() {
   const rights = own();
   if (!rights) {
@@ -25,10 +25,10 @@ export function limits() {
   }
   const which = rights.deployments?.join(", ");
   if (rights.role === "read") {
-    return `You can look at ${which ?? "everything"}, but change nothing.`;
+    return `You have read-only access to ${which ?? "everything"}.`;
   }
   if (rights.role === "deploy") {
-    return `You can see and change ${which ?? "all deployments"}, but not the nodes.`;
+    return `You can view and change ${which ?? "all deployments"}, but not the nodes.`;
   }
-  return which && `You can see and change ${which}.`;
+  return which && `You can view and change ${which}.`;
 }

@@ -1,8 +1,9 @@
-// Tables. On a narrow screen each row becomes a block, where every cell says what it is.
+// Tables and sections. On a narrow screen, each row becomes a block of labeled cells.
 
 import { h } from "./dom.js";
 
-/// `columns` are `[label, row => content, class]`. Without rows, `empty` says why.
+/// Renders a table, or `empty` if there are no rows.
+/// Each column is `[label, row => content, class]`.
 export function table(label, columns, rows, key, empty) {
   if (rows.length === 0) {
     return h("p", { class: "empty" }, empty);
@@ -16,17 +17,17 @@ export function table(label, columns, rows, key, empty) {
     h("tbody", null, rows.map((row) => h("tr", { key: key(row) }, cells(row)))));
 }
 
-/// A part of the page under a title; `tools` stand beside it.
+/// Renders a titled section, with `tools` next to the title.
 export function section(title, tools, ...content) {
   return h("section", { key: title },
     h("div", { class: "head" }, h("h2", null, title), h("div", { class: "tools" }, tools)),
     content);
 }
 
-/// What stands in place of an answer that has not come.
+/// Renders the placeholder for a response that has not arrived.
 export function missing(answer) {
-  // That nobody answers is told once, at the top of the page.
+  // Connection errors are reported only once, at the top of the page.
   const isRefused = answer.error?.code;
-  const words = isRefused ? answer.error.message : answer.error ? "Not known yet." : "Loading…";
+  const words = isRefused ? answer.error.message : answer.error ? "No data yet." : "Loading…";
   return h("p", { class: "empty" }, words);
 }

@@ -1,0 +1,95 @@
+//! Upgrades a cluster whose data was written by the last release.
+
+use std::path::PathBuf;
+
+use jaco_testkit::bed::{Host, SOON, poll_ok, poll_until};
+use jaco_testkit::project::Project;
+use serde_json::Value;
+
+use crate::support::{apply, binaries, builder, containers, deploy_web, replicas};
+
+/// Commands whose output shows the stored state and does not change on its own.
+const QUERIES: [&[&str]; 6] = [
+    &["history", "web"],
+    &["get", "deployment", "web"],
+    &["token", "list"],
+    &["secret", "list"],
+    &["network", "list"],
+    &["audit", "--type", "apply,token_issue,secret_set"],
+];
+
+/// Asserts that `new` has every field of `old`, with the same value.
+fn assert_contains(new: &Value, old: &Value, path: &str) {
+    match (new, old) {
+        (Value::Object(_), Value::Object(fields)) => {
+            for (key, value) in fields {
+                assert_contains(&new[key], value, &format!("{path}.{key}"));
+            }
+        }
+        (Value::Array(new), Value::Array(old)) if new.len() == old.len() => {
+            for (new, old) in new.iter().zip(old) {
+                assert_contains(new, old, path);
+            }
+        }
+        _ => assert_eq!(new, old, "{path}"),
+    }
+}
+
+fn assert_serves(host: &Host) {
+    poll_until(SOON, "the route is served", || {
+        let response = host.http_get("web.example.com", "127.0.0.1:80", "/");
+        response.is_ok_and(|response| response.status == 200)
+    })
+    .unwrap();
+}
+
+#[test]
+#[ignore = "needs the binaries of the last release: make test-compat"]
+fn released_data_directory_opens() {
+    let released = PathBuf::from(std::env::var_os("JACO_RELEASED_BIN_DIR").unwrap());
+    let bed = builder("released", 3).binaries(&released).build().unwrap();
+    bed.form_cluster().unwrap();
+    let (first, project) = (bed.host(1), Project::new("released").unwrap());
+    project.write("key", "correct-horse").unwrap();
+    first
+        .jaco_text(&["secret", "set", "key", &project.path("key")])
+        .unwrap();
+    first
+        .jaco_text(&["token", "issue", "--name", "ci"])
+        .unwrap();
+    first.jaco_text(&["network", "create", "shared"]).unwrap();
+    for count in [2, 3] {
+        deploy_web(&bed, &project, count);
+        apply(first, &project);
+    }
+    let stored = QUERIES.map(|query| first.jaco_json(query).unwrap());
+    let running: Vec<_> = bed.hosts().iter().map(containers).collect();
+
+    // Stop all daemons first, so that the state can come only from the disks.
+    for host in bed.hosts() {
+        host.stop_daemon().unwrap();
+        host.daemon()
+            .replace_program(Some(&binaries().join("jacod")));
+    }
+    bed.start_daemons().unwrap();
+
+    // The command line is still the released one.
+    for host in bed.hosts() {
+        let catch_up = || host.jaco_text(&["status", "--consistent"]);
+        poll_ok(SOON, "the node has caught up", catch_up).unwrap();
+        for (query, old) in QUERIES.iter().zip(&stored) {
+            assert_contains(&host.jaco_json(query).unwrap(), old, &query.join(" "));
+        }
+        assert_serves(host);
+    }
+    assert_eq!(apply(first, &project)["changed"], false);
+    assert_eq!(
+        bed.hosts().iter().map(containers).collect::<Vec<_>>(),
+        running
+    );
+    first.jaco_text(&["rollback", "web"]).unwrap();
+    poll_until(SOON, "the first revision runs again", || {
+        replicas(first, "web", "running") == 2
+    })
+    .unwrap();
+}
