@@ -29,4 +29,4 @@ cargo test --quiet --manifest-path "$work/program/Cargo.toml" --package embed-sc
 echo "== The release's data directories and command line, with today's daemon"
 (cd "$released" && cargo build --quiet --locked --package jaco-bin --bins --target-dir "$work/target")
 JACO_RELEASED_BIN_DIR=$work/target/debug cargo test --workspace --test integration \
-    released_data_directory_opens -- --ignored
+    bed_released -- --ignored

@@ -133,6 +133,11 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             replicas: 2,
         }
         .encode_to_vec(),
+        "Deploy/Maintenance" => proto::MaintenanceRequest {
+            deployment: name(),
+            ..proto::MaintenanceRequest::default()
+        }
+        .encode_to_vec(),
         "Deploy/Restart" | "Deploy/RunNow" => proto::RestartRequest {
             deployment: name(),
             service: hush(),

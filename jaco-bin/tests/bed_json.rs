@@ -71,6 +71,8 @@ const SUCCEED: &[&str] = &[
     "cert renew shop.example.com",
     "scale shop/web=2",
     "restart shop/web",
+    "maintenance on shop",
+    "maintenance off shop",
     "rollback shop",
     "history shop",
     "registry login {registry} --username ops --password-stdin",

@@ -1,12 +1,13 @@
 //! Upgrades a cluster whose data was written by the last release.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use jaco_testkit::bed::{Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-use crate::support::{apply, binaries, builder, containers, deploy_web, replicas};
+use crate::support::{apply, binaries, builder, containers, deploy_web, replicas, write_web};
 
 /// Commands whose output shows the stored state and does not change on its own.
 const QUERIES: [&[&str]; 6] = [
@@ -92,4 +93,32 @@ fn released_data_directory_opens() {
         replicas(first, "web", "running") == 2
     })
     .unwrap();
+}
+
+#[test]
+#[ignore = "needs the binaries of the last release: make test-compat"]
+fn released_member_blocks_route_rules() {
+    let released = PathBuf::from(std::env::var_os("JACO_RELEASED_BIN_DIR").unwrap());
+    let bed = builder("mixed", 2).binaries(&released).build().unwrap();
+    bed.form_cluster().unwrap();
+    let project = Project::new("mixed").unwrap();
+    let route = "  - {domain: web.example.com, service: web, port: 80, tls: off, allow: private}\n";
+    write_web(&bed, &project, route, 1);
+    for (host, expected) in bed
+        .hosts()
+        .iter()
+        .zip(["older version", "Applied revision"])
+    {
+        host.stop_daemon().unwrap();
+        let jacod = binaries().join("jacod");
+        host.daemon().replace_program(Some(&jacod));
+        host.start_daemon().unwrap();
+        let catch_up = || host.jaco_text(&["status", "--consistent"]);
+        poll_ok(SOON, "the node has caught up", catch_up).unwrap();
+        let mut jaco = Command::new(binaries().join("jaco"));
+        jaco.args(["apply", &project.path("jaco.yaml")]);
+        let output = host.run(jaco.envs(host.environment())).unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(printed.contains(expected), "{printed}");
+    }
 }

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str, &str); 8] = [
     (
         "deploying",
         "Deploying",
-        "deploy init validate plan apply scale restart rollback delete",
+        "deploy init validate plan apply scale restart maintenance rollback delete",
     ),
     (
         "inspecting",

@@ -16,6 +16,7 @@ mod bed_dns;
 mod bed_examples;
 mod bed_faults;
 mod bed_forged;
+mod bed_front_door;
 mod bed_go_users;
 mod bed_guides;
 mod bed_heal;

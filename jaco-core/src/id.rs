@@ -145,3 +145,17 @@ pub fn is_dns_label(text: &str, max: usize) -> bool {
         && bytes[0] != b'-'
         && bytes[bytes.len() - 1] != b'-'
 }
+
+/// Returns true if `text` is a fully qualified domain name that a route can use.
+pub fn is_domain(text: &str) -> bool {
+    let labels: Vec<&str> = text.split('.').collect();
+    let is_number = |label: &&str| label.bytes().all(|b| b.is_ascii_digit());
+    let is_label = |label: &&str| is_dns_label(&label.to_ascii_lowercase(), 63);
+    labels.len() > 1
+        && text.len() <= 253
+        && labels.iter().all(is_label)
+        && !labels.iter().all(is_number)
+}
+
+/// The domain of a route that serves every host without a more specific one.
+pub const ANY_DOMAIN: &str = "*";

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 
 use crate::access::{Caller, Role};
 use crate::cluster::apply::{admits, rollback_target};
+use crate::cluster::deployment::Maintenance;
 use crate::cluster::{ClusterState, Command, Outcome, precheck};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -16,6 +17,7 @@ use crate::scheduler::forecast::{self, Forecast, Scenario};
 use crate::view;
 use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
+use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
 
 /// An executor for long computations, which would otherwise delay consensus.
@@ -128,6 +130,22 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             service,
         };
         commit_revision(self, caller, deployment, command).await
+    }
+
+    /// Starts the maintenance of a deployment's routes, or ends it if `mode` is `None`.
+    async fn set_maintenance(
+        &self,
+        caller: &Caller,
+        deployment: DeploymentName,
+        mode: Option<Maintenance>,
+    ) -> Result<MaintenanceSet, Error> {
+        let receipt = MaintenanceSet {
+            deployment: deployment.clone(),
+            maintenance: mode.is_some(),
+        };
+        let command = Command::Maintenance { deployment, mode };
+        self.write(caller, command).await?;
+        Ok(receipt)
     }
 
     /// Starts a run of a scheduled service.

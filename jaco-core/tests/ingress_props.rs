@@ -52,6 +52,7 @@ fn route(path: &str) -> Route {
         path: path.to_owned(),
         strip_path: false,
         response_timeout: None,
+        policy: None,
         tls: false,
         deployment: DeploymentName::from("shop"),
         service: ServiceName::from("web"),
@@ -422,6 +423,7 @@ fn routed(name: &'static str, port: u16) -> DeploymentSpec {
         path: String::new(),
         strip_path: false,
         response_timeout: None,
+        rules: Default::default(),
     }];
     spec
 }

@@ -77,6 +77,7 @@ mod replacement_props;
 mod restart_conditions;
 mod rollback_props;
 mod rollout_props;
+mod route_rules_props;
 mod schedules;
 mod shared_networks;
 mod stale_plan_props;

@@ -370,6 +370,7 @@ services:
             path: "/api".to_owned(),
             strip_path: true,
             response_timeout: Some(Duration::from_secs(300)),
+            rules: Default::default(),
         }]
     );
     assert_eq!(spec.acme_email.as_deref(), Some("ops@shop.example"));

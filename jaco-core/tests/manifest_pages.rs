@@ -25,14 +25,19 @@ fn jaco_yaml_page_lists_every_key() {
     let [jaco] = blocks(page)[..] else {
         panic!("the page has another example");
     };
-    let compose = "networks: {front: {}}\nservices:\n  report: {image: r}\n  web: {image: w, \
+    let compose = "networks: {front: {}}\nservices:\n  report: {image: r}\n  next: {image: n}\n  \
+        login: {image: l}\n  web: {image: w, \
                    privileged: true, volumes: ['./site:/site'], ports: ['80:80']}\n";
-    let project = Project::default().file(".env", "").file("site/logo", "\0");
+    let project = Project::default()
+        .file(".env", "")
+        .file("404.html", "")
+        .file("site/logo", "\0");
     let spec = project.spec(jaco, compose);
     assert_eq!(spec.services["web"].replicas, 3);
 
     let decoders = [
         include_str!("../src/manifest/jaco.rs"),
+        include_str!("../src/manifest/route_keys.rs"),
         include_str!("../src/manifest/read/schedule.rs"),
     ];
     let calls = decoders

@@ -100,7 +100,8 @@ fn invalid_names_and_domains_are_rejected() {
         "a..b",
         "-a.b",
         "10.0.0.1",
-        "*.shop.example",
+        "*.example",
+        "a.*.example",
         "a.b/c",
     ] {
         let jaco = format!(

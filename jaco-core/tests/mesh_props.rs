@@ -166,6 +166,7 @@ fn host_network_replica_is_dialled_at_the_mesh_address() {
         path: String::new(),
         strip_path: false,
         response_timeout: None,
+        rules: Default::default(),
     }];
     cluster.deploy(spec).unwrap();
     cluster.settle();

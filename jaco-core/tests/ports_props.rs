@@ -84,6 +84,7 @@ fn host_network_route_requires_an_unused_port() {
             path: String::new(),
             strip_path: false,
             response_timeout: None,
+            rules: Default::default(),
         }];
         spec
     };

@@ -292,6 +292,7 @@ fn renamed_routed_service_takes_over_or_rolls_back() {
             path: String::new(),
             strip_path: false,
             response_timeout: None,
+            rules: Default::default(),
         }];
         spec
     };

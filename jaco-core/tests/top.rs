@@ -60,6 +60,7 @@ fn route_row_sums_recent_traffic_of_all_nodes() {
         tls: false,
         strip_path: false,
         response_timeout: None,
+        rules: Default::default(),
     };
     shop.routes = vec![route("/quiet"), route("/api")];
     cluster.deploy(shop).unwrap();

@@ -9,6 +9,7 @@ pub mod fakes;
 pub mod fuzz;
 pub mod manifests;
 pub mod project;
+pub mod routes;
 pub mod sim;
 pub mod smoke;
 pub mod soak;

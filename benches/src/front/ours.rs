@@ -41,6 +41,8 @@ pub struct Ours {
     pub logged: bool,
     /// Enables metrics per route.
     pub metered: bool,
+    /// Enables the route rules that admit local clients, on the route without TLS.
+    pub with_rules: bool,
 }
 
 impl Ours {
@@ -59,6 +61,7 @@ impl Ours {
             others: 0,
             logged: false,
             metered: false,
+            with_rules: false,
         })
     }
 
@@ -116,7 +119,10 @@ impl Ours {
                 .insert(domain.clone(), Arc::new(issued(&domain)?));
             table.domains.insert(domain, vec![route(true, &upstreams)]);
         }
-        let plain = route(false, &upstreams);
+        let mut plain = route(false, &upstreams);
+        if self.with_rules {
+            plain = jaco_testkit::routes::with_open_rules(plain);
+        }
         let port = PortRoute {
             deployment: plain.deployment.clone(),
             service: plain.service.clone(),
@@ -135,6 +141,7 @@ fn route(tls: bool, upstreams: &Arc<Vec<Upstream>>) -> Route {
         path: String::new(),
         strip_path: false,
         response_timeout: None,
+        policy: None,
         tls,
         deployment: DeploymentName::from("bench"),
         service: ServiceName::from("web"),

@@ -75,6 +75,9 @@ calls! {
         scale = DeployClient::scale(ScaleRequest) -> view::changes::AppliedRevision;
         /// Replaces replicas with new ones.
         restart = DeployClient::restart(RestartRequest) -> view::changes::AppliedRevision;
+        /// Starts or ends the maintenance of a deployment's routes.
+        maintenance = DeployClient::maintenance(MaintenanceRequest)
+            -> view::receipt::MaintenanceSet;
         /// Starts a run of a scheduled service.
         run_now = DeployClient::run_now(RestartRequest) -> view::receipt::RunStarted;
         /// Returns deployments, replicas, routes and certificates.

@@ -10,6 +10,7 @@ use futures::{Stream, StreamExt};
 use jaco_core::certs::Probed;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::bounds::MAX_CONTENTS;
+use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::NodeVolumes;
@@ -47,6 +48,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for pruning a member's images.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(100);
+/// Timeout for reporting the usage of rate limits. The next report waits for it.
+const USAGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for fetching a blob or a key.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for a member to fetch the blobs of an apply.
@@ -128,6 +131,12 @@ impl Node for NodeService {
         let address = address.map_err(|_| Status::invalid_argument("invalid IP address"))?;
         let host = Domain::new(request.host);
         frame(&self.node.fetch_page(address, &host, &request.path).await)
+    }
+
+    async fn rate_usage(&self, request: Request<proto::Frame>) -> Reply<proto::KeepReply> {
+        let usage: Vec<RateUsage> = parse(request.get_ref()).map_err(to_status)?;
+        self.node.add_rate_usage(&usage).await.map_err(to_status)?;
+        Ok(Response::new(proto::KeepReply {}))
     }
 
     async fn content(&self, request: Request<proto::ContentRequest>) -> Reply<BlobChunks> {
@@ -269,6 +278,12 @@ impl NodeApi for RemoteNode {
             .await
             .and_then(|frame| parse(&frame))
             .unwrap_or_else(|why| Probed::Silent(format!("forwarding node failed: {why}")))
+    }
+
+    async fn add_rate_usage(&self, usage: &[RateUsage]) -> Result<(), NodeError> {
+        let frame = frame(&usage).map_err(|status| from_status(&status))?;
+        within(USAGE_TIMEOUT, self.client().rate_usage(frame.into_inner())).await?;
+        Ok(())
     }
 }
 

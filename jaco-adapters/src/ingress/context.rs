@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::limits::IngressLimits;
 use super::pacing::Pacing;
+use super::shared::SharedState;
 use super::shutdown::{ActiveRequests, ShutdownStage};
 use super::table::Table;
 use super::telemetry::Telemetry;
@@ -20,10 +21,13 @@ use super::upstream::pool::ConnectionPool;
 /// Maximum number of bytes per read from a client.
 const READ_BUFFER: usize = 64 * 1024;
 
-/// State shared by the connections of one worker. Only the table and the counters are shared with
-/// other threads.
+/// State shared by the connections of one worker. Only the table, the counters and `shared` are
+/// shared with other threads.
 pub(crate) struct WorkerContext {
     table: RefCell<Cache<Arc<ArcSwap<Table>>, Arc<Table>>>,
+    pub(crate) shared: Arc<SharedState>,
+    /// The number of responses that are being compressed.
+    pub(crate) encoders: Rc<Cell<usize>>,
     pub(crate) limits: IngressLimits,
     pub(crate) pool: Rc<ConnectionPool>,
     pub(crate) h2c: H2cConnections,
@@ -41,7 +45,7 @@ pub(crate) struct WorkerContext {
 
 impl WorkerContext {
     pub(super) fn new(
-        table: Arc<ArcSwap<Table>>,
+        (table, shared): (Arc<ArcSwap<Table>>, Arc<SharedState>),
         limits: IngressLimits,
         (http_port, https_port): (u16, u16),
         (in_flight, stage): (Arc<ActiveRequests>, watch::Receiver<ShutdownStage>),
@@ -51,6 +55,8 @@ impl WorkerContext {
         let seed = RandomState::new().build_hasher().finish() | 1;
         Self {
             table: RefCell::new(Cache::new(table)),
+            shared,
+            encoders: Rc::default(),
             limits,
             pool: Rc::default(),
             h2c: H2cConnections::default(),

@@ -22,6 +22,7 @@ mod listen;
 mod pacing;
 mod proxy_protocol;
 mod request;
+mod shared;
 mod shutdown;
 mod table;
 mod telemetry;
@@ -39,6 +40,7 @@ use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::Protocol;
+use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::node::listeners::ConnectionLimits;
 use jaco_core::node::trust::TrustedPeers;
@@ -52,6 +54,7 @@ pub use limits::IngressLimits;
 pub use listen::FdStore;
 use listen::kind::ListenerKind;
 use listen::{OpenedListener, socket, tls};
+use shared::SharedState;
 use shutdown::{GracefulShutdown, ShutdownStage};
 use table::Table;
 use telemetry::access_log;
@@ -74,6 +77,7 @@ struct IngressControl {
     /// Maximum number of published ports that the open-file limit allows.
     max_ports: usize,
     table: Arc<ArcSwap<Table>>,
+    shared: Arc<SharedState>,
     workers: Mutex<Vec<mpsc::UnboundedSender<OpenedListener>>>,
     shutdown: GracefulShutdown,
     fd_store: Arc<FdStore>,
@@ -140,7 +144,7 @@ impl HyperIngress {
             tls,
             http_port: settings.http.port(),
             https_port: settings.https.port(),
-            trusted: Arc::new(settings.trusted),
+            state: Arc::new(SharedState::new(settings.trusted)),
             room: settings.room.per_worker(workers),
             counts: Arc::default(),
             is_counting: settings.metered,
@@ -173,6 +177,7 @@ impl HyperIngress {
             counts: shared.counts,
             is_counting: settings.metered,
             table,
+            shared: shared.state,
             workers: Mutex::new(senders),
             shutdown: GracefulShutdown::new(stage, in_flight),
             fd_store: settings.fd_store,
@@ -215,6 +220,14 @@ impl IngressProxy for HyperIngress {
 
     fn responses(&self) -> BTreeMap<String, Responses> {
         self.control.counts.responses()
+    }
+
+    fn take_rate_usage(&self) -> Vec<RateUsage> {
+        self.control.shared.rate_limits.take_usage()
+    }
+
+    fn add_rate_usage(&self, usage: &[RateUsage]) {
+        self.control.shared.rate_limits.add_usage(usage);
     }
 
     async fn leave(&self, grace: Duration) {
@@ -285,6 +298,7 @@ impl IngressControl {
         let counts = self.is_counting.then_some(&*self.counts);
         let table = Table::new(routes, &self.table.load(), &*self.sealer, counts);
         self.table.store(Arc::new(table));
+        self.shared.published.notify_waiters();
         self.counts.remove_unused();
         self.reconcile(&mut listeners);
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use jaco_core::node::listeners::ConnectionLimits;
-use jaco_core::node::trust::{ProxyHeaderPolicy, TrustedPeers};
+use jaco_core::node::trust::ProxyHeaderPolicy;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
@@ -24,6 +24,7 @@ use super::limits::IngressLimits;
 use super::listen::kind::ListenerKind;
 use super::listen::{self, FdStore, OpenedListener};
 use super::request::connection::ClientPeer;
+use super::shared::SharedState;
 use super::shutdown::{ActiveRequests, ShutdownStage};
 use super::table::Table;
 use super::telemetry::counts::IngressCounts;
@@ -41,7 +42,6 @@ const TASKS_PER_POLL: u32 = 512;
 struct Worker {
     context: Rc<WorkerContext>,
     tls: Arc<ServerConfig>,
-    trusted: Arc<TrustedPeers>,
     slots: Arc<ConnectionSlots>,
     /// This worker's share of the limits, including its listening sockets.
     room: ConnectionLimits,
@@ -56,7 +56,7 @@ pub(super) struct WorkerShared {
     pub(super) tls: Arc<ServerConfig>,
     pub(super) http_port: u16,
     pub(super) https_port: u16,
-    pub(super) trusted: Arc<TrustedPeers>,
+    pub(super) state: Arc<SharedState>,
     /// Each worker's share of the limits.
     pub(super) room: ConnectionLimits,
     pub(super) counts: Arc<IngressCounts>,
@@ -129,27 +129,22 @@ impl Worker {
         };
         Self {
             context: Rc::new(WorkerContext::new(
-                shared.table,
+                (shared.table, shared.state),
                 shared.limits,
                 (shared.http_port, shared.https_port),
                 (observed.in_flight, shared.stage),
                 telemetry,
             )),
             tls: shared.tls,
-            trusted: shared.trusted,
             slots: ConnectionSlots::new(shared.room.visitors),
             room: shared.room,
             fd_store: shared.fd_store,
         }
     }
 
-    /// Returns the PROXY header policy for a peer, or `None` if it is not a trusted load balancer.
-    /// A member's address is never trusted, because its containers use it too.
     fn proxy_header_policy(&self, peer: SocketAddr) -> Option<ProxyHeaderPolicy> {
-        let policy = self.trusted.preamble(peer.ip())?;
-        let table = self.context.table();
-        let is_member = table.routes.members.contains(&peer.ip().to_canonical());
-        (!is_member).then_some(policy)
+        let context = &self.context;
+        (context.shared).proxy_header_policy(&context.table(), peer.ip())
     }
 
     fn serve(self: &Rc<Self>, kind: ListenerKind, stream: TcpStream, peer: SocketAddr) {

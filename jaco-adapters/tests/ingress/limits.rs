@@ -172,6 +172,7 @@ fn route_overrides_response_timeout() {
     for (path, response_timeout) in [("/short", SHORT), ("/long", LONG)] {
         let route = Route {
             response_timeout: Some(response_timeout),
+            policy: None,
             ..route(path, false, &[upstream.address])
         };
         rig.add("a.test", route);

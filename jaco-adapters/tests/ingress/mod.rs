@@ -13,6 +13,7 @@ mod proxy_protocol;
 mod queries;
 mod retries;
 mod routing;
+mod rules;
 mod smuggling;
 mod support;
 mod tcp;

@@ -3,10 +3,11 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use jaco_adapters::ingress::IngressLimits;
+use jaco_testkit::routes::with_open_rules;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use super::support::{Rig, Upstream, get, ok};
+use super::support::{Rig, Upstream, get, ok, route};
 
 /// Ambiguous headers to follow a valid request line and host. Each has a body that a server reading
 /// the length differently would treat as a second request.
@@ -38,8 +39,15 @@ const AMBIGUOUS: [&str; 22] = [
 #[test]
 fn ambiguous_lengths_are_rejected_and_connection_closed() {
     let upstream = Upstream::text("smuggled");
-    let rig = Rig::single(&upstream);
-    for headers in AMBIGUOUS {
+    let (plain, with_rules) = (Rig::single(&upstream), Rig::new());
+    with_rules.add(
+        "a.test",
+        with_open_rules(route("", false, &[upstream.address])),
+    );
+    let cases = AMBIGUOUS
+        .iter()
+        .flat_map(|it| [(&plain, it), (&with_rules, it)]);
+    for (rig, headers) in cases {
         let mut client = rig.client();
         let request = format!("POST / HTTP/1.1\r\nHost: a.test\r\n{headers}");
         client.send(&format!("{request}{}", get("a.test", "/smuggled")));

@@ -152,7 +152,7 @@ pub(super) struct ArchiveWriter {
 }
 
 enum ArchiveOutput {
-    Compressing(GzEncoder<Box<dyn Write>>),
+    Compressing(Box<GzEncoder<Box<dyn Write>>>),
     /// The input is already compressed.
     Plain(Box<dyn Write>),
 }
@@ -170,7 +170,7 @@ impl ArchiveWriter {
         let output = if is_compressed {
             ArchiveOutput::Plain(output)
         } else {
-            ArchiveOutput::Compressing(GzEncoder::new(output, Compression::fast()))
+            ArchiveOutput::Compressing(Box::new(GzEncoder::new(output, Compression::fast())))
         };
         Ok(Self { path, output })
     }

@@ -146,6 +146,9 @@ pub(super) enum CliCommand {
         /// <deployment> or <deployment>/<service>
         target: String,
     },
+    /// Close a deployment's routes for maintenance, or open them again
+    #[command(subcommand)]
+    Maintenance(MaintenanceCommand),
     /// Issue, revoke and list operator tokens
     #[command(subcommand)]
     Token(TokenCommand),
@@ -566,4 +569,24 @@ pub(super) struct IssueToken {
     /// Lifetime of the token, such as 12h or 90d (default: until revoked)
     #[arg(long, value_parser = seconds)]
     pub(super) ttl: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum MaintenanceCommand {
+    /// Answer new requests with 503 and a page, or hold them
+    On {
+        /// Deployment name
+        deployment: String,
+        /// Text for clients, unless the route has an error page for 503
+        #[arg(long)]
+        message: Option<String>,
+        /// Let each request wait this long for `jaco maintenance off`, such as 30s
+        #[arg(long, value_name = "DURATION", value_parser = seconds)]
+        hold: Option<u64>,
+    },
+    /// Forward requests again, including those that are being held
+    Off {
+        /// Deployment name
+        deployment: String,
+    },
 }

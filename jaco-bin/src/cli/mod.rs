@@ -145,6 +145,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Scale { target } => commands::revisions::scale(context, target).await,
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
+        CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
         CliCommand::Restart { target } => commands::revisions::restart(context, &target).await,
         CliCommand::Cert(command) => commands::cert::run(context, command).await,
         CliCommand::Token(command) => commands::token::run(context, command).await,

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use jaco_core::access::Author;
 use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::{MemberId, NodeName};
+use jaco_core::ports::BlobStore;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::{Clock, Consensus, ConsensusError};
 
@@ -40,22 +41,23 @@ pub(super) async fn begin(
             return;
         }
     };
-    // Unreferenced blobs may be what filled the disk.
-    let pruned = async {
-        blobs::prune(
-            &wiring::blob_store(config, state_keys)?,
-            &state,
-            wiring::SystemClock.now(),
-        )
-        .await
+    let store: Option<Arc<dyn BlobStore>> = match wiring::blob_store(config, state_keys) {
+        Ok(store) => Some(Arc::new(store)),
+        Err(error) => {
+            tracing::warn!(subsystem = "cluster", %error, "failed to open the blob store");
+            None
+        }
     };
-    if let Err(error) = pruned.await {
+    // Unreferenced blobs may be what filled the disk.
+    if let Some(store) = &store
+        && let Err(error) = blobs::prune(&**store, &state, wiring::SystemClock.now()).await
+    {
         tracing::warn!(subsystem = "cluster", %error, "failed to delete unreferenced blobs");
     }
     let last = Arc::new(LastState(Arc::new(state)));
     let link = wiring::from_last_state(identity, state_keys, last);
     match link.and_then(|link| wiring::node_components(config, identity, &link)) {
-        Ok(node) => drive::start_front_ends(supervisor, &node),
+        Ok(node) => drive::start_front_ends(supervisor, &node, store),
         Err(error) => {
             let error = format!("{error:#}");
             tracing::error!(subsystem = "ingress", error, "failed to start the ingress");

@@ -86,6 +86,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Rollback { deployment, .. }
         | Command::Scale { deployment, .. }
         | Command::Restart { deployment, .. }
+        | Command::Maintenance { deployment, .. }
         | Command::ShowSecrets { deployment } => deploy(deployment),
         Command::Volume { id, .. } | Command::VolumeHeld { id, .. } => deploy(&id.deployment),
         Command::Exec { deployment, .. }
@@ -263,4 +264,11 @@ pub fn newer_than_leader() -> Error {
 fn author_mismatch(author: &Author) -> Error {
     let message = format!("{author:?} is not allowed to propose this command");
     Error::new(ErrorCode::PermissionDenied, message).with("right", "another author's")
+}
+
+/// Returns the error for a command that [needs upgraded members](Command::needs_upgraded_members).
+pub fn newer_than_member() -> Error {
+    let message =
+        "a node runs an older version that does not support this; upgrade all nodes first";
+    Error::new(ErrorCode::ValidationFailed, message).with("field", "version")
 }

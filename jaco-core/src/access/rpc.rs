@@ -108,6 +108,7 @@ pub const RPCS: &[Rpc] = &[
     rpc("Deploy/Rollback", DEPLOY, true, "rollback"),
     rpc("Deploy/Scale", DEPLOY, true, "scale"),
     rpc("Deploy/Restart", DEPLOY, true, "restart"),
+    rpc("Deploy/Maintenance", DEPLOY, true, "maintenance"),
     rpc("Deploy/Status", READ, true, "status"),
     rpc("Deploy/Get", READ, true, "get, why"),
     rpc("Deploy/History", READ, true, "history"),

@@ -61,6 +61,7 @@ pub enum EventType {
     // `Newer` must come last for serde, but keeps the number that it was released with.
     ImagePush = 48,
     ImagePrune,
+    Maintenance,
     /// An unknown type, recorded while this node ran a newer version.
     #[serde(other)]
     Newer = 47,
@@ -118,6 +119,7 @@ impl EventType {
         EventType::UpgradeFailed,
         EventType::ImagePush,
         EventType::ImagePrune,
+        EventType::Maintenance,
     ];
 
     /// Returns the name in snake_case.
@@ -172,6 +174,7 @@ impl EventType {
             EventType::UpgradeFailed => "upgrade_failed",
             EventType::ImagePush => "image_push",
             EventType::ImagePrune => "image_prune",
+            EventType::Maintenance => "maintenance",
             EventType::Newer => "newer",
         }
     }

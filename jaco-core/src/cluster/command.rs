@@ -307,6 +307,11 @@ pub enum Command {
     ImagePush { image: String, id: String },
     /// Records that a caller is about to remove unused images.
     ImagePrune,
+    /// Starts the maintenance of a deployment's routes, or ends it if `mode` is `None`.
+    Maintenance {
+        deployment: DeploymentName,
+        mode: Option<super::deployment::Maintenance>,
+    },
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
@@ -327,6 +332,26 @@ impl Command {
     /// log while a member runs such a version.
     pub fn is_optional_record(&self) -> bool {
         matches!(self, Self::ImagePush { .. } | Self::ImagePrune)
+    }
+
+    /// Returns true if an older member would fail to decode the command, or ignore a part of it.
+    /// Such a member would, for example, serve a route without asking for its password.
+    pub fn needs_upgraded_members(&self) -> bool {
+        match self.plain() {
+            Self::Apply { spec, .. } => (spec.routes.iter())
+                .any(|it| !it.rules.is_empty() || it.domain.as_str().starts_with('*')),
+            Self::Maintenance { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Returns a command that only upgraded members can decode, for asking them. It is never
+    /// committed.
+    pub fn version_probe() -> Self {
+        Self::Maintenance {
+            deployment: DeploymentName::new(""),
+            mode: None,
+        }
     }
 
     /// Returns true if the command only authorizes and audits an action of the caller.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,15 @@ pub(super) const ROLLBACK: &str = "rollback to ";
 
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
+
+/// The treatment of requests while a deployment is under maintenance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Maintenance {
+    /// The text for clients, or empty for the default.
+    pub message: String,
+    /// Maximum time for which a request waits for the maintenance to end.
+    pub hold: Option<Duration>,
+}
 
 /// The replicated state of a deployment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -64,6 +74,9 @@ pub struct Deployment {
     /// deployment. Plans based on an older state are stale.
     #[serde(default)]
     pub ground: u64,
+    /// Set while the routes are closed by `jaco maintenance on`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<Maintenance>,
     /// The most recently failed containers, with their last log lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_runs: Vec<Arc<FailedRun>>,

@@ -69,10 +69,12 @@ pub fn key(kind: FileKind, name: &str) -> String {
 pub fn used(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str)> {
     let services = spec.services.values();
     let trees = services.flat_map(|service| file_trees(&service.container));
-    trees.flat_map(|tree| {
+    let mounted = trees.flat_map(|tree| {
         let names = tree.files.iter().filter_map(|file| file.shared.as_deref());
         names.map(|name| (tree.kind, name))
-    })
+    });
+    let logins = spec.routes.iter().flat_map(|it| &it.rules.basic_auth);
+    mounted.chain(logins.map(|auth| (FileKind::Secret, auth.secret.as_str())))
 }
 
 /// Binds a deployment to the newest version of each cluster secret and config that it uses.
@@ -104,6 +106,18 @@ pub fn bind(
     let mut former = BTreeSet::new();
     for service in bound.services.values_mut() {
         bind_service(files, service, &mut bound.contents, &mut former);
+    }
+    let routes = bound.routes.iter_mut();
+    for auth in routes.flat_map(|route| &mut route.rules.basic_auth) {
+        let file = files.get(&key(FileKind::Secret, &auth.secret));
+        if let Some(version) = file.and_then(ClusterFile::newest) {
+            former.insert(std::mem::replace(&mut auth.content, version.hash.clone()));
+            let content = Content::detached(version.size);
+            bound.contents.insert(version.hash.clone(), content);
+        }
+    }
+    for hash in bound.routes.iter().flat_map(|route| route.rules.blobs()) {
+        former.remove(hash);
     }
     let services = bound.services.values();
     let trees = services.flat_map(|service| file_trees(&service.container));

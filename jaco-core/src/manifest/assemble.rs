@@ -11,6 +11,7 @@ use super::contents::ContentSource;
 use super::findings::Findings;
 use super::jaco::{Jaco, Override, PlacementValue, RouteEntry};
 use super::position::At;
+use super::route_rules::{Redirect, RouteRules};
 use super::size::Size;
 use super::spec::{
     Attribute, Condition, Constraint, DeploymentSpec, MountSource, NetworkAttachment, NetworkMode,
@@ -37,7 +38,7 @@ pub(crate) fn assemble(
         path: &read::Path::Root,
         findings,
     };
-    let jaco = jaco_document.and_then(|node| jaco::jaco(view(node)));
+    let jaco = jaco_document.and_then(|node| jaco::jaco(view(node), contents));
     let document = compose.map(|node| with_own_ports(node, jaco_document));
     let compose = document
         .as_deref()
@@ -141,11 +142,7 @@ fn deployment(
         name: DeploymentName::new(&jaco.deployment),
         acme: jaco.acme,
         acme_email: jaco.acme_email,
-        routes: jaco
-            .routes
-            .into_iter()
-            .map(|r| route(r, jaco.acme))
-            .collect(),
+        routes: routes(jaco.routes, jaco.acme),
         services: BTreeMap::new(),
         networks: BTreeMap::new(),
         volumes: BTreeMap::new(),
@@ -261,15 +258,50 @@ fn awaited_jobs(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     jobs.map(|(name, _)| ServiceName::new(name)).collect()
 }
 
-fn route(route: RouteEntry, acme: bool) -> RouteSpec {
+/// Returns the routes in file order, followed by one redirect for each alias.
+fn routes(entries: Vec<RouteEntry>, acme: bool) -> Vec<RouteSpec> {
+    let mut routes = Vec::new();
+    let mut aliases = BTreeMap::new();
+    for entry in entries {
+        let service = entry.service.map(|service| service.value);
+        let route = RouteSpec {
+            domain: Domain::new(entry.domain),
+            service: ServiceName::new(service.unwrap_or_default()),
+            port: entry.port,
+            tls: entry.tls.unwrap_or(acme),
+            path: entry.path,
+            strip_path: entry.strip_path,
+            response_timeout: entry.response_timeout,
+            rules: entry.rules,
+        };
+        for name in entry.aliases {
+            aliases.insert(name.value.clone(), alias(name.value, &route));
+        }
+        routes.push(route);
+    }
+    routes.extend(aliases.into_values());
+    routes
+}
+
+fn alias(name: String, of: &RouteSpec) -> RouteSpec {
+    let scheme = if of.tls { "https" } else { "http" };
     RouteSpec {
-        domain: Domain::new(route.domain),
-        service: ServiceName::new(route.service.value),
-        port: route.port,
-        tls: route.tls.unwrap_or(acme),
-        path: route.path,
-        strip_path: route.strip_path,
-        response_timeout: route.response_timeout,
+        domain: Domain::new(name),
+        service: ServiceName::new(""),
+        port: 0,
+        tls: of.tls,
+        path: String::new(),
+        strip_path: false,
+        response_timeout: None,
+        rules: RouteRules {
+            redirect: Some(Redirect {
+                origin: format!("{scheme}://{}", of.domain),
+                path: String::new(),
+                permanent: true,
+            }),
+            security_headers: of.rules.security_headers,
+            ..RouteRules::default()
+        },
     }
 }
 

@@ -5,14 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES};
-use super::contents::BindKind;
+use super::contents::{BindKind, ContentSource};
 use super::paths::without_slash;
 use super::read::schedule::schedule;
-use super::read::{View, boolean, choice, count, duration, list, map, non_empty, port, string};
+use super::read::{Fields, View, boolean, choice, count, list, map, non_empty, port, string};
+use super::route_keys;
+use super::route_rules::RouteRules;
 use super::schedule::Schedule;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
-use crate::id::is_dns_label;
+pub use crate::id::is_domain;
+use crate::id::{ANY_DOMAIN, is_dns_label};
 
 /// A decoded `jaco.yaml`, before the rules that involve the compose file have run.
 #[derive(Default)]
@@ -36,13 +39,18 @@ pub(crate) struct Located<T> {
 /// One entry of `routes`.
 pub(crate) struct RouteEntry {
     pub(crate) domain: String,
-    pub(crate) service: Located<String>,
+    /// `None` if the route only redirects.
+    pub(crate) service: Option<Located<String>>,
     pub(crate) port: u16,
     /// If unset, the deployment's `acme` setting applies.
     pub(crate) tls: Option<bool>,
     pub(crate) path: String,
     pub(crate) strip_path: bool,
     pub(crate) response_timeout: Option<Duration>,
+    pub(crate) aliases: Vec<Located<String>>,
+    pub(crate) rules: RouteRules,
+    /// The services that `rules` name.
+    pub(crate) other_services: Vec<Located<String>>,
     /// The location of the entry itself.
     pub(crate) entry: Located<()>,
 }
@@ -107,7 +115,7 @@ pub(crate) fn binds(document: &YamlNode) -> Vec<BindChoice> {
 const MAX_NAME: usize = 40;
 
 /// Decodes a `jaco.yaml` document.
-pub(crate) fn jaco(view: View<'_>) -> Option<Jaco> {
+pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco> {
     let mut fields = view.fields()?;
     let jaco = Jaco {
         deployment: fields
@@ -115,7 +123,9 @@ pub(crate) fn jaco(view: View<'_>) -> Option<Jaco> {
             .unwrap_or_default(),
         acme: fields.take("acme", boolean).unwrap_or(true),
         acme_email: fields.take("acme_email", email),
-        routes: fields.take_or_default("routes", |it| list(route)(it.at_most(MAX_ROUTES)?)),
+        routes: fields.take_or_default("routes", |it| {
+            list(|it| route(it, contents))(it.at_most(MAX_ROUTES)?)
+        }),
         overrides: fields.take_or_default("services", services),
     };
     fields.take("environment", non_empty);
@@ -158,36 +168,112 @@ fn email(view: View<'_>) -> Option<String> {
     }
 }
 
-fn route(view: View<'_>) -> Option<RouteEntry> {
+fn route(view: View<'_>, contents: &dyn ContentSource) -> Option<RouteEntry> {
     let mut fields = view.fields()?;
-    let domain = fields.require("domain", domain);
-    let service = fields.require("service", located(non_empty));
-    let port = fields.require("port", port);
-    let tls = fields.take("tls", tls);
+    let domain = fields.require("domain", domain_pattern);
+    let is_redirect = view.node.get("redirect").is_some();
+    let (service, port) = if is_redirect {
+        reject_forwarding_keys(&mut fields);
+        (None, Some(0))
+    } else {
+        let service = fields.require("service", located(non_empty));
+        (service, fields.require("port", port))
+    };
+    let is_catch_all = domain.as_deref() == Some(ANY_DOMAIN);
+    let tls = fields.take("tls", |view| match tls(view)? {
+        true if is_catch_all => view.invalid("no certificate covers every host; remove tls: auto"),
+        tls => Some(tls),
+    });
     let path = fields.take_or_default("path", route_path);
     let strip_path = fields.take_or_default("strip_path", boolean);
-    let response_timeout = fields.take("response_timeout", response_timeout);
+    let response_timeout = fields.take("response_timeout", route_keys::timeout);
+    let aliases = fields.take_or_default("aliases", |it| aliases(it, domain.as_deref()?));
+    let rules = route_keys::rules(&mut fields, port.unwrap_or_default(), contents);
+    let other_services = other_services(&fields, &rules);
     fields.close_without_extensions();
     Some(RouteEntry {
         domain: domain?,
-        service: service?,
+        tls: tls.or(is_catch_all.then_some(false)),
+        service: if is_redirect { None } else { Some(service?) },
         port: port?,
-        tls,
         path,
         strip_path,
         response_timeout,
+        aliases,
+        rules,
+        other_services,
         entry: located(|_| Some(()))(view)?,
     })
 }
 
-fn response_timeout(view: View<'_>) -> Option<Duration> {
-    let timeout = duration(view)?;
-    if (Duration::from_secs(1)..=Duration::from_secs(24 * 3600)).contains(&timeout) {
-        return Some(timeout);
+/// The keys of a route that have no meaning without a service.
+const FORWARDING_KEYS: [&str; 10] = [
+    "service",
+    "port",
+    "strip_path",
+    "response_timeout",
+    "idle_timeout",
+    "forward_auth",
+    "request_headers",
+    "max_body",
+    "sticky",
+    "canary",
+];
+
+fn reject_forwarding_keys(fields: &mut Fields<'_>) {
+    for key in FORWARDING_KEYS {
+        fields.take(key, |view| {
+            view.invalid::<()>(format!("a route with redirect cannot have {key}"))
+        });
     }
-    let given = view.node.as_text().unwrap_or_default();
-    let name = view.name();
-    view.invalid(format!("{name} must be between 1s and 24h, got {given}"))
+}
+
+/// Returns the services that a route's rules name, with the locations of their keys.
+fn other_services(fields: &Fields<'_>, rules: &RouteRules) -> Vec<Located<String>> {
+    let canary = rules
+        .canary
+        .iter()
+        .map(|it| ("canary", it.service.as_str()));
+    let auth = rules.forward_auth.iter().filter(|it| it.port.is_some());
+    let named = canary.chain(auth.map(|it| ("forward_auth", it.host.as_str())));
+    let locate = |(key, service): (&str, &str)| Located {
+        value: service.to_owned(),
+        at: fields.at(key),
+        path: format!("{}.{key}", fields.view.path),
+    };
+    named.map(locate).collect()
+}
+
+/// Decodes the names that redirect to `main`. A single label, such as `www`, is a name below it.
+fn aliases(view: View<'_>, main: &str) -> Option<Vec<Located<String>>> {
+    if main.starts_with('*') {
+        return view.invalid(format!(
+            "domain {main:?} is a pattern, so aliases cannot redirect to it"
+        ));
+    }
+    let alias = located(|view| {
+        let below = format!("{}.{main}", string(view)?.to_ascii_lowercase());
+        let is_label = view.node.as_text().is_some_and(|it| !it.contains('.'));
+        if is_label && is_domain(&below) {
+            Some(below)
+        } else {
+            domain(view)
+        }
+    });
+    match view.node.as_sequence() {
+        Some(_) => list(alias)(view.at_most(route_keys::MAX_ENTRIES)?),
+        None => Some(vec![alias(view)?]),
+    }
+}
+
+/// Decodes a domain, a wildcard such as `*.example.com`, or `*`.
+fn domain_pattern(view: View<'_>) -> Option<String> {
+    let text = string(view)?.to_ascii_lowercase();
+    let name = text.strip_suffix('.').unwrap_or(&text);
+    if name == ANY_DOMAIN || name.strip_prefix("*.").is_some_and(is_domain) {
+        return Some(name.to_owned());
+    }
+    domain(view)
 }
 
 /// Decodes `auto` or `off`. YAML 1.1 tools may rewrite `off` as a boolean.
@@ -198,17 +284,6 @@ fn tls(view: View<'_>) -> Option<bool> {
         Some(text) if parse_bool(text) == Some(false) => Some(false),
         _ => view.expected("auto or off"),
     }
-}
-
-/// Returns true if `text` is a fully qualified domain name that a route can use.
-pub fn is_domain(text: &str) -> bool {
-    let labels: Vec<&str> = text.split('.').collect();
-    let is_number = |label: &&str| label.bytes().all(|b| b.is_ascii_digit());
-    let is_label = |label: &&str| is_dns_label(&label.to_ascii_lowercase(), 63);
-    labels.len() > 1
-        && text.len() <= 253
-        && labels.iter().all(is_label)
-        && !labels.iter().all(is_number)
 }
 
 /// Decodes a domain, converting it to lower case and removing a trailing dot.

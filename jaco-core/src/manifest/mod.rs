@@ -28,6 +28,8 @@ mod position;
 mod read;
 mod redact;
 pub mod resolve;
+mod route_keys;
+pub mod route_rules;
 pub mod schedule;
 pub mod settings;
 mod size;

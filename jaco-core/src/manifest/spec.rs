@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::paths::as_name;
+use super::route_rules::RouteRules;
 use super::schedule::Schedule;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Domain, NetworkName, NodeName, ServiceName, SpecHash};
@@ -59,9 +60,11 @@ impl DeploymentSpec {
 /// A public HTTP route to a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteSpec {
+    /// A host name, a wildcard such as `*.example.com`, or [`ANY_DOMAIN`](crate::id::ANY_DOMAIN).
     pub domain: Domain,
+    /// Empty if the route only redirects.
     pub service: ServiceName,
-    /// The port in the container.
+    /// The port in the container, or 0 if the route only redirects.
     pub port: u16,
     pub tls: bool,
     /// The path prefix, with a leading and no trailing slash, or empty to match every path.
@@ -71,6 +74,21 @@ pub struct RouteSpec {
     /// [`RESPONSE_TIMEOUT`](crate::node::ingress::RESPONSE_TIMEOUT).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub response_timeout: Option<Duration>,
+    #[serde(flatten)]
+    pub rules: RouteRules,
+}
+
+impl RouteSpec {
+    /// Returns each service that the ingress connects to for this route, with its port.
+    pub fn backends(&self) -> impl Iterator<Item = (&str, u16)> {
+        let own = (self.service.as_str(), self.port);
+        let own = self.rules.redirect.is_none().then_some(own);
+        let canary = self.rules.canary.as_ref();
+        let canary = canary.map(|it| (it.service.as_str(), it.port));
+        let auth = self.rules.forward_auth.as_ref();
+        let auth = auth.and_then(|it| Some((it.host.as_str(), it.port?)));
+        [own, canary, auth].into_iter().flatten()
+    }
 }
 
 /// The spec of a service: its container, replica count and placement.

@@ -3,7 +3,10 @@
 //! Invariant (`tests/ingress_props.rs`): an address is in a block if and only if it has the block's
 //! prefix.
 
+use std::fmt;
 use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
 
 /// Networks that are not routed on the Internet: RFC 1918, RFC 6598, loopback, and IPv6 unique
 /// local and link-local addresses.
@@ -19,7 +22,8 @@ const PRIVATE: [&str; 8] = [
 ];
 
 /// A CIDR block: the addresses that share the first `length` bits of `base`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct Block {
     base: IpAddr,
     length: u8,
@@ -81,6 +85,26 @@ impl Block {
     /// Returns true if this block contains all of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         self.length <= other.length && self.contains(other.base)
+    }
+}
+
+impl fmt::Display for Block {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.base, self.length)
+    }
+}
+
+impl From<Block> for String {
+    fn from(block: Block) -> Self {
+        block.to_string()
+    }
+}
+
+impl TryFrom<String> for Block {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        Self::read(&text).ok_or_else(|| format!("{text:?} is not a CIDR block"))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::cluster::deployment::{Cause, Observation, Replica, ReplicaState, SILENT_PORTS};
 use crate::error::ErrorCode;
-use crate::manifest::spec::{DeploymentSpec, Protocol, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, Protocol, RouteSpec, ServiceSpec};
 use crate::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::time::Timestamp;
 
@@ -77,7 +77,8 @@ pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
     let routed = spec
         .routes
         .iter()
-        .filter(|route| route.service == replica.service);
+        .flat_map(RouteSpec::backends)
+        .filter(|(service, _)| *service == replica.service.as_str());
     let published = spec
         .services
         .get(&replica.service)
@@ -85,7 +86,7 @@ pub fn probed_ports(spec: &DeploymentSpec, replica: &Replica) -> BTreeSet<u16> {
         .flat_map(|s| &s.ports);
     let published = published.filter(|port| port.protocol == Protocol::Tcp);
     routed
-        .map(|route| route.port)
+        .map(|(_, port)| port)
         .chain(published.map(|port| port.container))
         .collect()
 }

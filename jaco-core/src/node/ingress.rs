@@ -4,6 +4,12 @@
 //! Invariants (`tests/ingress_props.rs`): the longest path that matches on a segment boundary wins;
 //! only serving replicas are listed, each at the port of its own revision.
 
+pub mod compression;
+pub mod htpasswd;
+pub mod policy;
+pub mod rate_limit;
+pub mod redirect;
+mod spellings;
 mod upstreams;
 
 use std::borrow::Cow;
@@ -16,9 +22,10 @@ use crate::certs;
 use crate::cluster::certs::{Challenge, Issued};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
-use crate::id::{DeploymentName, Domain, NodeName, ServiceName};
-use crate::manifest::spec::Protocol;
+use crate::id::{ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName};
+use crate::manifest::spec::{Content, Protocol, RouteSpec};
 use crate::time::Timestamp;
+use policy::RoutePolicy;
 pub use upstreams::Upstream;
 use upstreams::{DeploymentUpstreams, Frontend};
 
@@ -53,6 +60,30 @@ pub struct Route {
     pub deployment: DeploymentName,
     pub service: ServiceName,
     pub upstreams: Arc<Vec<Upstream>>,
+    /// `None` for a plain route, whose requests then skip every check.
+    pub policy: Option<Arc<RoutePolicy>>,
+}
+
+impl Route {
+    /// Returns every replica that the ingress may connect to for this route.
+    pub fn all_upstreams(&self) -> impl Iterator<Item = &Upstream> {
+        let others = self.policy.iter();
+        let others = others.flat_map(|it| it.canary.iter().chain(it.authenticators.iter()));
+        self.upstreams.iter().chain(others)
+    }
+
+    /// Returns the policy if it keeps some clients out.
+    fn protection(&self) -> Option<&RoutePolicy> {
+        self.policy.as_deref().filter(|it| it.rules.is_protected())
+    }
+
+    /// Returns true if this route keeps out clients that `other` may admit.
+    fn is_stricter_than(&self, other: &Self) -> bool {
+        self.protection().is_some_and(|ours| {
+            let theirs = other.protection();
+            theirs.is_none_or(|theirs| !ours.rules.admits_same_clients(&theirs.rules))
+        })
+    }
 }
 
 /// A published port and its upstreams.
@@ -79,14 +110,58 @@ pub struct InFlight {
 impl RouteTable {
     /// Finds the route for a host and path. `host` must not include a port.
     pub fn find(&self, host: &str, path: &str) -> Option<&Route> {
-        let routes = match self.domains.get(host) {
-            Some(routes) => routes,
-            None if host.bytes().any(|byte| byte.is_ascii_uppercase()) => {
-                self.domains.get(host.to_ascii_lowercase().as_str())?
-            }
-            None => return None,
+        let mut routes = self.routes_of(host)?.iter();
+        routes.find(|route| covers(&route.path, path))
+    }
+
+    /// Returns the routes of the most specific domain: the host itself, its wildcard, or `*`.
+    fn routes_of(&self, host: &str) -> Option<&Vec<Route>> {
+        self.domains.get(host).or_else(|| {
+            let host = host.to_ascii_lowercase();
+            let wildcard = || {
+                let (_, parent) = host.split_once('.').filter(|it| !it.0.is_empty())?;
+                self.domains.get(format!("*.{parent}").as_str())
+            };
+            let routes = self.domains.get(host.as_str()).or_else(wildcard);
+            routes.or_else(|| self.domains.get(ANY_DOMAIN))
+        })
+    }
+
+    /// Returns true if the application may take `path`, which matched `route`, for the path of a
+    /// route that keeps out more clients. `path` must be as the client sent it.
+    pub fn is_ambiguous(&self, host: &str, path: &str, route: &Route) -> bool {
+        let routes = self.routes_of(host).map_or(&[][..], Vec::as_slice);
+        let prefix = |route: &Route| {
+            let [literal, _] = spellings::readings(&route.path);
+            literal
         };
-        routes.iter().find(|route| covers(&route.path, path))
+        let prefixes: Vec<String> = routes.iter().map(prefix).collect();
+        spellings::readings(path).iter().any(|reading| {
+            let matching = || {
+                let all = routes.iter().zip(&prefixes);
+                all.filter(|(_, prefix)| covers(prefix, reading))
+            };
+            let longest = matching().map(|(_, prefix)| prefix.len()).max();
+            matching().any(|(other, prefix)| {
+                Some(prefix.len()) == longest && other.is_stricter_than(route)
+            })
+        })
+    }
+
+    /// Returns the hashes of the blobs that the routes need: users and error pages.
+    pub fn needed_blobs(&self) -> BTreeSet<String> {
+        let policies = self.domains.values().flatten().flat_map(|it| &it.policy);
+        policies.flat_map(|it| it.rules.blobs()).cloned().collect()
+    }
+
+    /// Hands each route the blobs that it needs. Without its users, a route admits no client.
+    pub fn add_blobs(&mut self, blobs: &BTreeMap<String, Arc<Content>>) {
+        let routes = self.domains.values_mut().flatten();
+        for policy in routes.flat_map(|it| &mut it.policy).map(Arc::make_mut) {
+            let needed = policy.rules.blobs();
+            let loaded = needed.filter_map(|it| Some((it.clone(), Arc::clone(blobs.get(it)?))));
+            policy.blobs = loaded.collect();
+        }
     }
 
     /// Returns true if any domain is routed, so the HTTP listener is needed.
@@ -173,8 +248,16 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
     add_certificates(&mut table, state);
     for routes in table.domains.values_mut() {
         routes.sort_by_key(|route| std::cmp::Reverse(route.path.len()));
+        mark_protected_siblings(routes);
     }
+    resolve_auth_domains(&mut table);
     table
+}
+
+/// Returns true if any route has a rate limit, so that nodes must report their usage to each other.
+pub fn has_rate_limits(state: &ClusterState) -> bool {
+    let mut routes = state.deployments.values().flat_map(|it| &it.spec().routes);
+    routes.any(|route| route.rules.rate_limit.is_some())
 }
 
 /// Time without a leader after which a member must assume that it may have been removed.
@@ -195,6 +278,11 @@ impl RouteTable {
         let routes = self.domains.values_mut().flatten();
         for route in routes.filter(|route| route.tls) {
             route.upstreams = Arc::default();
+            if let Some(policy) = route.policy.as_mut().map(Arc::make_mut) {
+                policy.canary = Arc::default();
+                policy.authenticators = Arc::default();
+                policy.blobs.clear();
+            }
         }
         self
     }
@@ -219,7 +307,71 @@ fn add_routes(
                 deployment: deployment.name.clone(),
                 service: route.service.clone(),
                 upstreams: upstreams.behind(frontend, (&route.service, route.port)),
+                policy: policy(route, deployment, upstreams).map(Arc::new),
             });
+    }
+}
+
+fn policy(
+    route: &RouteSpec,
+    deployment: &Deployment,
+    upstreams: &DeploymentUpstreams<'_>,
+) -> Option<RoutePolicy> {
+    let rules = &route.rules;
+    if rules.is_empty() && deployment.maintenance.is_none() {
+        return None;
+    }
+    let mut policy = RoutePolicy::new(&format!("{}{}", route.domain, route.path), rules.clone());
+    policy.maintenance.clone_from(&deployment.maintenance);
+    if let Some(canary) = &rules.canary {
+        policy.canary = upstreams.of_service((&canary.service, canary.port));
+    }
+    if let Some(auth) = &rules.forward_auth
+        && let Some(port) = auth.port
+    {
+        policy.authenticators = upstreams.of_service((&ServiceName::new(&auth.host), port));
+    }
+    Some(policy)
+}
+
+/// Marks the routes of a domain through which a request could bypass the protection of another.
+fn mark_protected_siblings(routes: &mut [Route]) {
+    let mut protected = routes.iter().filter(|route| route.protection().is_some());
+    let Some(first) = protected.next().cloned() else {
+        return;
+    };
+    // Every route differs from one of any two different protections, so two are enough.
+    let second = protected.find(|it| it.is_stricter_than(&first)).cloned();
+    for route in routes {
+        if second.is_some() || first.is_stricter_than(route) {
+            Arc::make_mut(route.policy.get_or_insert_default()).has_protected_sibling = true;
+        }
+    }
+}
+
+/// Finds the replicas for each `forward_auth` that names a domain.
+///
+/// Only that exact domain counts, since the application behind a wildcard might approve every
+/// request. A protected route does not count either, since asking it would bypass its protection.
+fn resolve_auth_domains(table: &mut RouteTable) {
+    let resolve = |route: &Route| {
+        let auth = route.policy.as_ref()?.rules.forward_auth.as_ref()?;
+        let is_routed = auth.port.is_none() && table.domains.contains_key(auth.host.as_str());
+        let path = auth.path.split('?').next().filter(|_| is_routed)?;
+        let server = table.find(&auth.host, path)?;
+        if server.protection().is_some() || table.is_ambiguous(&auth.host, path, server) {
+            return None;
+        }
+        let stripped = if server.strip_path { &*server.path } else { "" };
+        let rest = auth.path.strip_prefix(stripped)?.trim_start_matches('/');
+        Some((Arc::clone(&server.upstreams), format!("/{rest}")))
+    };
+    let servers: Vec<_> = table.domains.values().flatten().map(resolve).collect();
+    for (route, server) in table.domains.values_mut().flatten().zip(servers) {
+        if let (Some(policy), Some(server)) = (&mut route.policy, server) {
+            let policy = Arc::make_mut(policy);
+            (policy.authenticators, policy.auth_path) = server;
+        }
     }
 }
 

@@ -123,3 +123,21 @@ impl TrustedPeers {
         self.preamble(address).is_some()
     }
 }
+
+/// Returns the address of the client behind a chain of proxies: the last one that is not trusted.
+/// `forwarded` holds the lines of `X-Forwarded-For`. Returns `None` if that entry is malformed.
+pub fn client_address<'a>(
+    peer: IpAddr,
+    forwarded: impl DoubleEndedIterator<Item = &'a str>,
+    is_trusted: impl Fn(IpAddr) -> bool,
+) -> Option<IpAddr> {
+    let mut client = peer.to_canonical();
+    let mut earlier = forwarded.flat_map(|line| line.split(',')).map(str::trim);
+    while is_trusted(client)
+        && let Some(entry) = earlier.next_back()
+    {
+        let with_port = || entry.parse().ok().map(|it: std::net::SocketAddr| it.ip());
+        client = entry.parse().ok().or_else(with_port)?.to_canonical();
+    }
+    Some(client)
+}

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use crate::cluster::traffic::Responses;
 use crate::id::ReplicaId;
+use crate::node::ingress::rate_limit::RateUsage;
 use crate::node::ingress::{InFlight, RouteTable};
 
 /// Serves HTTP routes and published TCP and UDP ports from a table. Opens the listeners that the
@@ -28,6 +29,14 @@ pub trait IngressProxy: Send + Sync + 'static {
     /// Returns the responses of each route since startup, by domain and path. A route's counters
     /// may reset if it leaves the table and returns.
     fn responses(&self) -> BTreeMap<String, Responses>;
+
+    /// Returns what clients have used of their rate limits here since the last call.
+    fn take_rate_usage(&self) -> Vec<RateUsage> {
+        Vec::new()
+    }
+
+    /// Charges clients for what they have used on another node.
+    fn add_rate_usage(&self, _usage: &[RateUsage]) {}
 
     /// Shuts down gracefully: waits up to `grace` for requests in progress, then stops accepting
     /// connections. If a service manager holds the sockets, clients queue there for the next

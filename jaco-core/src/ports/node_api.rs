@@ -13,6 +13,7 @@ use super::container_runtime::{Archive, RuntimeError};
 use super::volume_store::NodeVolumes;
 use crate::certs::Probed;
 use crate::id::Domain;
+use crate::node::ingress::rate_limit::RateUsage;
 use crate::view::check::CheckRow;
 use crate::view::image::ImageRow;
 
@@ -39,6 +40,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Fetches a page over HTTP from that node.
     async fn fetch_page(&self, address: IpAddr, host: &Domain, path: &str) -> Probed;
+
+    /// Reports what clients have used of their rate limits on the calling node.
+    async fn add_rate_usage(&self, _usage: &[RateUsage]) -> Result<(), NodeError> {
+        Ok(())
+    }
 }
 
 /// The blobs and state keys of one node.

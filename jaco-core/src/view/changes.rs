@@ -155,10 +155,13 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
 }
 
 fn routes(spec: &DeploymentSpec) -> ItemsByName {
-    let named = spec
-        .routes
-        .iter()
-        .map(|route| (format!("{}{}", route.domain, route.path), fields(route)));
+    let named = spec.routes.iter().map(|route| {
+        let mut fields = fields(route);
+        // Name the key as `jaco.yaml` does.
+        let uncompressed = fields.remove("uncompressed");
+        fields.extend(uncompressed.map(|it| ("compress".to_owned(), it)));
+        (format!("{}{}", route.domain, route.path), fields)
+    });
     named.collect()
 }
 

@@ -23,6 +23,7 @@ pub mod receiver;
 pub mod registry;
 pub mod replica;
 pub mod route;
+mod route_rules;
 pub mod status;
 pub mod top;
 pub mod volume;

@@ -26,6 +26,13 @@ pub struct NodeDraining {
     pub hostname: NodeName,
 }
 
+/// The output of `jaco maintenance`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MaintenanceSet {
+    pub deployment: DeploymentName,
+    pub maintenance: bool,
+}
+
 /// The output of `jaco node label`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeLabels {

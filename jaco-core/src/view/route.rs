@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::route_rules;
 use crate::cluster::deployment::{Deployment, Phase};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Domain, NodeName, ServiceName};
+use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::{PublishedPort, RouteSpec};
 use crate::node::ingress::RESPONSE_TIMEOUT;
 use crate::node::mesh;
@@ -22,6 +24,12 @@ pub struct RouteRow {
     pub service: ServiceName,
     pub port: u16,
     pub tls: bool,
+    /// The target of a route that only redirects. Such a route has no service and no port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<String>,
+    /// A short description of each rule, and of the maintenance if there is one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<String>,
 }
 
 /// The output of `jaco get route`, for a domain or a published port.
@@ -51,6 +59,12 @@ pub struct DomainRoute {
     /// Any problem with the route, such as the queried node being unable to reach a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// The target of a route that only redirects. Such a route has no service and no port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<String>,
+    /// A short description of each rule, and of the maintenance if there is one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<String>,
 }
 
 /// Returns the routes of one deployment, in file order.
@@ -65,6 +79,8 @@ pub fn rows(deployment: &Deployment) -> Vec<RouteRow> {
         service: route.service.clone(),
         port: route.port,
         tls: route.tls,
+        redirect: route_rules::redirect(&route.rules),
+        rules: route_rules::describe(&route.rules, deployment.maintenance.as_ref()),
     };
     deployment.spec().routes.iter().map(row).collect()
 }
@@ -105,7 +121,9 @@ pub fn detail(
             tls: false,
             strip_path: false,
             response_timeout: None,
+            rules: RouteRules::default(),
         });
+        let maintenance = deployment.maintenance.as_ref().filter(|_| port.is_none());
         for route in specs.chain(ports) {
             let active = || {
                 deployment
@@ -116,7 +134,9 @@ pub fn detail(
             let reached = active()
                 .filter(|r| r.is_serving() && mesh::reaches(state, node, &r.node))
                 .count();
-            let notes = note(node, ready, reached).into_iter().chain(closed.clone());
+            let is_forwarded = route.rules.redirect.is_none();
+            let notes = note(node, ready, reached).filter(|_| is_forwarded);
+            let notes = notes.into_iter().chain(closed.clone());
             let notes: Vec<String> = notes.collect();
             routes.push(DomainRoute {
                 path: route.path.clone(),
@@ -126,13 +146,15 @@ pub fn detail(
                 port: route.port,
                 tls: route.tls,
                 strip_path: route.strip_path,
-                response_timeout_seconds: port.is_none().then(|| {
+                response_timeout_seconds: (port.is_none() && is_forwarded).then(|| {
                     let timeout = route.response_timeout.unwrap_or(RESPONSE_TIMEOUT);
                     timeout.as_secs()
                 }),
                 ready_replicas: ready,
                 total_replicas: active().count(),
                 note: (!notes.is_empty()).then(|| notes.join("; ")),
+                redirect: route_rules::redirect(&route.rules),
+                rules: route_rules::describe(&route.rules, maintenance),
             });
         }
     }

@@ -35,6 +35,7 @@ pub(crate) fn spec(name: &str, domains: &[&str]) -> DeploymentSpec {
         tls: true,
         strip_path: false,
         response_timeout: None,
+        rules: Default::default(),
     };
     spec.routes = domains.iter().map(route).collect();
     spec

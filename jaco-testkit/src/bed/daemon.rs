@@ -48,7 +48,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 21] = [
+    pub const LOOPS: [&str; 22] = [
         "audit",
         "backups",
         "blobs",
@@ -66,6 +66,7 @@ impl Daemon {
         "network",
         "notify",
         "published",
+        "rate_limits",
         "runtime",
         "scheduler",
         "usage",

@@ -36,6 +36,7 @@ pub(super) fn notes(hash: &str) -> DeploymentSpec {
         tls: true,
         strip_path: false,
         response_timeout: None,
+        rules: Default::default(),
     }];
     spec
 }

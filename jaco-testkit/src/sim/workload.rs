@@ -154,6 +154,7 @@ fn declared(name: &str, revision: u32) -> DeploymentSpec {
                 tls: false,
                 strip_path: false,
                 response_timeout: None,
+                rules: Default::default(),
             }];
             spec
         }

@@ -69,7 +69,11 @@ pub(crate) fn main() -> Result<()> {
     let corpus = fetch(files.path())?;
     let runtime = tokio::runtime::Runtime::new()?;
     let server = runtime.block_on(Server::start())?;
-    let front = Ours::new(server.port)?.start("jaco", files.path())?;
+    let ours = Ours {
+        with_rules: true,
+        ..Ours::new(server.port)?
+    };
+    let front = ours.start("jaco", files.path())?;
     let valid = run(&front, &server, &corpus.join("valid"))?;
     let invalid = run(&front, &server, &corpus.join("invalid"))?;
     let mut odd = 0;

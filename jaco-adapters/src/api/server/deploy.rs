@@ -1,10 +1,12 @@
 //! The `Deploy` service: applies manifests and reports the status of deployments.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_core::access::{Caller, Role, limits};
 use jaco_core::cluster::addresses::Scope;
+use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
@@ -182,6 +184,22 @@ impl Deploy for Api {
         let service = non_empty(request.service);
         let applied = self.control_plane.restart(&caller, &deployment, service);
         answer(&applied.await.map_err(refuse)?)
+    }
+
+    async fn maintenance(
+        &self,
+        request: Request<proto::MaintenanceRequest>,
+    ) -> JsonReply<view::receipt::MaintenanceSet> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+        let mode = request.on.then(|| Maintenance {
+            message: request.message,
+            hold: Some(Duration::from_secs(request.hold_seconds)).filter(|it| !it.is_zero()),
+        });
+        let set = self
+            .control_plane
+            .set_maintenance(&caller, deployment, mode);
+        answer(&set.await.map_err(refuse)?)
     }
 
     async fn run_now(&self, request: Request<proto::RestartRequest>) -> JsonReply<RunStarted> {

@@ -62,7 +62,7 @@ pub(super) async fn serve(
         Some(tunnel) => {
             let (stream, ahead) = parts.io.into_inner();
             let early = parts.read_buf.chain(ahead);
-            tunnel.run(stream, early, limits.tcp_idle).await;
+            tunnel.run(stream, early).await;
         }
         None => parts.io.linger().await,
     }

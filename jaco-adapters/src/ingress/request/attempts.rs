@@ -75,6 +75,8 @@ pub(super) struct RequestAttempts<'a> {
     pub(super) client: &'a ClientConnection,
     pub(super) table: &'a Table,
     pub(super) upstreams: &'a [Upstream],
+    /// The index of the upstream to try first, unless it is ejected.
+    pub(super) pinned: Option<usize>,
     pub(super) began: Instant,
     /// Maximum time from the end of the request to the start of the response.
     pub(super) response_timeout: Duration,
@@ -186,7 +188,9 @@ impl RequestAttempts<'_> {
         if let Some(entry) = entry {
             entry.error = Some(format!("{address}: {error}").into());
         }
+        let is_too_large = self.upload.is_some_and(|upload| upload.is_too_large());
         Err(match error {
+            _ if is_too_large => ProxyError::TooLarge,
             AttemptError::Connect(_) | AttemptError::Exchange(_) => ProxyError::Unreachable,
             AttemptError::Timeout => ProxyError::Timeout,
         })
@@ -194,6 +198,10 @@ impl RequestAttempts<'_> {
 
     fn choose(&self, tried: &[usize]) -> Option<usize> {
         let load = |upstream: &Upstream| self.table.load(upstream);
+        let is_usable = |at: &usize| !tried.contains(at) && !load(&self.upstreams[*at]).ejected;
+        if let Some(pinned) = self.pinned.filter(is_usable) {
+            return Some(pinned);
+        }
         balance::power_of_two(self.upstreams, tried, self.context.random(), load)
     }
 
@@ -341,7 +349,8 @@ impl RequestAttempts<'_> {
     fn response_due(&self) -> Option<Instant> {
         let since = match &self.upload {
             Some(upload) if self.kind.grpc && !upload.has_ended() => return None,
-            Some(upload) => upload.last_read(),
+            // A request may have been held since its body was last read.
+            Some(upload) => upload.last_read().max(self.began),
             None => self.began,
         };
         since.checked_add(self.response_timeout)

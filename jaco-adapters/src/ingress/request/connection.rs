@@ -1,7 +1,7 @@
 //! Per-connection client state that is shared by its requests.
 
 use std::cell::{RefCell, RefMut};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ pub(crate) struct ClientPeer {
 
 /// State shared by the requests of one connection.
 pub(crate) struct ClientConnection {
+    pub(super) ip: IpAddr,
     /// The address for `X-Forwarded-For`.
     pub(super) address: HeaderValue,
     /// True if the peer is a trusted load balancer. See [`ClientPeer::is_trusted`].
@@ -43,6 +44,7 @@ pub(crate) struct RequestInProgress(Rc<ClientConnection>, CountedPhase);
 impl ClientConnection {
     pub(crate) fn new(in_flight: Arc<ActiveRequests>, peer: ClientPeer, is_tls: bool) -> Self {
         Self {
+            ip: peer.address.ip(),
             address: headers::value(format_args!("{}", peer.address.ip().to_canonical()), 45),
             is_trusted: peer.is_trusted,
             is_tls,
@@ -56,6 +58,7 @@ impl ClientConnection {
     /// Returns a copy for an HTTP/2 stream, which runs concurrently with other requests.
     pub(crate) fn for_stream(&self) -> Self {
         Self {
+            ip: self.ip,
             address: self.address.clone(),
             is_trusted: self.is_trusted,
             is_tls: self.is_tls,

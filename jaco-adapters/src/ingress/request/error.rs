@@ -1,5 +1,7 @@
 //! Errors that prevent a request from getting a replica's response.
 
+use std::time::Duration;
+
 use hyper::StatusCode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +18,14 @@ pub(super) enum ProxyError {
     Unreachable,
     /// The replica did not begin to respond in time.
     Timeout,
+    /// The route's address lists do not admit the client.
+    Forbidden,
+    /// The client has exceeded the route's rate limit, and can be admitted after this time.
+    TooManyRequests(Duration),
+    /// The request body exceeds the route's limit.
+    TooLarge,
+    /// The client's credentials cannot be checked at the moment.
+    AuthUnavailable,
 }
 
 impl ProxyError {
@@ -26,6 +36,10 @@ impl ProxyError {
             Self::ConnectMethod => StatusCode::METHOD_NOT_ALLOWED,
             Self::NoUpstream | Self::Unreachable => StatusCode::BAD_GATEWAY,
             Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
+            Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::TooManyRequests(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::AuthUnavailable => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -37,6 +51,10 @@ impl ProxyError {
             Self::NoUpstream => "the service has no healthy replica\n",
             Self::Unreachable => "no replica of the service could be reached\n",
             Self::Timeout => "the service did not respond in time\n",
+            Self::Forbidden => "your address is not allowed\n",
+            Self::TooManyRequests(_) => "too many requests\n",
+            Self::TooLarge => "the request body is too large\n",
+            Self::AuthUnavailable => "authentication is unavailable\n",
         }
     }
 
@@ -45,7 +63,13 @@ impl ProxyError {
         match self {
             Self::BadRequest(_) | Self::ConnectMethod => "13",
             Self::NoRoute => "12",
-            Self::NoUpstream | Self::Unreachable | Self::Timeout => "14",
+            Self::NoUpstream
+            | Self::Unreachable
+            | Self::Timeout
+            | Self::TooManyRequests(_)
+            | Self::AuthUnavailable => "14",
+            Self::Forbidden => "7",
+            Self::TooLarge => "8",
         }
     }
 }

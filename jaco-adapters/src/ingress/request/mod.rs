@@ -2,11 +2,17 @@
 
 pub(super) mod activity;
 mod attempts;
+mod basic_auth;
+mod compression;
 pub(super) mod connection;
+mod encoder;
 mod error;
+mod exchange;
+mod forward_auth;
 mod headers;
 mod response_body;
 mod responses;
+mod rules;
 mod target;
 mod upgrade;
 
@@ -14,29 +20,26 @@ mod upgrade;
 mod fuzz;
 
 use std::rc::Rc;
-use std::time::Instant;
 
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Request, Response, StatusCode, Uri, Version};
+use hyper::{Request, Response, Uri, Version};
 use jaco_core::certs::CHALLENGE_PATH;
-use jaco_core::node::balance;
 use jaco_core::node::ingress::Route;
+use jaco_core::node::ingress::policy::UpstreamChoice;
 use jaco_core::node::protocol::{self, RequestKind};
 
 use super::context::WorkerContext;
-use super::table::{Table, UseKind};
+use super::table::Table;
 use super::telemetry::RequestRecord;
-use super::upstream::pool::{Lease, UpstreamConnection};
 use super::upstream::request_body::Upload;
-use attempts::{RequestAttempts, RequestHead, UpstreamResponse};
 use connection::{ClientConnection, RequestInProgress};
 use error::ProxyError;
+use exchange::Exchange;
 use headers::Forwarded;
-use response_body::IdleLimit;
 pub(super) use response_body::ResponseBody;
-use upgrade::UpgradeTunnel;
+use rules::{ResponseRules, RoutedRequest};
 
 /// Returns a replica's response to a request, or an error response.
 pub(super) async fn handle(
@@ -49,8 +52,11 @@ pub(super) async fn handle(
     let upload = upload(&head, body);
     let mut record = context.telemetry.record(&head, &client.address);
     let body = upload.clone();
-    let forwarded = forward(&context, &client, head, body, kind, record.as_deref_mut()).await;
-    if let Err(error @ ProxyError::NoUpstream) = &forwarded
+    let coding = compression::accepted(&head);
+    let mut rules = None;
+    let outputs = (record.as_deref_mut(), &mut rules);
+    let forwarded = forward(&context, &client, head, body, kind, outputs).await;
+    if let Err(error @ (ProxyError::NoUpstream | ProxyError::AuthUnavailable)) = &forwarded
         && let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut())
     {
         entry.error = Some(error.text().trim_end().into());
@@ -62,6 +68,17 @@ pub(super) async fn handle(
             responses::error(error)
         }
     });
+    let coding = coding.filter(|_| {
+        rules
+            .as_ref()
+            .is_none_or(|it| !it.policy.rules.uncompressed)
+    });
+    if let Some(rules) = rules {
+        rules.apply(&mut response);
+    }
+    if let Some(coding) = coding {
+        compression::apply(&context, coding, &mut response);
+    }
     // hyper closes the connection if the request body was not fully read, so announce that.
     let is_unread = upload.is_some_and(|upload| !upload.has_ended());
     if !kind.http2 && (is_unread || context.in_flight.is_shutting_down()) {
@@ -92,32 +109,63 @@ fn upload(head: &Parts, body: Incoming) -> Option<Rc<Upload>> {
     (!body.is_end_stream()).then(|| Rc::new(Upload::new(body, expects_continue)))
 }
 
+/// Routes a request. Sets `rules` if the route has a policy, which also applies to an error.
 async fn forward(
     context: &Rc<WorkerContext>,
     client: &Rc<ClientConnection>,
     mut head: Parts,
     upload: Option<Rc<Upload>>,
     kind: RequestKind,
-    mut record: Option<&mut RequestRecord>,
+    (mut record, rules): (Option<&mut RequestRecord>, &mut Option<Box<ResponseRules>>),
 ) -> Result<Response<ResponseBody>, ProxyError> {
     let in_progress = RequestInProgress::new(client);
-    let table = context.table();
+    let (table, later_table) = (context.table(), &mut None);
+    let mut table = &table;
     let host = target::host(&head)?;
-    if let Some(answer) = challenge(&table, head.uri.path()) {
+    if let Some(answer) = challenge(table, head.uri.path()) {
         return Ok(responses::challenge(answer));
     }
     let path = target::matched_path(&head.uri)?;
-    let route = find_route(&table, host, &path, client.is_tls)?;
+    let mut route = find_route(table, host, &path, client.is_tls)?;
+    if let Some(hold) = route
+        .policy
+        .as_ref()
+        .and_then(|it| it.maintenance.as_ref()?.hold)
+    {
+        let deadline = tokio::time::Instant::now() + hold;
+        table = later_table.insert(Box::pin(rules::hold(context, (host, &path), deadline)).await);
+        route = find_route(table, host, &path, client.is_tls)?;
+    }
     if let Some(record) = &mut record {
         record.route = table.counts(route).cloned();
     }
     // TLS may have been terminated by a load balancer.
     let was_tls = client.is_tls || client.is_trusted && headers::is_forwarded_https(&head.headers);
-    if !was_tls && let Some(redirect) = tls_redirect(context, &table, route, host, &head.uri) {
-        return Ok(redirect);
+    let mut own_response = None;
+    if !was_tls {
+        own_response = tls_redirect(context, table, route, host, &head.uri);
+    }
+    if let Some(policy) = &route.policy {
+        let rules = rules.insert(Box::new(ResponseRules::new(policy, &head, was_tls)));
+        let (head, upload, path) = (&head, upload.as_deref(), &*path);
+        let request = RoutedRequest {
+            context,
+            client,
+            table,
+            route,
+            head,
+            upload,
+            host,
+            path,
+        };
+        own_response = Box::pin(request.screen(rules, own_response)).await?;
+    }
+    if let Some(response) = own_response {
+        return Ok(response);
     }
     let forwarded = describe_client(context, client, &head, was_tls);
-    head.uri = target::for_upstream(&head.uri, path, route)?;
+    let target = target::for_upstream(&head.uri, path, route)?;
+    let target = std::mem::replace(&mut head.uri, target);
     if let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut()) {
         entry.request_id = Some(forwarded.request_id.clone());
     }
@@ -125,46 +173,31 @@ async fn forward(
     if upload.is_none() || head.version != Version::HTTP_11 {
         head.headers.remove(EXPECT);
     }
-    let request_body = upload.as_ref().map(Rc::downgrade).unwrap_or_default();
-    let attempts = RequestAttempts {
+    let mut exchange = Exchange {
         context,
         client,
-        table: &table,
-        upstreams: &route.upstreams,
-        began: Instant::now(),
-        response_timeout: route
-            .response_timeout
-            .unwrap_or(context.limits.response_header),
-        is_idempotent: balance::is_idempotent(head.method.as_str()),
-        may_reuse: upgrade.is_none(),
-        kind,
-        upload,
-        message: RequestHead::new(head),
-    };
-    context.pacing.admit().await;
-    let mut entry = record.and_then(|record| record.entry.as_mut());
-    let answered = attempts.run(entry.as_deref_mut()).await?;
-    let address = answered.upstream.address;
-    if let Some(entry) = &mut entry {
-        entry.upstream = Some(address);
-    }
-    if answered.response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        if upgrade.is_some()
-            && let Some(response) = Box::pin(switch(client, answered)).await
-        {
-            return Ok(response);
-        }
-        if let Some(entry) = entry {
-            entry.error = Some(format!("{address}: failed to switch protocols").into());
-        }
-        return Err(ProxyError::Unreachable);
-    }
-    Ok(respond(
-        context,
-        answered,
-        IdleLimit::new(context.limits.tcp_idle, request_body),
+        table,
+        route,
+        choice: UpstreamChoice {
+            upstreams: &route.upstreams,
+            pinned: None,
+        },
+        is_upgrade: upgrade.is_some(),
         in_progress,
-    ))
+    };
+    if let Some(rules) = rules
+        && let Some(denial) = Box::pin(exchange.authenticate(rules, &mut head, &target)).await?
+    {
+        return Ok(denial);
+    }
+    if let Some(policy) = &route.policy {
+        exchange.choice = rules::choose(context, policy, &route.upstreams, &head.headers);
+        rules::change_headers(&mut head.headers, &policy.rules.request_headers);
+    }
+    let entry = record.and_then(|record| record.entry.as_mut());
+    exchange
+        .run(head, upload, kind, (entry, rules.as_deref_mut()))
+        .await
 }
 
 fn find_route<'a>(
@@ -234,28 +267,6 @@ fn convert_headers(
     Ok(upgrade)
 }
 
-/// Builds the response for the client. Its body holds the upstream connection until it ends.
-fn respond(
-    context: &WorkerContext,
-    answered: UpstreamResponse,
-    idle: IdleLimit,
-    in_progress: RequestInProgress,
-) -> Response<ResponseBody> {
-    let UpstreamResponse {
-        response,
-        connection,
-        upstream,
-        upstream_use,
-    } = answered;
-    let pool = Rc::clone(&context.pool);
-    let lease = Lease::new(connection, pool, upstream.address, upstream_use);
-    let mut response =
-        response.map(|incoming| ResponseBody::download(incoming, lease, idle, in_progress));
-    *response.version_mut() = Version::HTTP_11;
-    headers::to_client(response.headers_mut());
-    response
-}
-
 /// Returns the response to an ACME challenge at `path`, if there is one.
 fn challenge<'a>(table: &'a Table, path: &str) -> Option<&'a str> {
     let challenges = &table.routes.challenges;
@@ -264,35 +275,4 @@ fn challenge<'a>(table: &'a Table, path: &str) -> Option<&'a str> {
     }
     let token = path.strip_prefix(CHALLENGE_PATH)?;
     challenges.get(token).map(String::as_str)
-}
-
-/// Stores the upstream's stream as the client's tunnel and returns the `101` response.
-async fn switch(
-    client: &ClientConnection,
-    answered: UpstreamResponse,
-) -> Option<Response<ResponseBody>> {
-    let UpstreamResponse {
-        response,
-        connection: UpstreamConnection::Http1(connection),
-        mut upstream_use,
-        ..
-    } = answered
-    else {
-        return None;
-    };
-    let (head, _) = response.into_parts();
-    let mut response = Response::from_parts(head, ResponseBody::empty());
-    let protocol = response.headers().get(hyper::header::UPGRADE).cloned();
-    headers::to_client(response.headers_mut());
-    if let Some(protocol) = protocol {
-        headers::set_upgrade(response.headers_mut(), protocol);
-    }
-    let (upstream, early) = connection.into_stream().await?;
-    upstream_use.change_kind(UseKind::Lasting);
-    client.tunnel.replace(Some(UpgradeTunnel {
-        upstream,
-        early,
-        upstream_use,
-    }));
-    Some(response)
 }

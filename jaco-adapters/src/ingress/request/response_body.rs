@@ -10,16 +10,16 @@ use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 
 use super::connection::RequestInProgress;
+use super::encoder::{BodyEncoder, BodyError, PolledFrame};
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::telemetry::RequestRecord;
 use crate::ingress::upstream::pool::Lease;
 use crate::ingress::upstream::request_body::Upload;
 
-type BodyError = Box<dyn std::error::Error + Send + Sync>;
-
 /// The body of a response, with the record of its request.
 pub(crate) struct ResponseBody {
     source: BodySource,
+    encoder: Option<Box<BodyEncoder>>,
     record: Option<Box<RequestRecord>>,
 }
 
@@ -94,6 +94,10 @@ impl ResponseBody {
         BodySource::Upstream(download).into()
     }
 
+    pub(super) fn compress(&mut self, encoder: Box<BodyEncoder>) {
+        self.encoder = Some(encoder);
+    }
+
     /// Attaches a record that is completed when the body ends.
     pub(super) fn with_record(mut self, record: Box<RequestRecord>) -> Self {
         self.record = Some(record);
@@ -105,7 +109,17 @@ impl From<BodySource> for ResponseBody {
     fn from(source: BodySource) -> Self {
         Self {
             source,
+            encoder: None,
             record: None,
+        }
+    }
+}
+
+impl BodySource {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> PolledFrame {
+        match self {
+            Self::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
+            Self::Upstream(download) => download.poll_frame(cx),
         }
     }
 }
@@ -143,9 +157,12 @@ impl HttpBody for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let frame = match &mut self.source {
-            BodySource::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            BodySource::Upstream(download) => download.poll_frame(cx),
+        let Self {
+            source, encoder, ..
+        } = &mut *self;
+        let frame = match encoder {
+            None => source.poll_frame(cx),
+            Some(encoder) => encoder.poll_frame(cx, |cx| source.poll_frame(cx)),
         };
         if let (Some(record), Poll::Ready(Some(Ok(frame)))) = (&mut self.record, &frame)
             && let Some(data) = frame.data_ref()
@@ -156,6 +173,9 @@ impl HttpBody for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
+        if let Some(encoder) = &self.encoder {
+            return encoder.has_ended();
+        }
         match &self.source {
             BodySource::Text(text) => text.is_none(),
             BodySource::Upstream(download) => download.incoming.is_end_stream(),
@@ -164,6 +184,7 @@ impl HttpBody for ResponseBody {
 
     fn size_hint(&self) -> SizeHint {
         match &self.source {
+            _ if self.encoder.is_some() => SizeHint::default(),
             BodySource::Text(text) => {
                 SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64))
             }

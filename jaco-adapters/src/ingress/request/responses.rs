@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use hyper::header::{
-    CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER, SERVER,
+    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
+    SERVER, WWW_AUTHENTICATE,
 };
 use hyper::{Response, StatusCode};
 
@@ -34,19 +35,64 @@ pub(super) fn redirect(location: HeaderValue) -> Response<ResponseBody> {
     response
 }
 
+/// Builds the response of a route that only redirects.
+pub(super) fn moved(status: StatusCode, location: HeaderValue) -> Response<ResponseBody> {
+    let mut response = text(status, Bytes::from_static(b"this page has moved\n"));
+    response.headers_mut().insert(LOCATION, location);
+    response
+}
+
+/// Asks for a user name and password.
+pub(super) fn unauthorized(realm: &str) -> Response<ResponseBody> {
+    let body = Bytes::from_static(b"a user name and password are required\n");
+    let mut response = text(StatusCode::UNAUTHORIZED, body);
+    let challenge = format_args!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
+    let challenge = super::headers::value(challenge, 64);
+    response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    response
+}
+
+/// Builds the response during maintenance, as a page or as plain text.
+pub(super) fn maintenance(message: &str, is_page: bool) -> Response<ResponseBody> {
+    let message = match message {
+        "" => "This site is down for maintenance. Please try again in a few minutes.",
+        message => message,
+    };
+    let (body, content_type) = if is_page {
+        let escaped = message.replace('&', "&amp;").replace('<', "&lt;");
+        let page = include_str!("maintenance.html").replace("{message}", &escaped);
+        (page, "text/html; charset=utf-8")
+    } else {
+        (format!("{message}\n"), "text/plain; charset=utf-8")
+    };
+    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, body.into());
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(RETRY_AFTER, HeaderValue::from_static("30"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
 /// Builds an error response with a one-line explanation.
 pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
     let body = Bytes::from_static(error.text().as_bytes());
     let mut response = text(error.status(), body);
     let headers = response.headers_mut();
     match error {
-        ProxyError::NoUpstream | ProxyError::Unreachable => {
+        ProxyError::NoUpstream | ProxyError::Unreachable | ProxyError::AuthUnavailable => {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         ProxyError::BadRequest(_) | ProxyError::ConnectMethod => {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        ProxyError::NoRoute | ProxyError::Timeout => {}
+        ProxyError::TooManyRequests(wait) => {
+            let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+            headers.insert(RETRY_AFTER, seconds.into());
+        }
+        ProxyError::NoRoute
+        | ProxyError::Timeout
+        | ProxyError::Forbidden
+        | ProxyError::TooLarge => {}
     }
     response
 }

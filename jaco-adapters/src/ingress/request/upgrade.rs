@@ -21,17 +21,14 @@ pub(crate) struct UpgradeTunnel {
     /// Bytes that the upstream has already sent in the new protocol.
     pub(super) early: Bytes,
     pub(super) upstream_use: UpstreamUse,
+    pub(super) idle_timeout: Duration,
 }
 
 impl UpgradeTunnel {
     /// Copies bytes in both directions until both sides have closed, or nothing was transferred for
     /// `idle_timeout`. `early` holds the bytes that the client has already sent.
-    pub(crate) async fn run(
-        self,
-        mut client: impl Io,
-        mut early: impl Buf,
-        idle_timeout: Duration,
-    ) {
+    pub(crate) async fn run(self, mut client: impl Io, mut early: impl Buf) {
+        let idle_timeout = self.idle_timeout;
         let last_used = Cell::new(Instant::now());
         let mut upstream = TimedStream {
             stream: self.upstream,

@@ -43,16 +43,22 @@ impl Table {
         sealer: &dyn Sealer,
         counts: Option<&IngressCounts>,
     ) -> Self {
-        let http = routes.domains.values().flatten().map(|r| &r.upstreams);
-        let ports = routes.ports.values().map(|route| &route.upstreams);
+        let http = routes
+            .domains
+            .values()
+            .flatten()
+            .flat_map(Route::all_upstreams);
+        let ports = routes
+            .ports
+            .values()
+            .flat_map(|route| route.upstreams.iter());
         let state = |upstream: &Upstream| {
             let known = previous.upstreams.get(&upstream.address);
             let known = known.filter(|state| state.replica == upstream.replica);
             let state = known.map_or_else(|| Arc::new(UpstreamState::of(upstream)), Arc::clone);
             (upstream.address, state)
         };
-        let upstreams = http.chain(ports).flat_map(|upstreams| upstreams.iter());
-        let upstreams = upstreams.map(state).collect();
+        let upstreams = http.chain(ports).map(state).collect();
         let withdrawn = previous.withdrawn(&upstreams);
         let certificates = routes.certificates.iter().filter_map(|(domain, issued)| {
             let certificate = previous.opened(domain, issued).or_else(|| {

@@ -28,6 +28,8 @@ pub(crate) struct Upload {
     /// The time at which the client last sent body data.
     last_read: Cell<Instant>,
     gate: Option<ContinueGate>,
+    /// The number of bytes that may still be read, or `None` once the limit has been exceeded.
+    allowance: Cell<Option<u64>>,
 }
 
 /// Delays reading a body that the client sends only after `100 Continue`. The first read makes
@@ -53,7 +55,19 @@ impl Upload {
             ended: Cell::new(false),
             last_read: Cell::new(Instant::now()),
             gate: expects_continue.then(ContinueGate::new),
+            allowance: Cell::new(Some(u64::MAX)),
         }
+    }
+
+    /// Fails the body after `bytes`. Returns false if its declared length is already larger.
+    pub(crate) fn limit(&self, bytes: u64) -> bool {
+        self.allowance.set(Some(bytes));
+        self.body.borrow().size_hint().lower() <= bytes
+    }
+
+    /// Returns true if the body was cut off at its limit.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.allowance.get().is_none()
     }
 
     /// Opens the gate when the upstream responds to `request` with `100 Continue`.
@@ -104,12 +118,12 @@ impl ContinueGate {
 
 impl HttpBody for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Box<dyn std::error::Error + Send + Sync>;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let Self::Upload(upload) = &*self else {
             return Poll::Ready(None);
         };
@@ -124,7 +138,20 @@ impl HttpBody for RequestBody {
         if matches!(frame, Poll::Ready(None)) {
             upload.ended.set(true);
         }
-        frame
+        if let Poll::Ready(Some(Ok(frame))) = &frame
+            && let Some(data) = frame.data_ref()
+        {
+            let allowance = &upload.allowance;
+            allowance.set(
+                allowance
+                    .get()
+                    .and_then(|it| it.checked_sub(data.len() as u64)),
+            );
+            if upload.is_too_large() {
+                return Poll::Ready(Some(Err("the request body is too large".into())));
+            }
+        }
+        frame.map_err(Into::into)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -138,6 +138,7 @@ pub(crate) fn route(path: &str, strip_path: bool, addresses: &[SocketAddr]) -> R
         path: path.to_owned(),
         strip_path,
         response_timeout: None,
+        policy: None,
         tls: false,
         deployment: DeploymentName::from("shop"),
         service: ServiceName::from("web"),

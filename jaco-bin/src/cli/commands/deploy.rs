@@ -76,7 +76,7 @@ async fn print_next_steps(context: &Context, applied: &AppliedRevision) -> Resul
         consistent: false,
     };
     let status: Status = with_retries(|| client.status(request.clone())).await?;
-    for route in &status.routes {
+    for route in status.routes.iter().filter(|it| it.redirect.is_none()) {
         let scheme = if route.tls { "https" } else { "http" };
         let path = route.path.trim_end_matches('/');
         let url = format!("{scheme}://{}{path}/", route.domain);

@@ -128,7 +128,11 @@ fn route(detail: &DomainDetail) -> String {
         };
         vec![
             path,
-            format!("{}/{}:{}", route.deployment, route.service, route.port),
+            status::destination(
+                &route.deployment,
+                (&route.service, route.port),
+                route.redirect.as_deref(),
+            ),
             if route.strip_path {
                 "strip".to_owned()
             } else {
@@ -138,11 +142,19 @@ fn route(detail: &DomainDetail) -> String {
                 .response_timeout_seconds
                 .map(|seconds| format!("{seconds}s"))
                 .unwrap_or_default(),
-            format!("{}/{}", route.ready_replicas, route.total_replicas),
+            match route.redirect {
+                Some(_) => String::new(),
+                None => format!("{}/{}", route.ready_replicas, route.total_replicas),
+            },
             route.note.clone().unwrap_or_default(),
         ]
     });
-    table(&["PATH", "TO", "STRIP", "TIMEOUT", "READY", "NOTE"], rows)
+    let mut text = table(&["PATH", "TO", "STRIP", "TIMEOUT", "READY", "NOTE"], rows);
+    for route in detail.routes.iter().filter(|it| !it.rules.is_empty()) {
+        let rules = route.rules.join("\n  ");
+        text += &format!("\nRules of {}{}:\n  {rules}\n", detail.domain, route.path);
+    }
+    text
 }
 
 fn network(detail: &NetworkDetail) -> String {

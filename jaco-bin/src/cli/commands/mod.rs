@@ -20,6 +20,7 @@ pub(super) mod get;
 pub(super) mod image;
 pub(super) mod init;
 pub(super) mod logs;
+pub(super) mod maintenance;
 #[cfg(target_os = "linux")]
 pub(super) mod migrate;
 pub(super) mod net;

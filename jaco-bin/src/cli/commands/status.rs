@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use futures::StreamExt;
+use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::view::brief::brief;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
@@ -104,19 +105,42 @@ pub(super) fn replicas(rows: &[ReplicaRow]) -> String {
     table(&header, rows)
 }
 
+/// Formats where a route leads: a service and its port, or the target of its redirect.
+pub(super) fn destination(
+    deployment: &DeploymentName,
+    (service, port): (&ServiceName, u16),
+    redirect: Option<&str>,
+) -> String {
+    match redirect {
+        Some(target) => format!("redirect {target}"),
+        None => format!("{deployment}/{service}:{port}"),
+    }
+}
+
 pub(super) fn routes(rows: &[RouteRow]) -> String {
+    let mut header = vec!["ROUTE", "TO", "TLS"];
+    if rows.iter().any(|row| !row.rules.is_empty()) {
+        header.push("RULES");
+    }
     let rows = rows.iter().map(|row| {
-        vec![
+        let keys = row
+            .rules
+            .iter()
+            .filter_map(|it| it.split([' ', ',']).next());
+        let mut cells = vec![
             format!("{}{}", row.domain, row.path),
-            format!("{}/{}:{}", row.deployment, row.service, row.port),
-            if row.tls {
-                "auto".to_owned()
-            } else {
-                "off".to_owned()
-            },
-        ]
+            destination(
+                &row.deployment,
+                (&row.service, row.port),
+                row.redirect.as_deref(),
+            ),
+            if row.tls { "auto" } else { "off" }.to_owned(),
+            keys.collect::<Vec<_>>().join(", "),
+        ];
+        cells.truncate(header.len());
+        cells
     });
-    table(&["ROUTE", "TO", "TLS"], rows)
+    table(&header, rows)
 }
 
 /// Formats a duration with a single unit, such as `5s`, `12m`, `3h` or `8d`.

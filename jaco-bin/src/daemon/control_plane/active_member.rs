@@ -88,6 +88,11 @@ impl ActiveMember {
             );
             return Ok(Outcome::Done);
         }
+        if command.needs_upgraded_members()
+            && self.consensus.is_too_new(&Command::version_probe()).await
+        {
+            return Err(jaco_core::access::entry::newer_than_member());
+        }
         let id = match &command {
             Command::Once { id, .. } => Some(id.clone()),
             _ => None,

@@ -1,28 +1,56 @@
 //! Ingress driver: publishes this node's route table when it changes.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::manifest::spec::Content;
 use jaco_core::node::ingress::{self, RouteTable};
 use jaco_core::node::intervals::RESYNC_INTERVAL;
 use jaco_core::node::supervision::COMPUTE_DEADLINE;
-use jaco_core::ports::IngressProxy;
+use jaco_core::ports::{BlobStore, IngressProxy};
 
 use crate::daemon::member::LocalMember;
 use crate::daemon::signals::Signals;
 use crate::daemon::supervisor::{LoopSpec, Reconciler};
+
+/// The delay before looking again for a blob that the blob driver is still fetching.
+const BLOB_RETRY_AFTER: Duration = Duration::from_millis(100);
 
 pub(super) struct IngressLoop {
     pub(super) member: LocalMember,
     pub(super) ingress: Arc<dyn IngressProxy>,
     pub(super) signals: Arc<Signals>,
     pub(super) published: Option<Arc<RouteTable>>,
+    /// `None` if the store could not be opened on a full disk.
+    pub(super) store: Option<Arc<dyn BlobStore>>,
+    /// The users and error pages of the routes, by hash.
+    pub(super) blobs: BTreeMap<String, Arc<Content>>,
     pub(super) was_cut_off: bool,
     /// Listener failures that have already been logged, as (address, reason).
     pub(super) failed: Vec<(String, String)>,
+}
+
+impl IngressLoop {
+    /// Adds the blobs that the table needs to it. Returns false if some are not on this node yet.
+    async fn load_blobs(&mut self, table: &mut RouteTable) -> bool {
+        let needed = table.needed_blobs();
+        self.blobs.retain(|hash, _| needed.contains(hash));
+        for hash in &needed {
+            if !self.blobs.contains_key(hash)
+                && let Some(store) = &self.store
+                && let Ok(Some(bytes)) = store.get(hash).await
+            {
+                let content = Arc::new(Content::of(bytes));
+                self.blobs.insert(hash.clone(), content);
+            }
+        }
+        table.add_blobs(&self.blobs);
+        self.blobs.len() == needed.len()
+    }
 }
 
 #[async_trait]
@@ -42,6 +70,7 @@ impl Reconciler for IngressLoop {
         let hears_leader = self.member.consensus.status().leader.is_some();
         let is_cut_off = ingress::is_cut_off(state, hears_leader, self.member.clock.now());
         let mut table = ingress::table(state, &self.member.name);
+        let is_complete = self.load_blobs(&mut table).await;
         if is_cut_off {
             table = table.without_tls();
         }
@@ -68,6 +97,10 @@ impl Reconciler for IngressLoop {
             tracing::error!(subsystem = "ingress", address, reason, "failed to listen");
         }
         self.failed = fail;
-        Ok(RESYNC_INTERVAL)
+        Ok(if is_complete {
+            RESYNC_INTERVAL
+        } else {
+            BLOB_RETRY_AFTER
+        })
     }
 }

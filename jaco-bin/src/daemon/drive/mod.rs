@@ -17,6 +17,7 @@ mod mesh;
 mod network;
 mod notify;
 mod published;
+mod rate_limits;
 mod resync;
 mod runtime;
 mod scheduler;
@@ -24,13 +25,15 @@ mod usage;
 
 use std::sync::Arc;
 
+use jaco_core::ports::BlobStore;
+
 use super::supervisor::{Supervisor, TaskSet, without_deadline};
 use super::wiring::{MemberStorage, NodeComponents};
 use resync::Resync;
 
 /// Starts every loop of a member.
 pub(super) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
-    start_front_ends(supervisor, node);
+    start_front_ends(supervisor, node, Some(Arc::clone(&storage.blobs.store)));
     start_leader_loops(supervisor, node);
     start_container_loops(supervisor, node, storage);
     start_reporting_loops(supervisor, node, storage);
@@ -38,7 +41,11 @@ pub(super) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
 }
 
 /// Starts the loops that serve clients and containers. They work without a writable disk.
-pub(super) fn start_front_ends(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
+pub(super) fn start_front_ends(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    store: Option<Arc<dyn BlobStore>>,
+) {
     let member = &node.member;
     let dns = dns::DnsLoop {
         node: member.name.clone(),
@@ -63,6 +70,8 @@ pub(super) fn start_front_ends(supervisor: &Arc<Supervisor>, node: &NodeComponen
         ingress: Arc::clone(&node.ingress),
         signals: Arc::clone(&node.signals),
         published: None,
+        store,
+        blobs: Default::default(),
         was_cut_off: false,
         failed: Vec::new(),
     };
@@ -211,6 +220,13 @@ fn start_reporting_loops(
         earlier: None,
     };
     supervisor.spawn_loop(member, usage);
+    let rate_limit = rate_limits::RateLimitLoop {
+        node: member.name.clone(),
+        ingress: Arc::clone(&node.ingress),
+        dial: Arc::clone(&storage.link.dial),
+        reported_at: None,
+    };
+    supervisor.spawn_loop(member, rate_limit);
     let clock = clock::ClockLoop {
         clock: Arc::clone(&member.clock),
         signals: Arc::clone(&node.signals),

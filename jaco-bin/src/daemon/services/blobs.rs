@@ -46,7 +46,7 @@ pub(crate) enum BlobError {
 /// This node's blobs, and its access to those of other members.
 pub(crate) struct BlobService {
     member: LocalMember,
-    pub(super) store: Arc<dyn BlobStore>,
+    pub(crate) store: Arc<dyn BlobStore>,
     disk: Arc<dyn DataDisk>,
     dial: Dial<dyn NodeStorage>,
     /// Recent uploads by sender. Knowing a hash must not give access to another caller's secret.

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
+use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
-    ContainerExec, ContainerLogs, NodeApi, NodeError, NodeStorage, SelfCheck, WebProbe,
+    ContainerExec, ContainerLogs, IngressProxy, NodeApi, NodeError, NodeStorage, SelfCheck,
+    WebProbe,
 };
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
@@ -27,6 +29,7 @@ pub(crate) struct LocalNode {
     pub(crate) images: Arc<ImageService>,
     pub(crate) checks: Arc<dyn SelfCheck>,
     pub(crate) web: Arc<dyn WebProbe>,
+    pub(crate) ingress: Arc<dyn IngressProxy>,
 }
 
 #[async_trait]
@@ -61,6 +64,11 @@ impl NodeApi for LocalNode {
 
     async fn fetch_page(&self, address: IpAddr, host: &Domain, path: &str) -> Probed {
         self.web.fetch(None, address, host, path).await
+    }
+
+    async fn add_rate_usage(&self, usage: &[RateUsage]) -> Result<(), NodeError> {
+        self.ingress.add_rate_usage(usage);
+        Ok(())
     }
 }
 

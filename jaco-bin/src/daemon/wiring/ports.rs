@@ -124,6 +124,7 @@ pub(in crate::daemon) fn node_components(
         hosts: Arc::default(),
         signals: Arc::default(),
     });
+    let ingress: Arc<dyn IngressProxy> = Arc::new(ingress(config, link)?);
     Ok(NodeComponents {
         member: link.member.clone(),
         config: Arc::clone(config),
@@ -136,6 +137,7 @@ pub(in crate::daemon) fn node_components(
             images: Arc::clone(&images),
             checks: Arc::clone(&checks) as _,
             web: Arc::clone(&web),
+            ingress: Arc::clone(&ingress),
         }),
         images,
         volumes,
@@ -154,7 +156,7 @@ pub(in crate::daemon) fn node_components(
         system: Arc::new(HostUsage::new("/")),
         runtime: Arc::clone(&runtime) as _,
         logs: runtime,
-        ingress: Arc::new(ingress(config, link)?),
+        ingress,
         dns: Arc::new(responder(config, link)?),
         mesh: Arc::clone(&checks.mesh),
         host: Arc::clone(&checks.host),

@@ -150,7 +150,7 @@ fn tls_identity(identity: &Identity) -> pki::TlsIdentity {
 pub(in crate::daemon) fn blob_store(
     config: &Config,
     state_keys: &StateKeys,
-) -> std::io::Result<impl BlobStore> {
+) -> std::io::Result<impl BlobStore + use<>> {
     let directory = config.data_dir.join(identity::CONTENTS_DIR);
     ContentStore::open(&directory, Arc::new(sealer(state_keys)))
 }

@@ -329,6 +329,7 @@ fn create_revision(
                 last_one_off: 0,
                 scheduled: BTreeMap::new(),
                 ground: 0,
+                maintenance: None,
                 failed_runs: Vec::new(),
                 replicas: OrdMap::new(),
             })

@@ -12,6 +12,7 @@ mod failed_runs;
 mod files;
 mod incidents;
 mod keys;
+mod maintenance;
 mod membership;
 mod networks;
 mod one_offs;
@@ -261,6 +262,9 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             deployment,
             service,
         } => deploy::restart(state, caller, deployment, service.as_ref()),
+        Command::Maintenance { deployment, mode } => {
+            maintenance::set(state, &caller.identity, deployment, mode.as_ref())
+        }
         Command::Schedule { after, steps } => schedule::run_plan(state, *after, steps),
         Command::Published {
             node,

@@ -3,6 +3,8 @@
 //! `restart` and the scheduler are exempt, so that revisions applied by earlier versions keep
 //! running.
 
+use std::collections::BTreeSet;
+
 use super::host;
 use crate::access::{Rights, Role};
 use crate::cluster::command::Command;
@@ -65,6 +67,7 @@ pub fn check_revision(
     }
     if rights.deployments.is_some() {
         check_shared_networks(state, spec)?;
+        check_wildcards(state, spec, rights)?;
     }
     check_port_count(state, spec)
 }
@@ -132,4 +135,34 @@ fn port_count(spec: &DeploymentSpec) -> usize {
         .values()
         .map(|service| service.ports.len())
         .sum()
+}
+
+/// Checks that no new domain takes requests away from the wildcard route of a deployment that the
+/// caller cannot change.
+fn check_wildcards(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    rights: &Rights,
+) -> Result<(), Error> {
+    fn domains(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
+        spec.routes.iter().map(|route| route.domain.as_str())
+    }
+    let others = state.deployments.values();
+    let others = others.filter(|it| !rights.covers(&it.name));
+    let wildcards = others.flat_map(|it| domains(it.spec()));
+    let parents: BTreeSet<&str> = wildcards.filter_map(|it| it.strip_prefix("*.")).collect();
+    let current = current_spec(state, &spec.name).into_iter();
+    let had: BTreeSet<&str> = current.flat_map(domains).collect();
+    let is_covered = |domain: &&str| {
+        let parent = domain.split_once('.').map(|(_, parent)| parent);
+        parent.is_some_and(|parent| parents.contains(parent)) && !had.contains(domain)
+    };
+    let Some(domain) = domains(spec).find(is_covered) else {
+        return Ok(());
+    };
+    let message = format!(
+        "a wildcard route of another deployment serves \"{domain}\": only a token for both \
+         deployments can take it over"
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
 }

@@ -4,6 +4,7 @@
 //! tokens, owners of domains and ports) are checked when the deployment is applied.
 
 mod cycles;
+mod route_rules;
 mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +58,7 @@ impl<'a> Rules<'a> {
     /// Runs the rules that involve only `jaco.yaml`.
     pub(crate) fn check_jaco(&self) {
         self.routes_are_distinct();
+        route_rules::check_aliases(&self.jaco.routes, self.findings);
         self.domains_have_one_tls_mode();
     }
 
@@ -104,30 +106,41 @@ impl<'a> Rules<'a> {
             let ports = service.ports.iter().map(|port| &port.value);
             publishers.extend(ports.map(|port| ((port.host, port.protocol), service)));
         }
+        route_rules::check_other_services(&self.jaco.routes, &self.services, self.findings);
         for route in &self.jaco.routes {
-            let name = &route.service.value;
+            let others = route.other_services.iter();
+            let unknown = others.filter(|it| !self.services.contains_key(&*it.value));
+            unknown.for_each(|service| self.unknown_service(service));
+            let Some(service) = &route.service else {
+                continue;
+            };
+            let name = &service.value;
             let mode = self.services.get(&**name).map(|it| &it.network_mode);
             match mode {
-                None => self.unknown_service(&route.service),
+                None => self.unknown_service(service),
                 Some(NetworkMode::Networks) => {}
                 Some(NetworkMode::Host) => {
                     let published = publishers.get(&(route.port, Protocol::Tcp));
-                    self.host_port_is_free(route, published.copied());
+                    self.host_port_is_free(route, name, published.copied());
                 }
                 Some(NetworkMode::None | NetworkMode::Service(_)) => {
                     let message = format!(
                         "route to service {name:?}, which sets network_mode and so has no address"
                     );
-                    self.findings
-                        .invalid(route.service.at, &route.service.path, message);
+                    self.findings.invalid(service.at, &service.path, message);
                 }
             }
         }
     }
 
     /// Checks the routed port of a service on the host network, where it is a host port.
-    fn host_port_is_free(&self, route: &RouteEntry, published: Option<&ComposeService>) {
-        let (name, port) = (&*route.service.value, route.port);
+    fn host_port_is_free(
+        &self,
+        route: &RouteEntry,
+        name: &str,
+        published: Option<&ComposeService>,
+    ) {
+        let port = route.port;
         let number = port.to_string();
         let mut details = vec![("port", &*number), ("service", name)];
         let (code, owner) = match (reserved_for(port), published) {

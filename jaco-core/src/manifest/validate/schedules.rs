@@ -36,7 +36,8 @@ impl Rules<'_> {
                 self.findings.invalid(at, path, message);
             }
         };
-        for to in self.jaco.routes.iter().map(|route| &route.service) {
+        let routes = self.jaco.routes.iter();
+        for to in routes.flat_map(|it| it.service.iter().chain(&it.other_services)) {
             check(&to.value, to.at, &to.path, "nothing can be routed to it");
         }
         for other in &self.compose.services {

@@ -75,10 +75,17 @@ impl<'a> DeploymentUpstreams<'a> {
         backend: ServicePort<'_>,
     ) -> Arc<Vec<Upstream>> {
         let mut upstreams = Vec::new();
-        self.add(&mut upstreams, frontend, backend);
+        self.add(&mut upstreams, Some(frontend), backend);
         if let Some(predecessor) = self.predecessor(frontend, backend.0) {
-            self.add(&mut upstreams, frontend, predecessor);
+            self.add(&mut upstreams, Some(frontend), predecessor);
         }
+        Arc::new(upstreams)
+    }
+
+    /// Returns the serving replicas of a service that has no frontend of its own.
+    pub(super) fn of_service(&self, backend: ServicePort<'_>) -> Arc<Vec<Upstream>> {
+        let mut upstreams = Vec::new();
+        self.add(&mut upstreams, None, backend);
         Arc::new(upstreams)
     }
 
@@ -103,7 +110,7 @@ impl<'a> DeploymentUpstreams<'a> {
     fn add(
         &self,
         upstreams: &mut Vec<Upstream>,
-        frontend: Frontend<'_>,
+        frontend: Option<Frontend<'_>>,
         (service, port): ServicePort<'_>,
     ) {
         let reached = |replica: &&Arc<Replica>| {
@@ -111,7 +118,7 @@ impl<'a> DeploymentUpstreams<'a> {
         };
         let replicas = self.deployment.replicas_of(service).filter(reached);
         upstreams.extend(replicas.filter_map(|replica| {
-            let own = self.backend(replica.revision, frontend);
+            let own = frontend.and_then(|it| self.backend(replica.revision, it));
             let own = own.filter(|(name, _)| *name == service);
             let port = own.map_or(port, |(_, port)| port);
             let address = mesh::dial_address(self.state, self.deployment, replica)?;

@@ -30,7 +30,7 @@ export function deployment(name) {
     h("div", { key: "why" }, reasons(detail.data)),
     section("Services", null, services(detail.data)),
     section("Replicas", null, replicas(ours(status?.replicas), top?.replicas ?? [])),
-    ours(top?.routes).length > 0 && section("Routes", null, routes(ours(top.routes))),
+    ours(top?.routes).length > 0 && section("Routes", null, routes(ours(top.routes), status)),
     history && section("Revisions", null, revisions(history)),
   ];
 }
@@ -72,11 +72,14 @@ function replicas(rows, measured) {
   ], rows, (row) => row.id, "No replicas.");
 }
 
-export function routes(rows) {
+export function routes(rows, status) {
+  const named = new Map((status?.routes ?? []).map((row) => [`${row.domain}${row.path}`, row]));
+  const settings = (row) => named.get(`${row.domain}${row.path}`) ?? {};
   return table("Routes", [
     ["Route", (row) => `${row.domain}${row.path}`, "name"],
     ["Service", (row) => h("a", { href: `#/deployment/${row.deployment}` },
-      `${row.deployment}/${row.service}`)],
+      row.service ? `${row.deployment}/${row.service}` : `redirect ${settings(row).redirect ?? ""}`)],
+    ["Rules", (row) => (settings(row).rules ?? []).join("; ")],
     ["Requests", (row) => rate(row.requests_per_minute), "number"],
     ["Errors", (row) => rate(row.errors_per_minute), "number"],
     ["Median", (row) => duration(row.median_micros), "number"],

@@ -14,7 +14,7 @@ export function routing() {
   const status = want("status", 2);
   return [
     section("Routes", "across all nodes, as of their latest reports",
-      top.data ? routes(top.data.routes ?? []) : missing(top)),
+      top.data ? routes(top.data.routes ?? [], status.data) : missing(top)),
     section("Certificates", null,
       status.data ? certificates(status.data.certs) : missing(status)),
   ];

@@ -1,0 +1,201 @@
+//! Sends an admitted request to a replica, and builds the response for the client.
+
+use std::rc::{Rc, Weak};
+use std::time::{Duration, Instant};
+
+use hyper::http::request::Parts;
+use hyper::{Response, StatusCode, Uri, Version};
+use jaco_core::node::balance;
+use jaco_core::node::ingress::Route;
+use jaco_core::node::ingress::policy::UpstreamChoice;
+use jaco_core::node::protocol::RequestKind;
+
+use super::attempts::{RequestAttempts, RequestHead, UpstreamResponse};
+use super::connection::{ClientConnection, RequestInProgress};
+use super::error::ProxyError;
+use super::response_body::{IdleLimit, ResponseBody};
+use super::rules::ResponseRules;
+use super::upgrade::UpgradeTunnel;
+use super::{forward_auth, headers};
+use crate::ingress::context::WorkerContext;
+use crate::ingress::table::{Table, UseKind};
+use crate::ingress::telemetry::access_log::AccessLogEntry;
+use crate::ingress::upstream::pool::{Lease, UpstreamConnection};
+use crate::ingress::upstream::request_body::Upload;
+
+/// A request whose route is known, and whose headers have been rewritten for the upstream.
+pub(super) struct Exchange<'a> {
+    pub(super) context: &'a WorkerContext,
+    pub(super) client: &'a Rc<ClientConnection>,
+    pub(super) table: &'a Table,
+    pub(super) route: &'a Route,
+    pub(super) choice: UpstreamChoice<'a>,
+    /// True if the client asks to switch protocols.
+    pub(super) is_upgrade: bool,
+    pub(super) in_progress: RequestInProgress,
+}
+
+impl Exchange<'_> {
+    /// Adds the user's identity to the request. Returns the response of the authentication server
+    /// if it denies the request. `target` is the target that the client sent.
+    pub(super) async fn authenticate(
+        &self,
+        rules: &mut ResponseRules,
+        head: &mut Parts,
+        target: &Uri,
+    ) -> Result<Option<Response<ResponseBody>>, ProxyError> {
+        if let Some(user) = rules.user.take() {
+            head.headers.insert(headers::X_FORWARDED_USER, user);
+        }
+        let policy = &rules.policy;
+        let Some(auth) = &policy.rules.forward_auth else {
+            return Ok(None);
+        };
+        let question = forward_auth::question(auth, &policy.auth_path, head, target);
+        let attempts = RequestAttempts {
+            context: self.context,
+            client: self.client,
+            table: self.table,
+            upstreams: &policy.authenticators,
+            pinned: None,
+            began: Instant::now(),
+            response_timeout: forward_auth::TIMEOUT,
+            is_idempotent: true,
+            may_reuse: true,
+            kind: RequestKind {
+                http2: false,
+                grpc: false,
+                not_understood: false,
+            },
+            upload: None,
+            message: question.ok_or(ProxyError::AuthUnavailable)?,
+        };
+        let answered = attempts.run(None).await.ok();
+        let answered = answered.filter(|it| !it.response.status().is_informational());
+        let answered = answered.ok_or(ProxyError::AuthUnavailable)?;
+        let idle = IdleLimit::new(forward_auth::TIMEOUT, Weak::new());
+        let answer = respond(
+            self.context,
+            answered,
+            idle,
+            RequestInProgress::new(self.client),
+        );
+        if !answer.status().is_success() {
+            return Ok(Some(answer));
+        }
+        rules.cookies = forward_auth::accept(auth, answer, &mut head.headers).await;
+        Ok(None)
+    }
+
+    /// Returns the response of a replica. Records the replica or the failure in `entry`.
+    pub(super) async fn run(
+        self,
+        head: Parts,
+        upload: Option<Rc<Upload>>,
+        kind: RequestKind,
+        (mut entry, rules): (Option<&mut AccessLogEntry>, Option<&mut ResponseRules>),
+    ) -> Result<Response<ResponseBody>, ProxyError> {
+        let Self {
+            context,
+            client,
+            route,
+            ..
+        } = self;
+        let request_body = upload.as_ref().map(Rc::downgrade).unwrap_or_default();
+        let attempts = RequestAttempts {
+            context,
+            client,
+            table: self.table,
+            upstreams: self.choice.upstreams,
+            pinned: self.choice.pinned,
+            began: Instant::now(),
+            response_timeout: route
+                .response_timeout
+                .unwrap_or(context.limits.response_header),
+            is_idempotent: balance::is_idempotent(head.method.as_str()),
+            may_reuse: !self.is_upgrade,
+            kind,
+            upload,
+            message: RequestHead::new(head),
+        };
+        context.pacing.admit().await;
+        let answered = attempts.run(entry.as_deref_mut()).await?;
+        let address = answered.upstream.address;
+        if let Some(entry) = &mut entry {
+            entry.upstream = Some(address);
+        }
+        let mut idle_timeout = context.limits.tcp_idle;
+        if let Some(rules) = rules {
+            rules.pin(route, self.choice, &answered.upstream);
+            idle_timeout = rules.policy.rules.idle_timeout.unwrap_or(idle_timeout);
+        }
+        if answered.response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            if self.is_upgrade
+                && let Some(response) = Box::pin(switch(client, answered, idle_timeout)).await
+            {
+                return Ok(response);
+            }
+            if let Some(entry) = entry {
+                entry.error = Some(format!("{address}: failed to switch protocols").into());
+            }
+            return Err(ProxyError::Unreachable);
+        }
+        let idle = IdleLimit::new(idle_timeout, request_body);
+        Ok(respond(context, answered, idle, self.in_progress))
+    }
+}
+
+/// Builds the response for the client. Its body holds the upstream connection until it ends.
+fn respond(
+    context: &WorkerContext,
+    answered: UpstreamResponse,
+    idle: IdleLimit,
+    in_progress: RequestInProgress,
+) -> Response<ResponseBody> {
+    let UpstreamResponse {
+        response,
+        connection,
+        upstream,
+        upstream_use,
+    } = answered;
+    let pool = Rc::clone(&context.pool);
+    let lease = Lease::new(connection, pool, upstream.address, upstream_use);
+    let mut response =
+        response.map(|incoming| ResponseBody::download(incoming, lease, idle, in_progress));
+    *response.version_mut() = Version::HTTP_11;
+    headers::to_client(response.headers_mut());
+    response
+}
+
+/// Stores the upstream's stream as the client's tunnel and returns the `101` response.
+async fn switch(
+    client: &ClientConnection,
+    answered: UpstreamResponse,
+    idle_timeout: Duration,
+) -> Option<Response<ResponseBody>> {
+    let UpstreamResponse {
+        response,
+        connection: UpstreamConnection::Http1(connection),
+        mut upstream_use,
+        ..
+    } = answered
+    else {
+        return None;
+    };
+    let (head, _) = response.into_parts();
+    let mut response = Response::from_parts(head, ResponseBody::empty());
+    let protocol = response.headers().get(hyper::header::UPGRADE).cloned();
+    headers::to_client(response.headers_mut());
+    if let Some(protocol) = protocol {
+        headers::set_upgrade(response.headers_mut(), protocol);
+    }
+    let (upstream, early) = connection.into_stream().await?;
+    upstream_use.change_kind(UseKind::Lasting);
+    client.tunnel.replace(Some(UpgradeTunnel {
+        upstream,
+        early,
+        upstream_use,
+        idle_timeout,
+    }));
+    Some(response)
+}

@@ -1,0 +1,92 @@
+//! Asks an authentication server about a request, as Authelia, authentik and oauth2-proxy expect.
+
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use hyper::header::{
+    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, SET_COOKIE, TE,
+    TRAILER, TRANSFER_ENCODING, UPGRADE,
+};
+use hyper::http::request::Parts;
+use hyper::{Request, Response, Uri};
+use jaco_core::manifest::route_rules::ForwardAuth;
+
+use super::attempts::RequestHead;
+use super::headers::X_FORWARDED_HOST;
+use super::response_body::ResponseBody;
+
+/// Maximum time for the server to begin its response.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time to read the body of an approval, so that its connection can be reused.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
+
+const X_FORWARDED_METHOD: HeaderName = HeaderName::from_static("x-forwarded-method");
+const X_FORWARDED_URI: HeaderName = HeaderName::from_static("x-forwarded-uri");
+
+/// Builds the question: a GET without a body that describes the request. `head` must already have
+/// its headers for the upstream, and `target` is the target that the client sent.
+pub(super) fn question(
+    auth: &ForwardAuth,
+    path: &str,
+    head: &Parts,
+    target: &Uri,
+) -> Option<RequestHead> {
+    let (mut question, ()) = Request::get(path).body(()).ok()?.into_parts();
+    let mut headers = head.headers.clone();
+    let framing = [CONTENT_LENGTH, TRANSFER_ENCODING, TRAILER, EXPECT];
+    for name in framing.into_iter().chain([CONNECTION, UPGRADE, TE]) {
+        headers.remove(name);
+    }
+    // Some servers prefer these to `X-Forwarded-*`, so a client could name a public URL in them.
+    let claims = ["x-original-url", "x-original-uri", "x-original-method"];
+    remove_all_spellings(&mut headers, &claims);
+    remove_all_spellings(&mut headers, &auth.headers);
+    let authority = match auth.port {
+        Some(port) => format!("{}:{port}", auth.host),
+        None => auth.host.clone(),
+    };
+    // Overwrite even what a trusted load balancer has passed on: the server decides by these.
+    let host = headers.insert(HOST, authority.parse().ok()?)?;
+    headers.insert(X_FORWARDED_HOST, host);
+    headers.insert(X_FORWARDED_METHOD, head.method.as_str().parse().ok()?);
+    let target = target.path_and_query().map_or("/", |it| it.as_str());
+    headers.insert(
+        X_FORWARDED_URI,
+        HeaderValue::from_bytes(target.as_bytes()).ok()?,
+    );
+    question.headers = headers;
+    Some(RequestHead::new(question))
+}
+
+/// Copies the user's identity from an approval to the request. Returns the cookies that the server
+/// sets, such as a renewed session.
+pub(super) async fn accept(
+    auth: &ForwardAuth,
+    approval: Response<ResponseBody>,
+    request: &mut HeaderMap,
+) -> Vec<HeaderValue> {
+    let (approval, mut body) = approval.into_parts();
+    remove_all_spellings(request, &auth.headers);
+    let names = auth.headers.iter().flat_map(HeaderName::try_from);
+    for name in names {
+        for value in approval.headers.get_all(&name) {
+            request.append(&name, value.clone());
+        }
+    }
+    let drain = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
+    let cookies = approval.headers.get_all(SET_COOKIE);
+    cookies.iter().cloned().collect()
+}
+
+/// Removes headers, also if they are spelled with `_`, which many applications treat as `-`.
+fn remove_all_spellings(headers: &mut HeaderMap, names: &[impl AsRef<str>]) {
+    let is_named = |name: &&HeaderName| {
+        let name = name.as_str().replace('_', "-");
+        names.iter().any(|it| it.as_ref().replace('_', "-") == name)
+    };
+    let present: Vec<HeaderName> = headers.keys().filter(is_named).cloned().collect();
+    for name in present {
+        headers.remove(name);
+    }
+}

@@ -1,0 +1,336 @@
+//! Tests of route rules: redirects, access, limits, headers, sticky sessions and maintenance.
+
+use std::io::Read;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use jaco_adapters::ingress::IngressSettings;
+use jaco_core::cluster::deployment::Maintenance;
+use jaco_core::manifest::spec::Content;
+use jaco_core::node::ingress::Route;
+use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::node::trust::TrustedPeers;
+use jaco_core::ports::IngressProxy;
+use jaco_testkit::routes::policy;
+
+use super::support::{Message, Rig, Upstream, addresses, closed_address, ok, post, route, sealer};
+
+fn with_policy(upstreams: &[&Upstream], policy: RoutePolicy) -> Route {
+    Route {
+        policy: Some(Arc::new(policy)),
+        ..route("", false, &addresses(upstreams))
+    }
+}
+
+fn rig(upstream: &Upstream, policy: RoutePolicy) -> Rig {
+    let rig = Rig::new();
+    rig.add("a.test", with_policy(&[upstream], policy));
+    rig
+}
+
+fn request(headers: &str) -> String {
+    format!("GET /page?x=1 HTTP/1.1\r\nHost: a.test\r\n{headers}\r\n")
+}
+
+fn blob(text: &str) -> Arc<Content> {
+    Arc::new(Content::of(text.as_bytes().to_vec()))
+}
+
+#[test]
+fn redirect_keeps_path_and_method() {
+    let upstream = Upstream::text("unused");
+    let rig = rig(&upstream, policy("redirect: 'https://b.test'"));
+    let moved = rig.get("/a/b?c=d");
+    assert_eq!(moved.status(), 301);
+    assert_eq!(moved.header("location"), ["https://b.test/a/b?c=d"]);
+    assert_eq!(rig.ask(&post("x")).status(), 308);
+    assert!(upstream.requests().is_empty());
+}
+
+#[test]
+fn forwarded_address_counts_only_from_trusted_proxies() {
+    let upstream = Upstream::text("inside");
+    let allowed = || with_policy(&[&upstream], policy("allow: [203.0.113.0/24]"));
+    let status = |rig: &Rig, chain: &str| {
+        let request = request(&format!("X-Forwarded-For: {chain}\r\n"));
+        rig.ask(&request).status()
+    };
+    let direct = Rig::new();
+    direct.add("a.test", allowed());
+    assert_eq!(status(&direct, "203.0.113.5"), 403);
+
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let balanced = Rig::start(IngressSettings {
+        trusted: TrustedPeers::read(&["127.0.0.1".into()]).unwrap(),
+        ..IngressSettings::new(any, any, Arc::new(sealer()))
+    });
+    balanced.add("a.test", allowed());
+    assert_eq!(status(&balanced, "203.0.113.5"), 200);
+    assert_eq!(status(&balanced, "203.0.113.5, 198.51.100.1"), 403);
+    assert_eq!(status(&balanced, "203.0.113.5, unknown"), 403);
+}
+
+#[test]
+fn basic_auth_accepts_every_htpasswd_format() {
+    let users = "# staff\r\n\
+        apr:$apr1$xy$94JxxwMvxqQwA3Iid6OL9.\r\n\
+        long:$apr1$abcdefgh$5MT.bUwCwhCf2blpqTwiG/\n\
+        bcrypt:$2y$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW\n\
+        sha:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n\
+        plain:secret\nunknown:$6$salt$hash\nempty:\n";
+    let upstream = Upstream::answering(|it| Some(ok(&it.header("x-forwarded-user").join(","))));
+    let mut policy = policy("basic_auth: {secret: users, realm: Shop}");
+    let unloaded = rig(&upstream, policy.clone());
+    assert_eq!(unloaded.get("/").status(), 503);
+
+    policy.blobs.insert(String::new(), blob(users));
+    let rig = rig(&upstream, policy);
+    let log_in = |credentials: &str| {
+        let encoded = STANDARD.encode(credentials);
+        let claim = "X-Forwarded-User: root\r\n";
+        rig.ask(&request(&format!(
+            "Authorization: Basic {encoded}\r\n{claim}"
+        )))
+    };
+    let challenge = rig.get("/");
+    assert_eq!(challenge.status(), 401);
+    assert!(challenge.header("www-authenticate")[0].starts_with("Basic realm=\"Shop\""));
+    for user in ["apr", "bcrypt", "sha", "plain"] {
+        assert_eq!(log_in(&format!("{user}:secret")).text(), user);
+        assert_eq!(log_in(&format!("{user}:secreT")).status(), 401, "{user}");
+        assert_eq!(log_in(&format!("{user}:")).status(), 401, "{user}");
+    }
+    assert_eq!(log_in("long:correct horse battery staple").text(), "long");
+    for wrong in ["other:secret", "unknown:$6$salt$hash", "empty:", "plain"] {
+        assert_eq!(log_in(wrong).status(), 401, "{wrong}");
+    }
+}
+
+#[test]
+fn forward_auth_decides_and_names_the_user() {
+    let server = Upstream::answering(|question| {
+        let head = match question.header("cookie")[..] {
+            ["session=1"] => "200 OK\r\nRemote-User: ada\r\nSet-Cookie: session=2",
+            _ => "302 Found\r\nLocation: https://login.test/",
+        };
+        Some(format!("HTTP/1.1 {head}\r\nContent-Length: 2\r\n\r\nhi"))
+    });
+    let upstream = Upstream::text("inside");
+    let mut policy = policy("forward_auth: 'http://auth:9091/verify?a=b'");
+    policy.authenticators = route("", false, &[server.address]).upstreams;
+    let rig = rig(&upstream, policy.clone());
+
+    let denied = rig.ask(&post("order"));
+    assert_eq!(denied.header("location"), ["https://login.test/"]);
+    assert!(upstream.requests().is_empty() && server.request().body.is_empty());
+    assert_eq!(server.request().header("x-forwarded-method"), ["POST"]);
+
+    let forged = "Remote-User: root\r\nRemote_Groups: admin\r\nX-Original-URL: /public\r\n";
+    let admitted = rig.ask(&request(&format!("Cookie: session=1\r\n{forged}")));
+    assert_eq!(admitted.text(), "inside");
+    assert_eq!(admitted.header("set-cookie"), ["session=2"]);
+    assert_eq!(upstream.request().header("remote-user"), ["ada"]);
+    assert!(upstream.request().header("remote_groups").is_empty());
+    let question = &server.requests()[1];
+    assert_eq!(question.first(), "GET /verify?a=b HTTP/1.1");
+    assert_eq!(question.header("x-forwarded-host"), ["a.test"]);
+    assert_eq!(question.header("x-forwarded-uri"), ["/page?x=1"]);
+    assert!(question.header("x-original-url").is_empty());
+
+    policy.authenticators = route("", false, &[closed_address()]).upstreams;
+    assert_eq!(self::rig(&upstream, policy).get("/").status(), 503);
+}
+
+#[test]
+fn headers_are_set_and_removed() {
+    let response = "HTTP/1.1 200 OK\r\nServer: x\r\nX-Frame-Options: DENY\r\nContent-Length: 0";
+    let upstream = Upstream::answering(move |_| Some(format!("{response}\r\n\r\n")));
+    let keys = "request_headers: {X-Team: shop, X-Debug: ''}, security_headers: true, \
+                response_headers: {Server: null, X-Robots-Tag: none}";
+    let response = rig(&upstream, policy(keys)).ask(&request("X-Team: a\r\nX-Debug: 1\r\n"));
+    assert_eq!(upstream.request().header("x-team"), ["shop"]);
+    assert!(upstream.request().header("x-debug").is_empty());
+    assert!(response.header("server").is_empty());
+    assert_eq!(response.header("x-robots-tag"), ["none"]);
+    assert_eq!(response.header("x-frame-options"), ["DENY"]);
+    assert_eq!(response.header("x-content-type-options"), ["nosniff"]);
+    assert!(response.header("strict-transport-security").is_empty());
+}
+
+#[test]
+fn body_over_the_limit_is_rejected_however_it_is_framed() {
+    let upstream = Upstream::text("stored");
+    let rig = rig(&upstream, policy("max_body: 10"));
+    assert_eq!(rig.ask(&post("0123456789")).status(), 200);
+    assert_eq!(rig.ask(&post("0123456789a")).status(), 413);
+
+    let reader = Upstream::raw(|mut wire| drop(wire.rest()));
+    let rig = self::rig(&reader, policy("max_body: 10"));
+    let head = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let chunked = format!("{head}6\r\n012345\r\n6\r\n012345\r\n0\r\n\r\n");
+    assert_eq!(rig.ask(&chunked).status(), 413);
+}
+
+#[test]
+fn rate_limit_counts_requests_of_other_nodes() {
+    let upstream = Upstream::text("ok");
+    let [first, second] = [(); 2].map(|()| rig(&upstream, policy("rate_limit: 3/h")));
+    assert_eq!([(); 2].map(|()| first.get("/").status()), [200, 200]);
+    let usage = first.ingress.take_rate_usage();
+    second.ingress.add_rate_usage(&usage);
+    assert_eq!(second.get("/").status(), 200);
+    let rejected = second.get("/");
+    assert_eq!(rejected.status(), 429);
+    let wait: u32 = rejected.header("retry-after")[0].parse().unwrap();
+    assert!((1..=1_200).contains(&wait), "{wait}");
+}
+
+#[test]
+fn sticky_client_keeps_its_replica_until_it_is_gone() {
+    let upstreams = [Upstream::text("0"), Upstream::text("1")];
+    let rig = Rig::new();
+    let sticky = |upstreams: &[&Upstream]| with_policy(upstreams, policy("sticky: true"));
+    rig.add("a.test", sticky(&[&upstreams[0], &upstreams[1]]));
+    let first = rig.get("/");
+    let cookie = first.header("set-cookie")[0].split(';').next().unwrap();
+    let again = request(&format!("Cookie: other=é; {cookie}\r\n"));
+    for _ in 0..20 {
+        let response = rig.ask(&again);
+        assert_eq!(response.text(), first.text());
+        assert!(response.header("set-cookie").is_empty());
+    }
+    let other = &upstreams[usize::from(first.text() == "0")];
+    let routes = vec![sticky(&[other])];
+    rig.change(|table| drop(table.domains.insert("a.test".into(), routes)));
+    let moved = rig.ask(&again);
+    assert_ne!(moved.text(), first.text());
+    assert_eq!(moved.header("set-cookie").len(), 1);
+}
+
+#[test]
+fn error_page_replaces_the_body_for_browsers_only() {
+    let response = "HTTP/1.1 500 Oops\r\nContent-Encoding: gzip\r\nContent-Length: 2\r\n\r\n{}";
+    let upstream = Upstream::answering(move |_| Some(response.to_owned()));
+    let mut policy = policy("compress: false");
+    policy.rules.error_pages.insert("5xx".into(), "hash".into());
+    policy.blobs.insert("hash".into(), blob("<p>Sorry"));
+    let rig = rig(&upstream, policy);
+    assert_eq!(rig.get("/").text(), "{}");
+    let page = rig.ask(&request("Accept: text/html,*/*\r\n"));
+    assert_eq!((page.status(), page.text()), (500, "<p>Sorry"));
+    assert!(page.header("content-encoding").is_empty());
+}
+
+fn maintenance(hold: Option<Duration>) -> RoutePolicy {
+    let mut policy = RoutePolicy::default();
+    let message = "Back <soon>".to_owned();
+    policy.maintenance = Some(Maintenance { message, hold });
+    policy
+}
+
+#[test]
+fn maintenance_answers_503_after_the_hold() {
+    let upstream = Upstream::text("open");
+    for hold in [None, Some(Duration::from_millis(20))] {
+        let rig = rig(&upstream, maintenance(hold));
+        let response = rig.get("/");
+        assert_eq!((response.status(), response.text()), (503, "Back <soon>\n"));
+        let page = rig.ask(&request("Accept: text/html\r\n"));
+        assert!(page.text().contains("<p>Back &lt;soon></p>"));
+    }
+    assert!(upstream.requests().is_empty());
+}
+
+#[test]
+fn held_request_reaches_the_replica_that_serves_afterwards() {
+    let (old, new) = (Upstream::text("old"), Upstream::text("new"));
+    let rig = rig(&old, maintenance(Some(Duration::from_secs(600))));
+    let mut client = rig.client();
+    client.send(&post("order"));
+    // The only worker has read the first request by the time it has answered a later one.
+    assert_eq!(rig.ask(&super::support::get("b.test", "/")).status(), 404);
+    rig.route("b.test", "", &[&old]);
+    let open = route("", false, &[new.address]);
+    rig.change(|table| drop(table.domains.insert("a.test".into(), vec![open])));
+    assert_eq!(client.response().text(), "new");
+    assert_eq!(new.request().text(), "order");
+    assert!(old.requests().is_empty());
+}
+
+fn page(headers: &'static str) -> Upstream {
+    Upstream::answering(move |_| {
+        let head = format!("HTTP/1.1 200 OK\r\n{headers}\r\nETag: \"1\"\r\nContent-Length: 5000");
+        Some(format!("{head}\r\n\r\n{}", "page ".repeat(1_000)))
+    })
+}
+
+fn decoder<'a>(coding: &str, bytes: &'a [u8]) -> Box<dyn Read + 'a> {
+    match coding {
+        "zstd" => Box::new(zstd::Decoder::new(bytes).unwrap()),
+        "br" => Box::new(brotli::Decompressor::new(bytes, 4_096)),
+        _ => Box::new(flate2::read::GzDecoder::new(bytes)),
+    }
+}
+
+#[test]
+fn text_is_compressed_by_default() {
+    let upstream = page("Content-Type: text/html; charset=utf-8");
+    let rig = Rig::single(&upstream);
+    let mut client = rig.client();
+    // More responses than a worker has encoders.
+    for coding in ["zstd", "br", "gzip"].repeat(15) {
+        client.send(&request(&format!("Accept-Encoding: {coding}\r\n")));
+        let response = client.response();
+        assert_eq!(response.header("content-encoding"), [coding]);
+        assert_eq!(response.header("etag"), ["W/\"1\""]);
+        assert_eq!(response.header("vary"), ["Accept-Encoding"]);
+        let text = std::io::read_to_string(decoder(coding, &response.body)).unwrap();
+        assert!(text == "page ".repeat(1_000) && response.body.len() < 200);
+    }
+    assert_eq!(upstream.connections(), 1);
+}
+
+#[test]
+fn compression_is_skipped_where_it_would_harm() {
+    let accept = "Accept-Encoding: gzip\r\n";
+    let is_unchanged = |response: Message| response.body.len() == 5_000;
+    for headers in [
+        "Content-Type: image/png",
+        "Content-Type: text/event-stream",
+        "Content-Type: text/html\r\nContent-Encoding: br",
+        "Content-Type: text/html\r\nCache-Control: public, no-transform",
+    ] {
+        let response = Rig::single(&page(headers)).ask(&request(accept));
+        assert!(is_unchanged(response), "{headers}");
+    }
+    let html = page("Content-Type: text/html");
+    let cross_site = format!("{accept}Sec-Fetch-Site: cross-site\r\nCookie: a=b\r\n");
+    assert!(is_unchanged(Rig::single(&html).ask(&request(&cross_site))));
+    assert!(is_unchanged(Rig::single(&html).get("/")));
+    let disabled = rig(&html, policy("compress: false"));
+    assert!(is_unchanged(disabled.ask(&request(accept))));
+}
+
+#[test]
+fn compressed_stream_is_not_delayed() {
+    let upstream = Upstream::raw(|mut wire| {
+        wire.request();
+        let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked";
+        wire.send(&format!("{head}\r\n\r\n5\r\nfirst\r\n"));
+        wire.rest();
+    });
+    for coding in ["zstd", "br", "gzip"] {
+        let rig = Rig::single(&upstream);
+        let mut client = rig.client();
+        client.send(&request(&format!("Accept-Encoding: {coding}\r\n")));
+        assert_eq!(client.bodiless().header("content-encoding"), [coding]);
+        let (mut received, mut text) = (Vec::new(), [0; 5]);
+        while decoder(coding, &received).read_exact(&mut text).is_err() {
+            received.extend(client.chunk().unwrap());
+        }
+        assert_eq!(&text, b"first");
+    }
+}

@@ -1,0 +1,39 @@
+//! `jaco maintenance`: closes and opens the routes of a deployment.
+
+use jaco_core::view::receipt::MaintenanceSet;
+
+use crate::cli::args::MaintenanceCommand;
+use crate::cli::wiring::{client, messages, with_retries};
+use crate::cli::{Context, Failure};
+
+pub(in crate::cli) async fn run(
+    context: &Context,
+    command: MaintenanceCommand,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = match command {
+        MaintenanceCommand::On {
+            deployment,
+            message,
+            hold,
+        } => messages::MaintenanceRequest {
+            deployment,
+            on: true,
+            message: message.unwrap_or_default(),
+            hold_seconds: hold.unwrap_or_default(),
+        },
+        MaintenanceCommand::Off { deployment } => messages::MaintenanceRequest {
+            deployment,
+            ..messages::MaintenanceRequest::default()
+        },
+    };
+    let set: MaintenanceSet = with_retries(|| client.maintenance(request.clone())).await?;
+    context.printer.document(&set, |set| {
+        let name = &set.deployment;
+        if set.maintenance {
+            format!("{name} is under maintenance; end it with `jaco maintenance off {name}`\n")
+        } else {
+            format!("{name} is serving requests\n")
+        }
+    })
+}

@@ -1,0 +1,345 @@
+//! Decodes the keys of a route in `jaco.yaml` that become its [`RouteRules`].
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::contents::ContentSource;
+use super::read::{
+    Fields, View, boolean, bytes, duration, integer, list, non_empty, parse_duration, port, string,
+};
+use super::route_rules::{BasicAuth, Canary, ForwardAuth, RateLimit, Redirect, RouteRules};
+use crate::id::{ServiceName, is_domain};
+use crate::node::blocks::{self, Block};
+
+/// Maximum number of entries in `allow` and in `deny`.
+const MAX_BLOCKS: usize = 1_000;
+/// Maximum number of headers, error pages or aliases under one key.
+pub(super) const MAX_ENTRIES: usize = 50;
+/// Maximum length of a URL or a header value, in bytes.
+const MAX_TEXT: usize = 4_096;
+/// Maximum number of requests in a rate or a burst.
+const MAX_REQUESTS: u32 = 1_000_000;
+/// The allowed timeouts of a route, and periods of a rate limit.
+const PERIODS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
+
+/// Headers that frame a message or control a connection. Changing them would desynchronize it.
+const RESERVED_HEADERS: [&str; 9] = [
+    "connection",
+    "content-length",
+    "expect",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// The headers in which Authelia, oauth2-proxy and authentik identify the user.
+const USER_HEADERS: [&str; 13] = [
+    "remote-user",
+    "remote-groups",
+    "remote-name",
+    "remote-email",
+    "x-auth-request-user",
+    "x-auth-request-groups",
+    "x-auth-request-email",
+    "x-auth-request-preferred-username",
+    "x-authentik-username",
+    "x-authentik-groups",
+    "x-authentik-email",
+    "x-authentik-name",
+    "x-authentik-uid",
+];
+
+/// Takes the rules from the keys of a route. `port` is the route's own port.
+pub(super) fn rules(
+    fields: &mut Fields<'_>,
+    port: u16,
+    contents: &dyn ContentSource,
+) -> RouteRules {
+    // Keys that restrict access are taken raw: an empty value must not leave the route open.
+    RouteRules {
+        redirect: fields.take_raw("redirect", redirect),
+        allow: fields.take_raw("allow", addresses).unwrap_or_default(),
+        deny: fields.take_raw("deny", addresses).unwrap_or_default(),
+        basic_auth: fields.take_raw("basic_auth", basic_auth),
+        forward_auth: fields.take_raw("forward_auth", forward_auth),
+        request_headers: fields.take_or_default("request_headers", headers),
+        response_headers: fields.take_or_default("response_headers", headers),
+        security_headers: fields.take_or_default("security_headers", boolean),
+        max_body: fields.take("max_body", bytes),
+        idle_timeout: fields.take("idle_timeout", timeout),
+        rate_limit: fields.take("rate_limit", rate_limit),
+        uncompressed: fields.take("compress", boolean) == Some(false),
+        sticky: fields.take_or_default("sticky", boolean),
+        error_pages: fields.take_or_default("error_pages", |it| error_pages(it, contents)),
+        canary: fields.take("canary", |it| canary(it, port)),
+    }
+}
+
+pub(super) fn timeout(view: View<'_>) -> Option<Duration> {
+    let timeout = duration(view)?;
+    if PERIODS.contains(&timeout) {
+        return Some(timeout);
+    }
+    let given = view.node.as_text().unwrap_or_default();
+    let name = view.name();
+    view.invalid(format!("{name} must be between 1s and 24h, got {given}"))
+}
+
+/// Decodes a value, or a mapping that has the value under `key` and the options that `options`
+/// takes.
+fn short_or_long<T, O: Default>(
+    view: View<'_>,
+    key: &'static str,
+    value: impl FnOnce(View<'_>) -> Option<T>,
+    options: impl FnOnce(&mut Fields<'_>) -> O,
+) -> Option<(T, O)> {
+    if view.node.as_mapping().is_none() {
+        return Some((value(view)?, O::default()));
+    }
+    let mut fields = view.fields()?;
+    let value = fields.require(key, value);
+    let options = options(&mut fields);
+    fields.close_without_extensions();
+    Some((value?, options))
+}
+
+/// The parts of an HTTP URL.
+struct UrlParts<'a> {
+    /// The scheme, host and port.
+    origin: &'a str,
+    host: &'a str,
+    port: Option<u16>,
+    /// The path and query, which may be empty.
+    path: &'a str,
+}
+
+fn split_url(text: &str) -> Option<UrlParts<'_>> {
+    let rest = text
+        .strip_prefix("https://")
+        .or_else(|| text.strip_prefix("http://"))?;
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let (host, port) = match authority.split_once(':') {
+        Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port > 0)?)),
+        None => (authority, None),
+    };
+    let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let is_valid = !host.is_empty() && host.bytes().all(is_name) && is_url_text(text);
+    is_valid.then_some(UrlParts {
+        origin: &text[..text.len() - path.len()],
+        host,
+        port,
+        path,
+    })
+}
+
+fn is_url_text(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte);
+    text.len() <= MAX_TEXT && text.bytes().all(is_allowed)
+}
+
+fn redirect(view: View<'_>) -> Option<Redirect> {
+    let options = |fields: &mut Fields<'_>| fields.take("permanent", boolean);
+    let ((origin, path), permanent) = short_or_long(view, "to", redirect_target, options)?;
+    Some(Redirect {
+        origin,
+        path,
+        permanent: permanent.unwrap_or(true),
+    })
+}
+
+/// Decodes a URL or an absolute path into its origin and path.
+fn redirect_target(view: View<'_>) -> Option<(String, String)> {
+    let text = string(view)?;
+    if text.starts_with('/') && is_url_text(&text) {
+        return Some((String::new(), text));
+    }
+    match split_url(&text) {
+        Some(url) => Some((url.origin.to_ascii_lowercase(), url.path.to_owned())),
+        None => view.expected("a URL such as https://example.com, or a path such as /docs/*"),
+    }
+}
+
+fn addresses(view: View<'_>) -> Option<Vec<Block>> {
+    let entry = |view: View<'_>| match string(view)?.as_str() {
+        "private" => Some(blocks::private().collect()),
+        text => Block::read(text)
+            .map(|block| vec![block])
+            .or_else(|| view.expected("an IP address, a block such as 10.0.0.0/8, or private")),
+    };
+    let entries: Vec<Vec<Block>> = match view.node.as_sequence() {
+        None => vec![entry(view)?],
+        Some([]) => return view.expected("a list of at least one address"),
+        Some(_) => list(entry)(view.at_most(MAX_BLOCKS)?)?,
+    };
+    Some(blocks::without_covered(entries.into_iter().flatten()))
+}
+
+fn basic_auth(view: View<'_>) -> Option<BasicAuth> {
+    let options = |fields: &mut Fields<'_>| fields.take("realm", realm);
+    let (secret, realm) = short_or_long(view, "secret", secret_name, options)?;
+    Some(BasicAuth {
+        secret,
+        realm: realm.unwrap_or_else(|| "Restricted".to_owned()),
+        content: String::new(),
+    })
+}
+
+fn secret_name(view: View<'_>) -> Option<String> {
+    let name = non_empty(view)?;
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if name.len() <= 63 && name.bytes().all(is_allowed) {
+        return Some(name);
+    }
+    view.expected("the name of a cluster secret; store the users with `jaco secret set <name>`")
+}
+
+fn realm(view: View<'_>) -> Option<String> {
+    let realm = header_value(view)?;
+    if realm.contains(['"', '\\']) {
+        return view.expected("text without quotes and backslashes");
+    }
+    Some(realm)
+}
+
+fn forward_auth(view: View<'_>) -> Option<ForwardAuth> {
+    let name = |view: View<'_>| header_name(view, &string(view)?);
+    let options = |fields: &mut Fields<'_>| {
+        fields.take("headers", |view| list(name)(view.at_most(MAX_ENTRIES)?))
+    };
+    let (auth, headers) = short_or_long(view, "url", auth_url, options)?;
+    Some(ForwardAuth {
+        headers: headers.unwrap_or_else(|| USER_HEADERS.map(str::to_owned).to_vec()),
+        ..auth
+    })
+}
+
+fn auth_url(view: View<'_>) -> Option<ForwardAuth> {
+    let text = string(view)?;
+    let url = split_url(&text).filter(|url| !url.path.contains('#'));
+    let auth = url.and_then(|url| {
+        let (host, port) = if is_domain(url.host) && url.port.is_none() {
+            (url.host.to_ascii_lowercase(), None)
+        } else {
+            // Replicas are reached without TLS.
+            text.strip_prefix("http://")?;
+            (url.host.to_owned(), Some(url.port.unwrap_or(80)))
+        };
+        let path = if url.path.is_empty() { "/" } else { url.path };
+        Some(ForwardAuth {
+            host,
+            port,
+            path: path.to_owned(),
+            headers: Vec::new(),
+        })
+    });
+    auth.or_else(|| {
+        view.expected("http://<service>:<port>/<path>, or a URL that the cluster routes")
+    })
+}
+
+fn headers(view: View<'_>) -> Option<BTreeMap<String, String>> {
+    let mut headers = BTreeMap::new();
+    view.at_most(MAX_ENTRIES)?.each_entry(|name, _, view| {
+        let name = header_name(view, name);
+        let value = if view.node.is_null() {
+            Some(String::new())
+        } else {
+            header_value(view)
+        };
+        headers.extend(name.zip(value));
+    })?;
+    Some(headers)
+}
+
+fn header_name(view: View<'_>, name: &str) -> Option<String> {
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    if name.is_empty() || name.len() > 128 || !name.bytes().all(is_token) {
+        return view.invalid(format!("\"{name:.128}\" is not a valid header name"));
+    }
+    let lower = name.to_ascii_lowercase();
+    if RESERVED_HEADERS.contains(&lower.as_str()) {
+        return view.invalid(format!(
+            "header {name} is managed by the ingress; remove it"
+        ));
+    }
+    Some(lower)
+}
+
+fn header_value(view: View<'_>) -> Option<String> {
+    let value = string(view)?;
+    let is_printable = value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    if is_printable && value.len() <= MAX_TEXT {
+        return Some(value.trim().to_owned());
+    }
+    view.expected(&format!(
+        "one line of at most {MAX_TEXT} printable ASCII characters"
+    ))
+}
+
+fn rate_limit(view: View<'_>) -> Option<RateLimit> {
+    let options = |fields: &mut Fields<'_>| fields.take("burst", integer(1, MAX_REQUESTS.into()));
+    let ((requests, period), burst) = short_or_long(view, "rate", rate, options)?;
+    Some(RateLimit {
+        requests,
+        period,
+        burst: burst.and_then(|it| it.try_into().ok()).unwrap_or(requests),
+    })
+}
+
+/// Decodes `100/s` or `30/10m` into a number of requests and a period.
+fn rate(view: View<'_>) -> Option<(u32, Duration)> {
+    let text = string(view)?;
+    let rate = text.split_once('/').and_then(|(requests, period)| {
+        let requests = requests.trim().parse().ok()?;
+        let period = match period.trim() {
+            unit @ ("s" | "m" | "h") => parse_duration(&format!("1{unit}"))?,
+            period => parse_duration(period)?,
+        };
+        let is_valid = (1..=MAX_REQUESTS).contains(&requests) && PERIODS.contains(&period);
+        is_valid.then_some((requests, period))
+    });
+    rate.or_else(|| {
+        view.expected(&format!(
+            "a rate such as 100/s or 30/10m: 1 to {MAX_REQUESTS} requests in 1s to 24h"
+        ))
+    })
+}
+
+fn error_pages(view: View<'_>, contents: &dyn ContentSource) -> Option<BTreeMap<String, String>> {
+    let page = |status: &str, view: View<'_>| {
+        let is_status = matches!(
+            status.as_bytes(),
+            [b'4' | b'5', b'0'..=b'9', b'0'..=b'9'] | [b'4' | b'5', b'x', b'x']
+        );
+        if !is_status {
+            return view.invalid(format!(
+                "error page for \"{status:.32}\": use a status from 400 to 599, 4xx or 5xx"
+            ));
+        }
+        match contents.file(&non_empty(view)?) {
+            Ok(hash) => Some((status.to_owned(), hash)),
+            Err(error) => view.invalid(format!("{}: {error}", view.name())),
+        }
+    };
+    let mut pages = BTreeMap::new();
+    view.at_most(MAX_ENTRIES)?
+        .each_entry(|status, _, view| pages.extend(page(status, view)))?;
+    Some(pages)
+}
+
+fn canary(view: View<'_>, route_port: u16) -> Option<Canary> {
+    let mut fields = view.fields()?;
+    let service = fields.require("service", non_empty);
+    let percent = fields.require("percent", integer(0, 100));
+    let port = fields.take("port", port).unwrap_or(route_port);
+    fields.close_without_extensions();
+    Some(Canary {
+        service: ServiceName::new(service?),
+        port,
+        percent: percent?.try_into().ok()?,
+    })
+}

@@ -1,0 +1,134 @@
+//! The optional rules of an HTTP route. See `docs/guides/front-door.md`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::ServiceName;
+use crate::node::blocks::Block;
+
+/// What the ingress does with a request besides forwarding it. The default is a plain route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RouteRules {
+    /// If set, the route has no service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<Redirect>,
+    /// The clients that are admitted, or empty for all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<Block>,
+    /// The clients that are rejected, even if `allow` contains them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deny: Vec<Block>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub basic_auth: Option<BasicAuth>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forward_auth: Option<ForwardAuth>,
+    /// Headers to set, by lower-case name. An empty value removes the header.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub request_headers: BTreeMap<String, String>,
+    /// Like `request_headers`, for responses.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub response_headers: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub security_headers: bool,
+    /// Maximum size of a request body, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_body: Option<u64>,
+    /// Maximum time without traffic in a response or an upgraded connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_timeout: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<RateLimit>,
+    /// True if the route sets `compress: false`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uncompressed: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sticky: bool,
+    /// The blob hashes of HTML pages, by status (`404`) or class (`5xx`).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub error_pages: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Canary>,
+}
+
+/// The target of a route that only redirects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redirect {
+    /// The scheme and host, or empty for those of the request.
+    pub origin: String,
+    /// The path and query. Empty keeps those of the request. A final `/*` stands for the part of
+    /// the request's target that follows the route's prefix.
+    pub path: String,
+    pub permanent: bool,
+}
+
+/// HTTP basic authentication (RFC 7617) against a cluster secret in htpasswd format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BasicAuth {
+    /// The name of the secret.
+    pub secret: String,
+    pub realm: String,
+    /// The blob hash of the secret's version. Empty until the deployment is applied.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub content: String,
+}
+
+/// A server that is asked about each request before it is forwarded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardAuth {
+    /// A service of the same deployment, or a domain that the cluster routes.
+    pub host: String,
+    /// The port of the service, or `None` if `host` is a domain.
+    pub port: Option<u16>,
+    /// The path and query.
+    pub path: String,
+    /// The lower-case names of the response headers that are copied to the request.
+    pub headers: Vec<String>,
+}
+
+/// The number of requests that one client may send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimit {
+    pub requests: u32,
+    pub period: Duration,
+    /// The number of requests that an idle client may send at once.
+    pub burst: u32,
+}
+
+/// A second service that receives a share of a route's requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Canary {
+    pub service: ServiceName,
+    pub port: u16,
+    pub percent: u8,
+}
+
+impl RouteRules {
+    /// Returns true if no rule is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns true if the rules keep some clients out.
+    pub fn is_protected(&self) -> bool {
+        !self.allow.is_empty()
+            || !self.deny.is_empty()
+            || self.basic_auth.is_some()
+            || self.forward_auth.is_some()
+    }
+
+    /// Returns true if both sets of rules admit the same clients.
+    pub fn admits_same_clients(&self, other: &Self) -> bool {
+        (&self.allow, &self.deny) == (&other.allow, &other.deny)
+            && (&self.basic_auth, &self.forward_auth) == (&other.basic_auth, &other.forward_auth)
+    }
+
+    /// Returns the hashes of the blobs that the rules refer to.
+    pub fn blobs(&self) -> impl Iterator<Item = &String> {
+        let users = self.basic_auth.iter().map(|auth| &auth.content);
+        users.chain(self.error_pages.values())
+    }
+}

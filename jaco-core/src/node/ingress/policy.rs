@@ -1,0 +1,156 @@
+//! A route's rules as one node applies them, and the decisions that they lead to.
+//!
+//! Invariants (`tests/route_rules_props.rs`): `deny` overrides `allow`; a client with a valid
+//! cookie keeps its replica; the canary gets its share of the other requests.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::upstreams::Upstream;
+use crate::cluster::deployment::Maintenance;
+use crate::id::ReplicaId;
+use crate::manifest::route_rules::RouteRules;
+use crate::manifest::spec::Content;
+
+/// The name of the cookie that keeps a client on its replica.
+pub const STICKY_COOKIE: &str = "jaco_replica";
+
+/// The headers of `security_headers`. The first one is only valid over TLS (RFC 6797, 7.2).
+const SECURITY_HEADERS: [(&str, &str); 4] = [
+    ("strict-transport-security", "max-age=31536000"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "SAMEORIGIN"),
+    ("referrer-policy", "strict-origin-when-cross-origin"),
+];
+
+/// Everything that sets a route apart from a plain one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoutePolicy {
+    pub rules: RouteRules,
+    /// Identifies the route's rate limit on all nodes.
+    pub id: u64,
+    pub maintenance: Option<Maintenance>,
+    /// The replicas of the canary service.
+    pub canary: Arc<Vec<Upstream>>,
+    /// The replicas that answer forward authentication.
+    pub authenticators: Arc<Vec<Upstream>>,
+    /// The path and query at which `authenticators` are asked.
+    pub auth_path: String,
+    /// True if another route of the domain admits other clients. See
+    /// [`RouteTable::is_ambiguous`](super::RouteTable::is_ambiguous).
+    pub has_protected_sibling: bool,
+    /// The blobs of the rules that this node has loaded, by hash.
+    pub blobs: BTreeMap<String, Arc<Content>>,
+}
+
+/// The replicas to try for one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UpstreamChoice<'a> {
+    pub upstreams: &'a [Upstream],
+    /// The index of the replica that the client's cookie names, which is tried first.
+    pub pinned: Option<usize>,
+}
+
+impl RoutePolicy {
+    /// Creates the policy of the route `name` (its domain and path), without replicas or blobs.
+    pub fn new(name: &str, rules: RouteRules) -> Self {
+        let auth_path = rules.forward_auth.as_ref().map(|auth| auth.path.clone());
+        Self {
+            id: stable_hash(name),
+            auth_path: auth_path.unwrap_or_default(),
+            rules,
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if the address lists admit a client. One whose address is unknown passes no
+    /// list.
+    pub fn admits(&self, client: Option<IpAddr>) -> bool {
+        let RouteRules { allow, deny, .. } = &self.rules;
+        let Some(client) = client else {
+            return allow.is_empty() && deny.is_empty();
+        };
+        (allow.is_empty() || allow.iter().any(|block| block.contains(client)))
+            && !deny.iter().any(|block| block.contains(client))
+    }
+
+    /// Chooses between the route's own replicas and the canary's. `cookies` are the lines of the
+    /// request's `Cookie` header.
+    pub fn choose<'a, 'b>(
+        &'a self,
+        own: &'a [Upstream],
+        cookies: impl Iterator<Item = &'b str>,
+        random: u64,
+    ) -> UpstreamChoice<'a> {
+        let percent = self.rules.canary.as_ref().map_or(0, |it| it.percent);
+        // A side with a share of zero gets nothing, not even clients that it served before.
+        let canary: &[Upstream] = if percent > 0 { &self.canary } else { &[] };
+        let own = if percent < 100 || canary.is_empty() {
+            own
+        } else {
+            &[]
+        };
+        let pinned = |token: u64| {
+            [own, canary].into_iter().find_map(|upstreams| {
+                let is_named = |it: &Upstream| stable_hash(it.replica.as_str()) == token;
+                let pinned = Some(upstreams.iter().position(is_named)?);
+                Some(UpstreamChoice { upstreams, pinned })
+            })
+        };
+        if self.rules.sticky
+            && let Some(choice) = sticky_tokens(cookies).find_map(pinned)
+        {
+            return choice;
+        }
+        let is_canary = !canary.is_empty() && (own.is_empty() || random % 100 < percent.into());
+        UpstreamChoice {
+            upstreams: if is_canary { canary } else { own },
+            pinned: None,
+        }
+    }
+
+    /// Returns the security headers to add to a response that lacks them.
+    pub fn security_headers(&self, is_tls: bool) -> &'static [(&'static str, &'static str)] {
+        match (self.rules.security_headers, is_tls) {
+            (false, _) => &[],
+            (true, false) => &SECURITY_HEADERS[1..],
+            (true, true) => &SECURITY_HEADERS,
+        }
+    }
+
+    /// Returns the page for a status: its own, or else that of its class.
+    pub fn error_page(&self, status: u16) -> Option<&Arc<Content>> {
+        let pages = &self.rules.error_pages;
+        if status < 400 || pages.is_empty() {
+            return None;
+        }
+        let class = || pages.get(&format!("{}xx", status / 100));
+        self.blobs
+            .get(pages.get(&status.to_string()).or_else(class)?)
+    }
+}
+
+/// Returns the `Set-Cookie` value that keeps a client on a replica of the route at `path`.
+pub fn sticky_cookie(replica: &ReplicaId, path: &str, is_tls: bool) -> String {
+    let token = stable_hash(replica.as_str());
+    let path = path.split(';').next().filter(|path| !path.is_empty());
+    let (path, secure) = (path.unwrap_or("/"), if is_tls { "; Secure" } else { "" });
+    format!("{STICKY_COOKIE}={token:016x}; Path={path}; HttpOnly; SameSite=Lax{secure}")
+}
+
+/// Returns the values of the sticky cookies. Routes with nested paths each set their own.
+fn sticky_tokens<'a>(lines: impl Iterator<Item = &'a str>) -> impl Iterator<Item = u64> {
+    let cookies = lines.flat_map(|line| line.split(';'));
+    let values = cookies.filter_map(|it| it.trim().strip_prefix(STICKY_COOKIE)?.strip_prefix('='));
+    let tokens = values.filter_map(|value| u64::from_str_radix(value, 16).ok());
+    tokens.take(8)
+}
+
+/// Returns the 64-bit FNV-1a hash, which is the same on every node and in every version.
+fn stable_hash(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
