@@ -5,6 +5,7 @@
 mod acme_contract;
 mod api_rights;
 mod backup_store;
+mod cert_import;
 mod dns;
 mod docker;
 mod docker_containers;

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use jaco_testkit::bed::{Bed, Host, poll_until};
+use jaco_testkit::certificates::{EC, RSA, self_signed};
 use jaco_testkit::project::Project;
 use serde_json::{Value, json};
 
@@ -17,13 +18,18 @@ const SOON: Duration = Duration::from_secs(60);
 
 /// Starts three hosts that order certificates from the test CA.
 fn cluster(name: &str, settings: &[(&str, &str)]) -> Bed {
-    let bed = bed(name, 3);
+    form(bed(name, 3), settings, &json!([]))
+}
+
+/// Starts the CA and forms a cluster whose daemons have `zones` as `acme_dns`.
+fn form(bed: Bed, settings: &[(&str, &str)], zones: &Value) -> Bed {
     let acme = bed.acme();
     acme.start(settings).unwrap();
     for host in bed.hosts() {
         host.write_config(&[
             ("acme_ca", json!(acme.directory_url())),
             ("acme_ca_root", json!(acme.root_file())),
+            ("acme_dns", zones.clone()),
             ("acme_email", json!("ops@example.com")),
             ("dns", json!({"forwarders": [acme.resolver()]})),
         ])
@@ -35,7 +41,7 @@ fn cluster(name: &str, settings: &[(&str, &str)]) -> Bed {
 
 /// Writes a project with one web service behind these domains.
 fn write(bed: &Bed, project: &Project, domains: &[String]) {
-    let route = |domain: &String| format!("  - {{domain: {domain}, service: web, port: 80}}\n");
+    let route = |domain: &String| format!("  - {{domain: '{domain}', service: web, port: 80}}\n");
     let routes: String = domains.iter().map(route).collect();
     support::write_web(bed, project, &routes, 1);
 }
@@ -85,14 +91,18 @@ fn shown(from: &Host, address: Ipv4Addr, name: &str) -> String {
 fn fetched(bed: &Bed, from: &Host, address: Ipv4Addr, name: &str) -> String {
     let root = from.directory().join("issuer-root.pem");
     std::fs::write(&root, bed.acme().issuer_root().unwrap()).unwrap();
+    fetched_trusting(&root.display().to_string(), from, address, name)
+}
+
+fn fetched_trusting(root: &str, from: &Host, address: Ipv4Addr, name: &str) -> String {
     let resolve = format!("{name}:443:{address}");
-    let (root, url) = (root.display().to_string(), format!("https://{name}/"));
+    let url = format!("https://{name}/");
     let words = [
         "--silent",
         "--noproxy",
         "*",
         "--cacert",
-        &root,
+        root,
         "--resolve",
         &resolve,
         "--output",
@@ -295,4 +305,146 @@ fn regression_certificates_are_issued_behind_a_tcp_balancer() {
     write(&bed, &project, std::slice::from_ref(&inside));
     apply(host, &project);
     wait_for(host, &inside, "issued");
+}
+
+/// Waits until every node serves `name` with a certificate that `root` verifies.
+fn wait_until_served(bed: &Bed, root: &str, name: &str) {
+    for node in bed.hosts() {
+        let what = format!("{} serves {name}", node.name());
+        let is_served = || fetched_trusting(root, bed.host(1), node.address(), name) == "2 200";
+        poll_until(SOON, &what, is_served).unwrap();
+    }
+}
+
+#[test]
+fn imported_certificate_is_served_until_removed() {
+    let bed = cluster("import", &[]);
+    let host = bed.host(2);
+    let project = Project::new("import").unwrap();
+    let names = ["*.own.test", "shop.test"];
+    self_signed(project.dir(), "rsa", RSA, &names).unwrap();
+    self_signed(project.dir(), "ec", EC, &names).unwrap();
+    let import = |chain: &str, key: &str| {
+        host.jaco_text(&["cert", "import", &project.path(chain), &project.path(key)])
+    };
+    let refused = import("rsa.pem", "ec.key").unwrap_err().to_string();
+    assert!(refused.contains("key_mismatch"), "{refused}");
+    import("rsa.pem", "rsa.key").unwrap();
+    bed.acme()
+        .set_addresses("shop.test", &[host.address()])
+        .unwrap();
+    let domains = ["a.own.test", "*.own.test", "shop.test"].map(str::to_owned);
+    write(&bed, &project, &domains);
+    apply(host, &project);
+    for name in ["a.own.test", "any.own.test", "shop.test"] {
+        wait_until_served(&bed, &project.path("rsa.pem"), name);
+        assert_eq!(plain(host, host.address(), name), 308);
+    }
+    assert_eq!(shown(host, host.address(), "two.below.own.test"), "");
+    assert_eq!(
+        row(host, "a.own.test")["details"]["imported_as"],
+        "*.own.test"
+    );
+
+    // The replacement has the same serial number.
+    import("ec.pem", "ec.key").unwrap();
+    wait_until_served(&bed, &project.path("ec.pem"), "shop.test");
+
+    // A restarted daemon has to decrypt the key again.
+    host.jaco_text(&["state", "rotate-key"]).unwrap();
+    poll_until(SOON, "the rotation", || {
+        let status = host.jaco_json(&["cluster", "status"]).unwrap();
+        !events(host, "state_key_rotated").is_empty()
+            && status["rotations"].as_array().is_none_or(Vec::is_empty)
+    })
+    .unwrap();
+    bed.host(3).stop_daemon().unwrap();
+    bed.host(3).start_daemon().unwrap();
+    wait_until_served(&bed, &project.path("ec.pem"), "shop.test");
+    for kind in ["certificate_issued", "certificate_failed"] {
+        assert!(events(host, kind).is_empty(), "{kind}");
+    }
+
+    host.jaco_text(&["cert", "remove", "*.own.test"]).unwrap();
+    poll_until(SOON, "a certificate from the CA", || {
+        fetched(&bed, host, host.address(), "shop.test") == "2 200"
+    })
+    .unwrap();
+}
+
+/// A DNS hook for Knot. Its first argument is Knot's configuration.
+const HOOK: &str = r#"set -e
+knot="/usr/sbin/knotc --config $1"
+if [ "$2" = present ]
+then change="zone-set hook.test $3 60"
+else change="zone-unset hook.test $3"
+fi
+$knot zone-begin hook.test
+$knot -- $change TXT "\"$4\""
+$knot zone-commit hook.test
+"#;
+
+#[test]
+fn wildcards_are_issued_and_renewed_by_dns() {
+    let (bed, secret) = (bed("dnscert", 3), "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmVz");
+    let zones = ["update.test", "hook.test", "denied.test"];
+    let knot = bed.acme().start_name_server(&zones, secret).unwrap();
+    let knot = knot.display().to_string();
+    let server = bed.acme().dns_address();
+    let signed =
+        |key| json!({"rfc2136": {"server": server, "key_name": "jaco", "key_secret": key}});
+    let hook = json!({"command": ["/bin/sh", "-c", HOOK, "hook", knot]});
+    let zones = json!([
+        {"zone": "update.test", "wait": "1s", "all_domains": true, "provider": signed(secret)},
+        {"zone": "hook.test", "wait": "1s", "provider": hook},
+        {"zone": "denied.test", "provider": signed("AAAA")},
+    ]);
+    let bed = form(bed, &[("PEBBLE_AUTHZREUSE", "0")], &zones);
+    let (host, project) = (bed.host(2), Project::new("dnscert").unwrap());
+    let issued = ["*.update.test", "update.test", "*.hook.test"];
+    let failing = [
+        ("*.denied.test", "key_secret is wrong"),
+        ("*.none.test", "acme_dns"),
+    ];
+    let domains = issued.into_iter().chain(failing.map(|(domain, _)| domain));
+    write(
+        &bed,
+        &project,
+        &domains.map(str::to_owned).collect::<Vec<_>>(),
+    );
+    apply(host, &project);
+    for (domain, reason) in failing {
+        let row = wait_for(host, domain, "failed");
+        assert!(
+            row["last_error"].as_str().unwrap().contains(reason),
+            "{row}"
+        );
+    }
+    project
+        .write("root.pem", &bed.acme().issuer_root().unwrap())
+        .unwrap();
+    for domain in issued {
+        wait_for(host, domain, "issued");
+        wait_until_served(&bed, &project.path("root.pem"), &domain.replace('*', "any"));
+        host.jaco_text(&["cert", "renew", domain]).unwrap();
+    }
+    for domain in issued {
+        let is_renewed = || row(host, domain)["last_renewal_at"].is_string();
+        poll_until(SOON, "the renewal", is_renewed).unwrap();
+        let row = row(host, domain);
+        let serial = row["serial"].as_str().unwrap().trim_start_matches('0');
+        for node in bed.hosts() {
+            let is_shown = || shown(host, node.address(), &domain.replace('*', "any")) == serial;
+            poll_until(SOON, "the renewed certificate", is_shown).unwrap();
+        }
+    }
+    poll_until(SOON, "the records are deleted", || {
+        let records = run(
+            "/usr/sbin/knotc",
+            &["--config", &knot, "zone-read", "--"],
+            b"",
+        );
+        records.contains("SOA") && !records.contains("TXT")
+    })
+    .unwrap();
 }

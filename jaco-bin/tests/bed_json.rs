@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use clap::CommandFactory;
 use jaco_bin::cli::Cli;
 use jaco_testkit::bed::{Bed, Host};
+use jaco_testkit::certificates::{EC, self_signed};
 use jaco_testkit::project::Project;
 use serde_json::{Deserializer, Map, Value};
 
@@ -69,6 +70,8 @@ const SUCCEED: &[&str] = &[
     "image prune",
     "cert list",
     "cert renew shop.example.com",
+    "cert import own.pem own.key",
+    "cert remove shop.example.com",
     "scale shop/web=2",
     "restart shop/web",
     "maintenance on shop",
@@ -229,6 +232,7 @@ fn write_shop(bed: &Bed, home: &Project) {
     home.write("shop/jaco.yaml", jaco).unwrap();
     home.write("shop/compose.yaml", &compose).unwrap();
     home.write("seed/word", "secret").unwrap();
+    self_signed(home.dir(), "own", EC, &["shop.example.com"]).unwrap();
 }
 
 #[test]

@@ -65,6 +65,16 @@ fn reference_lists_every_setting_with_its_default() {
 }
 
 #[test]
+fn documented_dns_providers_are_valid_and_redacted() {
+    let page = include_str!("../../docs/concepts/certificates.md");
+    let (_, rest) = page.split_once("```yaml\n").unwrap();
+    let (example, _) = rest.split_once("```").unwrap();
+    let zones = parse(example, &environment()).unwrap().acme.zones;
+    assert_eq!(zones.len(), 5);
+    assert!(!format!("{zones:?}").contains("SECRET"));
+}
+
+#[test]
 fn status_interval_is_between_5s_and_5m() {
     for (text, seconds) in [("5s", 5), ("90s", 90), ("5m", 300), ("0", 30), ("0s", 30)] {
         let config = parse(&format!("node_status_interval: {text}"), &environment()).unwrap();
@@ -168,6 +178,34 @@ fn invalid_values_and_unknown_keys_are_named() {
         ("acme_ca: http://ca.test/dir", "acme_ca"),
         ("acme_email: nobody", "acme_email"),
         ("acme_eab: {kid: a, hmac_key: '?'}", "acme_eab"),
+        ("acme_dns: [{zone: a.test}]", "provider"),
+        ("acme_dns: [{zone: a.test, provider: {bind: {}}}]", "bind"),
+        (
+            "acme_dns: [{zone: '*.a', provider: {command: [/a]}}]",
+            "zone",
+        ),
+        (
+            "acme_dns: [{zone: a, provider: {command: [a]}}]",
+            "absolute",
+        ),
+        (
+            "acme_dns: [{zone: a, wait: 1h, provider: {command: [/a]}}]",
+            "wait",
+        ),
+        (
+            "acme_dns: [{zone: a, provider: {hetzner: {token: ''}}}]",
+            "token",
+        ),
+        (
+            "acme_dns: [{zone: a, provider: {rfc2136: {server: a, \
+             key_name: k, key_secret: AAAA}}}]",
+            "server",
+        ),
+        (
+            "acme_dns: [{zone: a, provider: {command: [/a]}}, \
+             {zone: A., provider: {command: [/a]}}]",
+            "twice",
+        ),
         ("acme_enabled: maybe", "acme_enabled"),
         ("docker_host: tcp://10.0.0.1:2375", "docker_host"),
         ("ipam_pool: 10.244.0.0/24", "ipam_pool"),

@@ -2,6 +2,7 @@
 
 pub mod bed;
 pub mod builders;
+pub mod certificates;
 pub mod collector;
 pub mod contract;
 pub mod docs;

@@ -10,6 +10,7 @@ mod error;
 #[cfg(test)]
 mod fuzz;
 mod http;
+mod import;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +26,7 @@ use instant_acme::{
     RetryPolicy,
 };
 use jaco_core::certs::RenewalAdvice;
+use jaco_core::certs::dns::record_name;
 use jaco_core::cluster::certs::{AccountKey, Challenge, Stage};
 use jaco_core::id::Domain;
 use jaco_core::ports::HostLookup;
@@ -35,6 +37,7 @@ use rustls::RootCertStore;
 
 use crate::transport::pki;
 use error::{LastProblem, is_bad_nonce, refusal};
+pub use import::read_certificate;
 
 /// Maximum time to poll an order. If it is still pending, it is checked again later.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,6 +46,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(8);
 /// Maximum number of attempts of a step when the CA rejects its nonces. In each attempt,
 /// instant-acme tries three nonces per request.
 const MAX_NONCE_ATTEMPTS: usize = 4;
+
+const HTTP: &ChallengeType = &ChallengeType::Http01;
+const DNS: &ChallengeType = &ChallengeType::Dns01;
 
 /// A client that orders certificates from any ACME CA.
 pub struct AcmeAuthority {
@@ -100,6 +106,43 @@ impl AcmeAuthority {
         (Box::new(client), seen)
     }
 
+    async fn start(
+        &self,
+        credentials: &[u8],
+        domain: &Domain,
+        replaced: Option<&str>,
+        kind: &ChallengeType,
+    ) -> Result<PlacedOrder, Refusal> {
+        let (account, seen) = self.account(Stage::Order, credentials).await?;
+        let step = || place_renewal(&account, domain, replaced, kind);
+        let placed = retry_bad_nonce(step, is_bad_nonce).await;
+        placed.map_err(|error| refusal(Stage::Order, &error, &seen))
+    }
+
+    async fn finish(
+        &self,
+        credentials: &[u8],
+        order: &str,
+        domain: &Domain,
+        key: &str,
+        kind: &ChallengeType,
+    ) -> Result<Progress, Refusal> {
+        let (account, seen) = self.account(Stage::Validation, credentials).await?;
+        let request = convert::request(domain, key);
+        let request = request.map_err(|error| error::own(Stage::Issue, error))?;
+        let step = || advance(&account, order, &request, kind);
+        let advanced = retry_bad_nonce(step, |OrderFailure(_, error)| is_bad_nonce(error)).await;
+        match advanced {
+            Ok(Some(chain)) => {
+                let leaf = convert::leaf(&chain);
+                let leaf = leaf.map_err(|error| error::own(Stage::Check, error))?;
+                Ok(Progress::Issued { chain, leaf })
+            }
+            Ok(None) => Ok(Progress::Pending),
+            Err(OrderFailure(stage, error)) => Err(refusal(stage, &error, &seen)),
+        }
+    }
+
     async fn account(
         &self,
         stage: Stage,
@@ -147,9 +190,7 @@ impl CertificateAuthority for AcmeAuthority {
     }
 
     async fn order(&self, credentials: &[u8], domain: &Domain) -> Result<PlacedOrder, Refusal> {
-        let (account, seen) = self.account(Stage::Order, credentials).await?;
-        let placed = retry_bad_nonce(|| place(&account, domain, None), is_bad_nonce).await;
-        placed.map_err(|error| refusal(Stage::Order, &error, &seen))
+        self.start(credentials, domain, None, HTTP).await
     }
 
     async fn order_again(
@@ -158,10 +199,16 @@ impl CertificateAuthority for AcmeAuthority {
         domain: &Domain,
         replaced: &str,
     ) -> Result<PlacedOrder, Refusal> {
-        let (account, seen) = self.account(Stage::Order, credentials).await?;
-        let step = || place_renewal(&account, domain, replaced);
-        let placed = retry_bad_nonce(step, is_bad_nonce).await;
-        placed.map_err(|error| refusal(Stage::Order, &error, &seen))
+        self.start(credentials, domain, Some(replaced), HTTP).await
+    }
+
+    async fn order_by_dns(
+        &self,
+        credentials: &[u8],
+        domain: &Domain,
+        replaced: Option<&str>,
+    ) -> Result<PlacedOrder, Refusal> {
+        self.start(credentials, domain, replaced, DNS).await
     }
 
     fn new_key(&self) -> Result<String, Refusal> {
@@ -175,20 +222,17 @@ impl CertificateAuthority for AcmeAuthority {
         domain: &Domain,
         key: &str,
     ) -> Result<Progress, Refusal> {
-        let (account, seen) = self.account(Stage::Validation, credentials).await?;
-        let request = convert::request(domain, key);
-        let request = request.map_err(|error| error::own(Stage::Issue, error))?;
-        let step = || advance(&account, order, &request);
-        let advanced = retry_bad_nonce(step, |OrderFailure(_, error)| is_bad_nonce(error)).await;
-        match advanced {
-            Ok(Some(chain)) => {
-                let leaf = convert::leaf(&chain);
-                let leaf = leaf.map_err(|error| error::own(Stage::Check, error))?;
-                Ok(Progress::Issued { chain, leaf })
-            }
-            Ok(None) => Ok(Progress::Pending),
-            Err(OrderFailure(stage, error)) => Err(refusal(stage, &error, &seen)),
-        }
+        self.finish(credentials, order, domain, key, HTTP).await
+    }
+
+    async fn complete_by_dns(
+        &self,
+        credentials: &[u8],
+        order: &str,
+        domain: &Domain,
+        key: &str,
+    ) -> Result<Progress, Refusal> {
+        self.finish(credentials, order, domain, key, DNS).await
     }
 
     async fn renewal(&self, credentials: &[u8], chain: &str) -> Result<RenewalAdvice, Refusal> {
@@ -230,12 +274,13 @@ where
 async fn place_renewal(
     account: &Account,
     domain: &Domain,
-    replaced: &str,
+    replaced: Option<&str>,
+    kind: &ChallengeType,
 ) -> Result<PlacedOrder, Error> {
-    if let Ok(chain) = pki::certificates(replaced)
+    if let Some(Ok(chain)) = replaced.map(pki::certificates)
         && let Ok(replaced) = CertificateIdentifier::try_from(&chain[0])
     {
-        match place(account, domain, Some(replaced.into_owned())).await {
+        match place(account, domain, Some(replaced.into_owned()), kind).await {
             // Usually the CA does not support the extension, or another order has already replaced
             // the certificate.
             Err(error) if !is_bad_nonce(&error) => {
@@ -244,13 +289,14 @@ async fn place_renewal(
             placed => return placed,
         }
     }
-    place(account, domain, None).await
+    place(account, domain, None, kind).await
 }
 
 async fn place(
     account: &Account,
     domain: &Domain,
     replaced: Option<CertificateIdentifier<'static>>,
+    kind: &ChallengeType,
 ) -> Result<PlacedOrder, Error> {
     let names = [Identifier::Dns(domain.to_string())];
     let mut wanted = NewOrder::new(&names);
@@ -265,17 +311,28 @@ async fn place(
         if authorization.status == AuthorizationStatus::Valid {
             continue;
         }
-        let offered = authorization.challenge(ChallengeType::Http01);
-        let offered = offered.ok_or("the CA does not offer the http-01 challenge")?;
-        challenge = Some(Challenge {
-            token: offered.token.clone(),
-            answer: offered.key_authorization().as_str().to_owned(),
-        });
+        let offered = authorization.challenge(kind.clone());
+        let offered = offered.ok_or(not_offered(kind))?;
+        let proof = offered.key_authorization();
+        let (token, answer) = if kind == DNS {
+            (record_name(domain), proof.dns_value())
+        } else {
+            (offered.token.clone(), proof.as_str().to_owned())
+        };
+        challenge = Some(Challenge { token, answer });
     }
     Ok(PlacedOrder {
         url: order.url().to_owned(),
         challenge,
     })
+}
+
+fn not_offered(kind: &ChallengeType) -> &'static str {
+    if kind == DNS {
+        "the CA does not offer the dns-01 challenge"
+    } else {
+        "the CA does not offer the http-01 challenge"
+    }
 }
 
 /// The stage at which an order failed, and the error.
@@ -290,6 +347,7 @@ async fn advance(
     account: &Account,
     url: &str,
     request: &[u8],
+    kind: &ChallengeType,
 ) -> Result<Option<String>, OrderFailure> {
     let mut order = account
         .order(url.to_owned())
@@ -299,7 +357,7 @@ async fn advance(
         .initial_delay(MIN_POLL_INTERVAL)
         .timeout(POLL_TIMEOUT);
     if order.state().status == OrderStatus::Pending {
-        mark_ready(&mut order)
+        mark_ready(&mut order, kind)
             .await
             .map_err(at(Stage::Validation))?;
         let validated = validated(&mut order).await;
@@ -324,15 +382,15 @@ async fn advance(
 }
 
 /// Notifies the CA that the challenge is ready, unless validation has already started.
-async fn mark_ready(order: &mut Order) -> Result<(), Error> {
+async fn mark_ready(order: &mut Order, kind: &ChallengeType) -> Result<(), Error> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
         if authorization.status != AuthorizationStatus::Pending {
             continue;
         }
-        let challenge = authorization.challenge(ChallengeType::Http01);
-        let mut challenge = challenge.ok_or("the CA does not offer the http-01 challenge")?;
+        let challenge = authorization.challenge(kind.clone());
+        let mut challenge = challenge.ok_or(not_offered(kind))?;
         if challenge.status == ChallengeStatus::Pending {
             challenge.set_ready().await?;
         }

@@ -18,7 +18,7 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 
 use super::error::{LastProblem, refusal};
-use super::{OrderFailure, advance, place_renewal};
+use super::{HTTP, OrderFailure, advance, place_renewal};
 
 /// A fake CA that fails a challenge once it is marked as ready.
 #[derive(Default)]
@@ -116,7 +116,7 @@ async fn renewal_order_names_replaced_certificate() {
     let orders = Arc::clone(&ca.orders);
     let account = account_at(ca).await;
     for chain in [&served.pem(), "damaged"] {
-        place_renewal(&account, &"a.test".into(), chain)
+        place_renewal(&account, &"a.test".into(), Some(chain), HTTP)
             .await
             .unwrap();
     }
@@ -128,7 +128,8 @@ async fn renewal_order_names_replaced_certificate() {
 #[tokio::test]
 async fn regression_failed_challenge_reports_ca_error() {
     let account = account_at(FailingCa::default()).await;
-    let Err(OrderFailure(stage, error)) = advance(&account, "https://ca.test/order", &[]).await
+    let Err(OrderFailure(stage, error)) =
+        advance(&account, "https://ca.test/order", &[], HTTP).await
     else {
         panic!("the order should have failed")
     };

@@ -71,6 +71,12 @@ calls! {
         /// Orders a certificate now.
         renew_certificate = DeployClient::renew_certificate(RenewCertificateRequest)
             -> view::receipt::CertificateOrdering;
+        /// Stores a certificate and its key.
+        import_certificate = DeployClient::import_certificate(ImportCertificateRequest)
+            -> view::receipt::CertificateImported;
+        /// Removes an imported certificate.
+        remove_certificate = DeployClient::remove_certificate(NameRequest)
+            -> view::receipt::CertificateRemoved;
         /// Changes the replica count of a service.
         scale = DeployClient::scale(ScaleRequest) -> view::changes::AppliedRevision;
         /// Replaces replicas with new ones.

@@ -7,7 +7,7 @@ use aws_lc_rs::rand;
 use hickory_proto::op::{Message, MessageType, ResponseCode};
 use hickory_proto::rr::Name;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::{TcpStream, ToSocketAddrs, UdpSocket};
 
 use super::message::MAX_UDP_PAYLOAD;
 
@@ -121,7 +121,7 @@ async fn datagram(question: &Message, upstream: SocketAddr) -> io::Result<Messag
 }
 
 /// Sends a query over TCP and returns the answer.
-pub(super) async fn tcp(question: &Message, upstream: SocketAddr) -> io::Result<Message> {
+pub(super) async fn tcp(question: &Message, upstream: impl ToSocketAddrs) -> io::Result<Message> {
     let mut stream = TcpStream::connect(upstream).await?;
     let bytes = question.to_vec().map_err(io::Error::other)?;
     write_message(&mut stream, &bytes).await?;

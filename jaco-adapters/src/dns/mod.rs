@@ -14,6 +14,7 @@ mod listener;
 mod lookup;
 mod message;
 mod pending;
+mod providers;
 mod responder;
 mod served;
 
@@ -34,6 +35,7 @@ use crate::transport::listeners::{self, Listeners, Listening, Serving};
 use forwarders::Forwarders;
 use listener::GatewaySockets;
 pub use lookup::UpstreamLookup;
+pub use providers::provider;
 use responder::Responder;
 use served::ServedZones;
 

@@ -197,6 +197,18 @@ pub(super) enum CertCommand {
         /// Domain of the certificate
         domain: String,
     },
+    /// Serve your own certificate for every domain that it covers, instead of using ACME
+    Import {
+        /// PEM file with the certificate, followed by its intermediates
+        chain: PathBuf,
+        /// PEM file with the unencrypted private key
+        key: PathBuf,
+    },
+    /// Remove an imported certificate; its domains return to ACME
+    Remove {
+        /// One of the certificate's names, such as '*.example.com'
+        domain: String,
+    },
 }
 
 #[derive(Clone, Debug, Subcommand)]

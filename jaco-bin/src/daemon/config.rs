@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jaco_core::certs;
+use jaco_core::certs::dns::{ChallengeZone, DEFAULT_WAIT};
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::error::{Error, ErrorCode, Report, Span, Violation};
@@ -24,7 +25,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 pub use file::ExternalAccount;
-use file::File;
+use file::{File, ZoneSection};
 
 /// Path of the file if neither the flag nor `JACO_CONFIG` is set.
 pub const DEFAULT_PATH: &str = "/etc/jaco/jacod.yaml";
@@ -92,6 +93,8 @@ pub struct Acme {
     pub root: Option<PathBuf>,
     /// External account that new ACME accounts are bound to.
     pub bound_to: Option<ExternalAccount>,
+    /// The zones in which DNS-01 challenges can be answered.
+    pub zones: Vec<ChallengeZone>,
 }
 
 impl Config {
@@ -317,7 +320,31 @@ fn acme(file: &File) -> Result<Acme, Error> {
         settings: certs::CertSettings::new(file.acme_enabled, ca, mail, skip_staging),
         root: Some(file.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty()),
         bound_to: file.acme_eab.clone(),
+        zones: challenge_zones(&file.acme_dns)?,
     })
+}
+
+fn challenge_zones(sections: &[ZoneSection]) -> Result<Vec<ChallengeZone>, Error> {
+    let mut zones: Vec<ChallengeZone> = Vec::new();
+    for (index, section) in sections.iter().enumerate() {
+        let invalid = |message| invalid(&format!("acme_dns[{index}]"), message);
+        let wait = section.wait.as_ref().map_or(Some(DEFAULT_WAIT), duration);
+        let zone = ChallengeZone {
+            name: section.zone.trim_end_matches('.').to_lowercase().into(),
+            all_domains: section.all_domains,
+            wait: wait.ok_or_else(|| invalid("wait must be a duration such as 60s"))?,
+            provider: section.provider.clone(),
+        };
+        let is_repeated = zones.iter().any(|other| other.name == zone.name);
+        if let Some(message) = zone
+            .violation()
+            .or(is_repeated.then_some("zone is listed twice"))
+        {
+            return Err(invalid(message));
+        }
+        zones.push(zone);
+    }
+    Ok(zones)
 }
 
 fn pool(key: &str, text: &str) -> Result<Pool, Error> {

@@ -79,6 +79,8 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::ReceiverRemove { .. }
         | Command::ImagePush { .. }
         | Command::ImagePrune
+        | Command::CertificateImport(_)
+        | Command::CertificateRemove { .. }
         | Command::CertificateRenew { .. } => EntryRequirement::Role(Role::Admin, None),
         Command::TokenRevoke { name, .. } => EntryRequirement::Named(name),
         Command::Apply { spec, .. } => deploy(&spec.name),

@@ -113,6 +113,8 @@ pub const RPCS: &[Rpc] = &[
     rpc("Deploy/Get", READ, true, "get, why"),
     rpc("Deploy/History", READ, true, "history"),
     rpc("Deploy/RenewCertificate", ADMIN, false, "cert renew"),
+    rpc("Deploy/ImportCertificate", ADMIN, false, "cert import"),
+    rpc("Deploy/RemoveCertificate", ADMIN, false, "cert remove"),
     rpc("Exec/Run", DEPLOY, true, "exec"),
     rpc("Exec/RunOneOff", DEPLOY, true, "run"),
     rpc("Deploy/RunNow", DEPLOY, true, "run --now"),

@@ -7,7 +7,10 @@
 //! back-off after a failure survives leader changes; each step is applied once.
 
 mod check;
+pub mod dns;
 mod expiry;
+pub mod import;
+pub(crate) mod names;
 mod preflight;
 mod renewal;
 
@@ -22,7 +25,10 @@ use crate::cluster::state::ClusterState;
 use crate::id::{Domain, NodeName};
 use crate::time::Timestamp;
 
+use dns::ChallengeZone;
+
 pub use check::{Leaf, check};
+pub(crate) use expiry::import_warning;
 pub use expiry::{Expiring, expiring, is_routed, warning};
 pub use preflight::{
     PROBE_PATH, Probed, is_conclusive, no_dns_record, probe_answer, probe_token, prober,
@@ -131,10 +137,21 @@ impl CertAction {
     }
 }
 
-/// Returns the actions to start now. `busy` lists the domains with an action in progress.
+/// Returns the actions to start now for a leader without DNS providers.
 pub fn plan(
     state: &ClusterState,
     settings: &CertSettings,
+    busy: &BTreeSet<Domain>,
+    now: Timestamp,
+) -> Vec<CertAction> {
+    plan_with_zones(state, settings, &[], busy, now)
+}
+
+/// Returns the actions to start now. `busy` lists the domains with an action in progress.
+pub fn plan_with_zones(
+    state: &ClusterState,
+    settings: &CertSettings,
+    zones: &[ChallengeZone],
     busy: &BTreeSet<Domain>,
     now: Timestamp,
 ) -> Vec<CertAction> {
@@ -145,14 +162,22 @@ pub fn plan(
         .filter_map(|domain| state.certs.get(domain))
         .map(|certificate| account(state, settings, certificate).1)
         .collect();
+    let mut records = records_in_use(state, busy);
     let idle = state.certs.values().filter(|c| !busy.contains(&c.domain));
     for certificate in idle {
-        let Some(action) = next(state, settings, certificate, now) else {
+        let Some(action) = next(state, settings, zones, certificate, now) else {
             continue;
         };
         let Some(action) = with_account(state, action, &mut registering) else {
             continue;
         };
+        // A wildcard and its parent share a record, so they take turns.
+        if let CertAction::Order { domain, .. } = &action
+            && dns::zone_for(zones, domain).is_some()
+            && !records.insert(dns::record_name(domain))
+        {
+            continue;
+        }
         let commits = matches!(action, CertAction::Commit(_));
         if commits || room > 0 {
             room = room.saturating_sub(usize::from(!commits));
@@ -164,6 +189,8 @@ pub fn plan(
 
 /// Returns the next time after `now` at which the plan can change without a state change.
 pub fn wake(state: &ClusterState, now: Timestamp) -> Option<Timestamp> {
+    let imported = state.imported_certs.iter();
+    let warnings = imported.map(|certificate| expiry::replace_at(&certificate.issued));
     let times = state.certs.values().flat_map(|certificate| {
         let order = certificate.order.as_ref();
         let served = certificate.served.as_ref();
@@ -177,23 +204,37 @@ pub fn wake(state: &ClusterState, now: Timestamp) -> Option<Timestamp> {
             certificate.renewal.ask_at,
         ]
     });
-    times.flatten().filter(|at| *at > now).min()
+    times.flatten().chain(warnings).filter(|at| *at > now).min()
+}
+
+/// Returns the names of the TXT records that running actions and pending orders may use.
+fn records_in_use(state: &ClusterState, busy: &BTreeSet<Domain>) -> BTreeSet<String> {
+    let certificates = state.certs.values();
+    let pending =
+        certificates.filter(|it| dns::pending_order(it).is_some() && is_routed(state, it));
+    let domains = pending.map(|it| &it.domain).chain(busy);
+    domains.map(dns::record_name).collect()
 }
 
 fn next(
     state: &ClusterState,
     settings: &CertSettings,
+    zones: &[ChallengeZone],
     certificate: &Certificate,
     now: Timestamp,
 ) -> Option<CertAction> {
+    if import::covering(state, &certificate.domain).is_some() {
+        return None;
+    }
     let served = certificate.served.as_ref();
     if served.is_some_and(|served| served.not_after <= now) {
         return Some(commit(certificate, CertStep::Expired));
     }
     let action = match &certificate.order {
         _ if !settings.enabled => None,
+        Some(_) if dns::propagated_at(zones, certificate).is_some_and(|at| at > now) => None,
         Some(order) => advance_order(state, certificate, order, now),
-        None if is_due(certificate, now) => Some(order(state, settings, certificate)),
+        None if is_due(certificate, now) => Some(order(state, settings, zones, certificate)),
         None => renewal_info_action(certificate, now),
     };
     action.filter(|_| is_routed(state, certificate))
@@ -231,12 +272,12 @@ fn advance_order(
             "the CA did not complete the order within {} min",
             minutes(ORDER_TIMEOUT)
         );
-        return Some(commit(certificate, failed(Stage::Issue, order, reason)));
+        return Some(commit(
+            certificate,
+            failed(Stage::Issue, order.environment, reason),
+        ));
     }
-    let missing = order
-        .challenge
-        .as_ref()
-        .map(|_| unacknowledged(state, order));
+    let missing = order.http_challenge().map(|_| unacknowledged(state, order));
     let missing = missing.unwrap_or_default();
     if missing.is_empty() {
         return Some(CertAction::Complete {
@@ -248,18 +289,29 @@ fn advance_order(
     (now >= order.at + ACKNOWLEDGE_TIMEOUT).then(|| {
         let missing: Vec<&str> = missing.into_iter().map(NodeName::as_str).collect();
         let reason = format!("the challenge did not reach {}", missing.join(", "));
-        commit(certificate, failed(Stage::Challenge, order, reason))
+        commit(
+            certificate,
+            failed(Stage::Challenge, order.environment, reason),
+        )
     })
 }
 
-fn order(state: &ClusterState, settings: &CertSettings, certificate: &Certificate) -> CertAction {
+fn order(
+    state: &ClusterState,
+    settings: &CertSettings,
+    zones: &[ChallengeZone],
+    certificate: &Certificate,
+) -> CertAction {
     let (environment, account) = account(state, settings, certificate);
+    if let Some(reason) = dns::obstacle(zones, &certificate.domain) {
+        return commit(certificate, failed(Stage::Preflight, environment, reason));
+    }
     CertAction::Order {
         domain: certificate.domain.clone(),
         after: certificate.steps,
         environment,
         account,
-        preflight: is_new(certificate),
+        preflight: is_new(certificate) && dns::zone_for(zones, &certificate.domain).is_none(),
     }
 }
 
@@ -322,14 +374,15 @@ fn unacknowledged<'a>(state: &'a ClusterState, order: &Order) -> Vec<&'a NodeNam
 pub fn awaited_index(state: &ClusterState, node: &NodeName) -> Option<u64> {
     let published = state.nodes.get(node)?.published;
     let orders = state.certs.values().filter_map(|c| c.order.as_ref());
-    let waiting = orders.filter(|order| order.challenge.is_some() && order.index > published);
+    let waiting =
+        orders.filter(|order| order.http_challenge().is_some() && order.index > published);
     waiting.map(|order| order.index).max()
 }
 
-fn failed(stage: Stage, order: &Order, reason: String) -> CertStep {
+fn failed(stage: Stage, environment: Environment, reason: String) -> CertStep {
     CertStep::Failed {
         stage,
-        environment: order.environment,
+        environment,
         reason,
         rate_limited: false,
         retry_at: None,

@@ -62,6 +62,8 @@ pub enum EventType {
     ImagePush = 48,
     ImagePrune,
     Maintenance,
+    CertificateImported,
+    CertificateRemoved,
     /// An unknown type, recorded while this node ran a newer version.
     #[serde(other)]
     Newer = 47,
@@ -120,6 +122,8 @@ impl EventType {
         EventType::ImagePush,
         EventType::ImagePrune,
         EventType::Maintenance,
+        EventType::CertificateImported,
+        EventType::CertificateRemoved,
     ];
 
     /// Returns the name in snake_case.
@@ -162,6 +166,8 @@ impl EventType {
             EventType::IsolationUnavailable => "isolation_unavailable",
             EventType::PrivilegedWorkloadAdmitted => "privileged_workload_admitted",
             EventType::CertificateIssued => "certificate_issued",
+            EventType::CertificateImported => "certificate_imported",
+            EventType::CertificateRemoved => "certificate_removed",
             EventType::CertificateRenewed => "certificate_renewed",
             EventType::CertificateFailed => "certificate_failed",
             EventType::CaRotated => "ca_rotated",

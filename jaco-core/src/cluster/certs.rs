@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::backoff::Backoff;
+use crate::certs::Leaf;
 use crate::id::{DeploymentName, Domain};
 use crate::time::Timestamp;
 
@@ -114,14 +115,34 @@ pub struct Order {
     pub at: Timestamp,
 }
 
-/// An HTTP-01 challenge. Every node serves `answer` at the challenge path for `token`.
+impl Order {
+    /// Returns the challenge if the nodes have to serve it.
+    pub fn http_challenge(&self) -> Option<&Challenge> {
+        self.challenge.as_ref().filter(|it| !it.is_dns())
+    }
+
+    /// Returns the challenge if it is a TXT record.
+    pub fn dns_challenge(&self) -> Option<&Challenge> {
+        self.challenge.as_ref().filter(|it| it.is_dns())
+    }
+}
+
+/// A challenge. For HTTP-01, every node serves `answer` at the challenge path for `token`. For
+/// DNS-01, `token` is the name of a TXT record and `answer` is its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     pub token: String,
     pub answer: String,
 }
 
-/// A certificate issued by a production CA.
+impl Challenge {
+    /// Returns true for DNS-01. The token of HTTP-01 is base64url, which has no dots.
+    fn is_dns(&self) -> bool {
+        self.token.contains('.')
+    }
+}
+
+/// A certificate that was issued by a production CA, or imported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
     /// The PEM chain, leaf first.
@@ -134,8 +155,45 @@ pub struct Issued {
     pub not_before: Timestamp,
     /// The end of the leaf's validity period.
     pub not_after: Timestamp,
-    /// The account that ordered the certificate.
+    /// The account that ordered the certificate. Its directory is empty for an imported one.
     pub account: AccountKey,
+}
+
+impl Issued {
+    /// Returns the record name under which the key is encrypted, given the domain that it serves.
+    pub fn key_name(&self, domain: &Domain) -> String {
+        if self.account.directory.is_empty() {
+            imported_key_name(&self.serial)
+        } else {
+            key_name(domain)
+        }
+    }
+}
+
+/// A certificate that an operator supplied. It belongs to the cluster, not to a deployment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedCertificate {
+    /// The leaf's DNS names, except those that a later import took over.
+    pub names: Vec<Domain>,
+    pub issued: Arc<Issued>,
+}
+
+impl ImportedCertificate {
+    /// Creates the record for a chain. `key_sealed` is encrypted under [`imported_key_name`].
+    pub fn new(names: Vec<Domain>, leaf: Leaf, chain: String, key_sealed: String) -> Self {
+        let issued = Arc::new(Issued {
+            chain,
+            key_sealed,
+            serial: leaf.serial,
+            not_before: leaf.not_before,
+            not_after: leaf.not_after,
+            account: AccountKey {
+                directory: String::new(),
+                contact: None,
+            },
+        });
+        Self { names, issued }
+    }
 }
 
 /// The latest failure of an order, and the time of the next attempt.
@@ -163,7 +221,7 @@ pub enum Stage {
     Preflight,
     /// The CA rejected the account or the order.
     Order,
-    /// The challenge did not reach every node.
+    /// The challenge did not reach every node, or the DNS provider.
     Challenge,
     /// The CA could not validate the challenge.
     Validation,
@@ -261,6 +319,11 @@ pub enum CertState {
 /// Returns the record name under which a domain's private key is encrypted.
 pub fn key_name(domain: &Domain) -> String {
     format!("certificate-key {domain}")
+}
+
+/// Returns the record name under which the private key of an imported certificate is encrypted.
+pub fn imported_key_name(serial: &str) -> String {
+    format!("imported-certificate-key {serial}")
 }
 
 /// Returns the record name under which an account's credentials are encrypted.

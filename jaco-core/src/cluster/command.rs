@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::addresses::Pool;
 use super::backup::schedule::BackupStep;
-use super::certs::{AccountKey, CertStep};
+use super::certs::{AccountKey, CertStep, ImportedCertificate};
 use super::failed_run::LastLine;
 use super::incidents::{NotifiedState, ReceiverKind, Topic};
 use super::keys::KeyStep;
@@ -312,6 +312,10 @@ pub enum Command {
         deployment: DeploymentName,
         mode: Option<super::deployment::Maintenance>,
     },
+    /// Stores a certificate that an operator supplied.
+    CertificateImport(ImportedCertificate),
+    /// Removes the imported certificate that has this name.
+    CertificateRemove { name: Domain },
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
@@ -340,7 +344,9 @@ impl Command {
         match self.plain() {
             Self::Apply { spec, .. } => (spec.routes.iter())
                 .any(|it| !it.rules.is_empty() || it.domain.as_str().starts_with('*')),
-            Self::Maintenance { .. } => true,
+            Self::Maintenance { .. }
+            | Self::CertificateImport(_)
+            | Self::CertificateRemove { .. } => true,
             _ => false,
         }
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::addresses::{Pool, Scope, Subnet};
 use super::audit::Event;
 use super::backup::schedule::BackupSchedule;
-use super::certs::{Account, Certificate};
+use super::certs::{Account, Certificate, ImportedCertificate};
 use super::deployment::Deployment;
 use super::files::{self, ClusterFiles};
 use super::incidents::Notifications;
@@ -27,6 +27,7 @@ use super::replica::Replica;
 use super::token::{JoinToken, OperatorToken};
 use super::volumes::VolumeNodes;
 use crate::access::Rights;
+use crate::certs::names::overlaps;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,
@@ -98,6 +99,9 @@ pub struct ClusterState {
     /// Certificates and pending orders, by domain.
     #[serde(default)]
     pub certs: OrdMap<Domain, Arc<Certificate>>,
+    /// Imported certificates, oldest first. No two share a name.
+    #[serde(default, skip_serializing_if = "Vector::is_empty")]
+    pub imported_certs: Vector<ImportedCertificate>,
     /// ACME accounts, by formatted account key.
     #[serde(default)]
     pub acme_accounts: OrdMap<String, Account>,
@@ -185,6 +189,7 @@ impl Default for ClusterState {
             subnets: OrdMap::new(),
             resting_subnets: OrdMap::new(),
             certs: OrdMap::new(),
+            imported_certs: Vector::new(),
             acme_accounts: OrdMap::new(),
             led_term: 0,
             ground: 0,
@@ -363,12 +368,23 @@ impl ClusterState {
         });
         let domains: BTreeSet<Domain> = domains.collect();
         seen.certs = filter_keys(&seen.certs, |domain| domains.contains(domain));
+        seen.retain_imported(|name| domains.iter().any(|domain| overlaps(name, domain)));
         let is_theirs = |event: &Event| {
             let named = event.payload.get("deployment");
             named.is_some_and(|name| rights.covers(&DeploymentName::new(name)))
         };
         seen.audit = seen.audit.into_iter().filter(is_theirs).collect();
         Arc::new(seen)
+    }
+
+    /// Keeps the imported names that satisfy `is_kept`, and the certificates that still have one.
+    pub(super) fn retain_imported(&mut self, is_kept: impl Fn(&Domain) -> bool) {
+        let mut certificates: Vec<_> = self.imported_certs.iter().cloned().collect();
+        certificates.retain_mut(|certificate| {
+            certificate.names.retain(&is_kept);
+            !certificate.names.is_empty()
+        });
+        self.imported_certs = certificates.into();
     }
 }
 

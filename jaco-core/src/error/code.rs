@@ -163,6 +163,8 @@ codes! {
         "the previous version was restored; see `journalctl -u jaco` for why the new one failed";
     Internal "internal" Internal
         "this is a bug; please report it with the details";
+    CertInvalid "cert_invalid" InvalidArgument
+        "pass a valid PEM chain, leaf first, and its unencrypted PEM key";
 }
 
 impl ErrorCode {

@@ -377,11 +377,7 @@ fn resolve_auth_domains(table: &mut RouteTable) {
 
 fn add_certificates(table: &mut RouteTable, state: &ClusterState) {
     for certificate in state.certs.values() {
-        if let Some(challenge) = certificate
-            .order
-            .as_ref()
-            .and_then(|o| o.challenge.as_ref())
-        {
+        if let Some(challenge) = certificate.order.as_ref().and_then(|o| o.http_challenge()) {
             let Challenge { token, answer } = challenge.clone();
             table.challenges.insert(token, answer);
         }
@@ -391,6 +387,12 @@ fn add_certificates(table: &mut RouteTable, state: &ClusterState) {
             let domain = certificate.domain.clone();
             table.certificates.insert(domain, Arc::clone(issued));
         }
+    }
+    let is_ordered = |domain: &Domain| certs::import::covering(state, domain).is_none();
+    table.certificates.retain(|domain, _| is_ordered(domain));
+    for (name, imported) in certs::import::in_use(state) {
+        let issued = Arc::clone(&imported.issued);
+        table.certificates.insert(name.clone(), issued);
     }
     if let (Some(cluster), false) = (&state.cluster, state.certs.is_empty()) {
         let answer = certs::probe_answer(cluster);

@@ -1,4 +1,4 @@
-//! An ACME (RFC 8555) certificate authority with HTTP-01 validation.
+//! An ACME (RFC 8555) certificate authority with HTTP-01 and DNS-01 validation.
 
 use async_trait::async_trait;
 
@@ -6,6 +6,8 @@ use crate::certs::{Leaf, RenewalAdvice};
 use crate::cluster::certs::{AccountKey, Challenge, Stage};
 use crate::id::Domain;
 use crate::time::Timestamp;
+
+const NO_DNS: &str = "this ACME client does not support the dns-01 challenge";
 
 /// A client for any ACME directory. Methods do not retry after a rejection, and return within
 /// minutes. Dropping a future does not undo its effects at the CA.
@@ -29,6 +31,17 @@ pub trait CertificateAuthority: Send + Sync + 'static {
         self.order(credentials, domain).await
     }
 
+    /// Places an order that is validated by DNS-01. `replaced` is as for [`Self::order_again`].
+    async fn order_by_dns(
+        &self,
+        credentials: &[u8],
+        domain: &Domain,
+        replaced: Option<&str>,
+    ) -> Result<PlacedOrder, Refusal> {
+        let _ = (credentials, domain, replaced);
+        Err(Refusal::new(Stage::Order, NO_DNS))
+    }
+
     /// Generates a PEM private key for a certificate.
     fn new_key(&self) -> Result<String, Refusal>;
 
@@ -41,6 +54,18 @@ pub trait CertificateAuthority: Send + Sync + 'static {
         domain: &Domain,
         key: &str,
     ) -> Result<Progress, Refusal>;
+
+    /// Resumes an order from [`Self::order_by_dns`], as [`Self::complete`] does.
+    async fn complete_by_dns(
+        &self,
+        credentials: &[u8],
+        order: &str,
+        domain: &Domain,
+        key: &str,
+    ) -> Result<Progress, Refusal> {
+        let _ = (credentials, order, domain, key);
+        Err(Refusal::new(Stage::Validation, NO_DNS))
+    }
 
     /// Asks the CA when the certificate should be renewed.
     async fn renewal(&self, credentials: &[u8], chain: &str) -> Result<RenewalAdvice, Refusal>;

@@ -29,6 +29,7 @@ use crate::time::Timestamp;
 use crate::view::changes::AppliedRevision;
 use crate::view::check::NetworkCheck;
 use crate::view::image::{ImageList, ImagePush};
+use crate::view::receipt::CertificateImported;
 use crate::view::receiver::ReceiverTests;
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::volumes::Wanted;
@@ -116,6 +117,17 @@ pub trait ClusterCalls: Send + Sync + 'static {
         username: String,
         password: Secret,
     ) -> Result<(), Error>;
+
+    /// Checks a PEM chain and its PEM key, and stores them for all nodes.
+    async fn import_certificate(
+        &self,
+        caller: &Caller,
+        chain: String,
+        key: Secret,
+    ) -> Result<CertificateImported, Error> {
+        let _ = (caller, chain, key);
+        Err(Error::internal("this daemon cannot import certificates"))
+    }
 
     /// Returns an encrypted archive of the state and the blobs that it refers to.
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error>;

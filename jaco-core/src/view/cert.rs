@@ -4,17 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::certs::{is_routed, warning};
-use crate::cluster::certs::{CertFailure, CertState, Certificate, Environment};
+use crate::certs::{import, import_warning, is_routed, warning};
+use crate::cluster::certs::{CertFailure, CertState, Certificate, Environment, Issued};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Domain};
 use crate::time::Timestamp;
 
+/// The key in [`CertRow::details`] of the imported name that covers the domain.
+const IMPORTED_AS: &str = "imported_as";
+
 /// The status of one domain's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertRow {
     pub domain: Domain,
+    /// Empty for an imported name that is not the domain of a route.
     pub deployment: DeploymentName,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment: Option<Environment>,
@@ -25,7 +29,7 @@ pub struct CertRow {
     pub not_after: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_renewal_at: Option<Timestamp>,
-    /// An expiry warning, if renewal is overdue.
+    /// An expiry warning, if renewal or replacement is overdue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The last error as a message. `details` has its individual fields.
@@ -39,13 +43,20 @@ pub struct CertRow {
     pub details: BTreeMap<String, String>,
 }
 
+impl CertRow {
+    /// Returns the name of the imported certificate that covers the domain, if there is one.
+    pub fn imported_as(&self) -> Option<&str> {
+        self.details.get(IMPORTED_AS).map(String::as_str)
+    }
+}
+
 /// The output of `jaco cert list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertList {
     pub certs: Vec<CertRow>,
 }
 
-/// Returns the certificates of all routed domains, sorted by domain.
+/// Returns the certificates of all routed domains and imported names, sorted by domain.
 pub fn list(state: &ClusterState) -> CertList {
     let deployments = state.deployments.values().filter(|d| !d.deleting);
     let routes = deployments.flat_map(|d| d.spec().routes.iter().map(|r| (&d.name, r)));
@@ -57,8 +68,17 @@ pub fn list(state: &ClusterState) -> CertList {
         .certs
         .values()
         .filter(|c| routed.contains(&(&c.deployment, &c.domain)));
+    let mut rows: BTreeMap<&Domain, CertRow> = wanted.map(|c| (&c.domain, row(state, c))).collect();
+    let in_use: BTreeSet<&Domain> = import::in_use(state).map(|(name, _)| name).collect();
+    for (name, imported) in import::names(state) {
+        rows.entry(name).or_insert_with(|| {
+            let mut row = imported_row(name, &imported.issued, state.clock);
+            row.warning = row.warning.filter(|_| in_use.contains(name));
+            row
+        });
+    }
     CertList {
-        certs: wanted.map(|c| row(c, state.clock)).collect(),
+        certs: rows.into_values().collect(),
     }
 }
 
@@ -77,16 +97,24 @@ pub(super) fn rows(state: &ClusterState, deployment: &DeploymentName) -> Vec<Cer
 pub fn one(state: &ClusterState, domain: &Domain) -> Result<CertRow, Error> {
     let certificate = state.certs.get(domain).filter(|c| is_routed(state, c));
     certificate
-        .map(|certificate| row(certificate, state.clock))
+        .map(|certificate| row(state, certificate))
         .ok_or_else(|| {
             let message = format!("no deployment routes the domain \"{domain}\" over TLS");
             Error::new(ErrorCode::RouteNotFound, message)
         })
 }
 
-/// Builds the row for a certificate. `now` is the time of the last state change, which lags by up
-/// to half a minute in a live cluster.
-fn row(certificate: &Certificate, now: Timestamp) -> CertRow {
+/// Builds the row for a routed domain at the time of the last state change, which lags by up to
+/// half a minute in a live cluster.
+fn row(state: &ClusterState, certificate: &Certificate) -> CertRow {
+    let now = state.clock;
+    if let Some((name, imported)) = import::covering(state, &certificate.domain) {
+        return CertRow {
+            domain: certificate.domain.clone(),
+            deployment: certificate.deployment.clone(),
+            ..imported_row(name, &imported.issued, now)
+        };
+    }
     let failure = certificate.failure.as_ref();
     let served = certificate.newest();
     CertRow {
@@ -102,6 +130,27 @@ fn row(certificate: &Certificate, now: Timestamp) -> CertRow {
         next_attempt_at: failure.map(|failure| failure.next_attempt_at),
         code: failure.map(|_| ErrorCode::CertFailed),
         details: failure.map(details).unwrap_or_default(),
+    }
+}
+
+fn imported_row(name: &Domain, issued: &Issued, now: Timestamp) -> CertRow {
+    CertRow {
+        domain: name.clone(),
+        deployment: DeploymentName::new(""),
+        environment: None,
+        state: if issued.not_after > now {
+            CertState::Issued
+        } else {
+            CertState::Failed
+        },
+        serial: Some(issued.serial.clone()),
+        not_after: Some(issued.not_after),
+        last_renewal_at: None,
+        warning: import_warning(name, issued, now).map(|expiring| expiring.reason),
+        last_error: None,
+        next_attempt_at: None,
+        code: None,
+        details: [(IMPORTED_AS.to_owned(), name.to_string())].into(),
     }
 }
 

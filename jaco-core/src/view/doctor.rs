@@ -235,10 +235,18 @@ fn backup_on(state: &ClusterState, node: &Node) -> Option<Problem> {
 fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {
     let rows = cert::list(state).certs.into_iter();
     rows.filter_map(|row| {
+        let advice = match row.imported_as() {
+            // A wildcard is reported once, not for every domain that it covers.
+            Some(name) if name != row.domain.as_str() => return None,
+            Some(name) => format!(
+                "import a new one with `jaco cert import`, or return to ACME with `jaco cert \
+                 remove '{name}'`"
+            ),
+            None => format!("fix the cause, then run `jaco cert renew {}`", row.domain),
+        };
         let reason = row.warning.or(row.last_error)?;
         let domain = row.domain;
         let problem = format!("certificate of {domain}: {reason}");
-        let advice = format!("fix the cause, then run `jaco cert renew {domain}`");
         let topic = Topic::of(ProblemKind::CertificateFailing, domain.as_str());
         Some(Problem::new(topic, problem, advice))
     })

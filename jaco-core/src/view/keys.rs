@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::certs::import;
 use crate::cluster::ClusterState;
 use crate::cluster::keys::{waits_for_ca, waits_for_state_key};
 use crate::cluster::node::Node;
@@ -53,6 +54,9 @@ pub struct NodeExposure {
     /// The cluster secrets and configs; see [`exposed_files`].
     #[serde(default)]
     pub cluster_files: Vec<String>,
+    /// The names of imported certificates, whose keys JACO cannot replace.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub imported_certificates: Vec<Domain>,
 }
 
 impl NodeExposure {
@@ -61,6 +65,7 @@ impl NodeExposure {
         Self {
             secrets: exposed(state),
             cluster_files: exposed_files(state),
+            imported_certificates: import::names(state).map(|(name, _)| name.clone()).collect(),
         }
     }
 }

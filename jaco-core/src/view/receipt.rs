@@ -11,6 +11,7 @@ use crate::cluster::incidents::ReceiverKind;
 use crate::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId};
 use crate::images::registries::RegistryName;
 use crate::manifest::spec::FileKind;
+use crate::time::Timestamp;
 
 /// The output of `jaco node join`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +116,21 @@ pub struct RunStarted {
 pub struct CertificateOrdering {
     pub domain: Domain,
     pub ordering: bool,
+}
+
+/// The output of `jaco cert import`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateImported {
+    pub names: Vec<Domain>,
+    pub serial: String,
+    pub not_after: Timestamp,
+}
+
+/// The output of `jaco cert remove`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateRemoved {
+    pub domain: Domain,
+    pub removed: bool,
 }
 
 /// The output of `jaco secret set` and `jaco config set`.

@@ -1,5 +1,7 @@
 //! Tests of the certificate state machine.
 
+mod dns;
+mod import;
 mod issuance_props;
 mod rules;
 mod support;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::http::{self, Request};
 use super::layout::Layout;
 use super::namespace::{Namespace, stderr_of};
-use super::poll::poll_ok;
+use super::poll::{poll_ok, poll_until};
 use super::process::Process;
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -149,6 +149,37 @@ impl Acme {
     pub fn add_ipv6_address(&self, domain: &str, address: Ipv6Addr) -> Result<()> {
         let record = json!({ "host": format!("{domain}."), "addresses": [address] });
         self.post_to_dns("/add-aaaa", &record)
+    }
+
+    /// Starts Knot DNS in place of Pebble's DNS server; call it before [`Self::start`]. Knot
+    /// accepts updates of these empty zones that are signed with the key `jaco`, whose HMAC-SHA256
+    /// secret is given in base64. Returns the path of its configuration, for `knotc`.
+    pub fn start_name_server(&self, zones: &[&str], secret: &str) -> Result<PathBuf> {
+        fs::create_dir_all(&self.directory)?;
+        let (directory, address) = (self.directory.display(), self.address);
+        let mut config = format!(
+            "server:\n  rundir: {directory}\n  listen: {address}@{DNS_PORT}\n\
+             log:\n  - target: stderr\n    any: info\n\
+             database:\n  storage: {directory}\n\
+             key:\n  - id: jaco\n    algorithm: hmac-sha256\n    secret: {secret}\n\
+             acl:\n  - id: jaco\n    key: jaco\n    action: update\n\
+             template:\n  - id: default\n    storage: {directory}\n    acl: jaco\n\
+             zone:\n"
+        );
+        for zone in zones {
+            config += &format!("  - domain: {zone}\n");
+            let records = format!("@ 60 SOA ns ops 1 60 60 60 60\n@ 60 NS ns\nns 60 A {address}\n");
+            fs::write(self.directory.join(format!("{zone}.zone")), records)?;
+        }
+        let file = self.directory.join("knot.conf");
+        fs::write(&file, config)?;
+        let mut command = Command::new("knotd");
+        command.arg("--config").arg(&file);
+        self.dns.start(&self.namespace, command)?;
+        let is_started = || self.dns.log_tail(50).contains("server started");
+        poll_until(START_TIMEOUT, "Knot starts", is_started)
+            .with_context(|| self.dns.log_tail(15))?;
+        Ok(file)
     }
 
     fn start_dns(&self) -> Result<()> {

@@ -21,7 +21,9 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::{DeploymentDetail, History};
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::network::NetworkDetail;
-use jaco_core::view::receipt::{CertificateOrdering, DeploymentDeleting, RunStarted};
+use jaco_core::view::receipt::{
+    CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting, RunStarted,
+};
 use jaco_core::view::replica::ReplicaDetail;
 use jaco_core::view::route::DomainDetail;
 use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
@@ -246,6 +248,31 @@ impl Deploy for Api {
         answer(&CertificateOrdering {
             domain,
             ordering: true,
+        })
+    }
+
+    async fn import_certificate(
+        &self,
+        request: Request<proto::ImportCertificateRequest>,
+    ) -> JsonReply<CertificateImported> {
+        let (caller, request) = self.authenticated(request)?;
+        let (chain, key) = (request.chain, request.key.into());
+        let imported = self.control_plane.import_certificate(&caller, chain, key);
+        answer(&imported.await.map_err(refuse)?)
+    }
+
+    async fn remove_certificate(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<CertificateRemoved> {
+        let (caller, request) = self.authenticated(request)?;
+        let domain = Domain::new(request.name.to_ascii_lowercase());
+        let name = domain.clone();
+        self.write(&caller, Command::CertificateRemove { name })
+            .await?;
+        answer(&CertificateRemoved {
+            domain,
+            removed: true,
         })
     }
 

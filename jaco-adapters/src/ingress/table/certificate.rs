@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use jaco_core::cluster::certs::{Issued, key_name};
+use jaco_core::cluster::certs::Issued;
 use jaco_core::hash::unhex;
 use jaco_core::id::Domain;
 use jaco_core::ports::{SealError, Sealer};
@@ -13,7 +13,8 @@ use zeroize::Zeroizing;
 use crate::transport::pki;
 
 pub(super) struct ServedCertificate {
-    pub(super) serial: String,
+    /// The PEM chain. Serial numbers do not identify certificates of different issuers.
+    pub(super) chain: String,
     pub(super) key: Arc<CertifiedKey>,
 }
 
@@ -39,7 +40,7 @@ pub(super) fn open(
     sealer: &dyn Sealer,
 ) -> Result<ServedCertificate, UnusableCertificate> {
     let sealed = unhex(&issued.key_sealed).ok_or(UnusableCertificate::NotHex)?;
-    let key = sealer.open(&key_name(domain), &sealed);
+    let key = sealer.open(&issued.key_name(domain), &sealed);
     let key = Zeroizing::new(key?);
     let key = std::str::from_utf8(&key)?;
     let key = pki::private_key(key)?;
@@ -48,7 +49,7 @@ pub(super) fn open(
     let key = CertifiedKey::new(chain, key);
     key.keys_match()?;
     Ok(ServedCertificate {
-        serial: issued.serial.clone(),
+        chain: issued.chain.clone(),
         key: Arc::new(key),
     })
 }

@@ -123,19 +123,18 @@ impl Table {
     /// Returns the certificate if this table has already decrypted it.
     fn opened(&self, domain: &Domain, issued: &Issued) -> Option<Arc<ServedCertificate>> {
         let certificate = self.certificates.get(domain)?;
-        (certificate.serial == issued.serial).then(|| Arc::clone(certificate))
+        (certificate.chain == issued.chain).then(|| Arc::clone(certificate))
     }
 
-    /// Returns the certificate for a host name.
+    /// Returns the certificate for a host name, or else for the wildcard one label above it.
     pub(super) fn certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
-        let certificate = match self.certificates.get(host) {
-            Some(certificate) => certificate,
-            None if host.bytes().any(|byte| byte.is_ascii_uppercase()) => {
-                self.certificates.get(host.to_ascii_lowercase().as_str())?
-            }
-            None => return None,
-        };
-        Some(&certificate.key)
+        let certificate = self.certificates.get(host).or_else(|| {
+            let host = host.to_ascii_lowercase();
+            let (_, parent) = host.split_once('.')?;
+            let wildcard = || self.certificates.get(format!("*.{parent}").as_str());
+            self.certificates.get(host.as_str()).or_else(wildcard)
+        });
+        Some(&certificate?.key)
     }
 
     pub(super) fn has_certificates(&self) -> bool {

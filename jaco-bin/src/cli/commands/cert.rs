@@ -1,11 +1,18 @@
-//! `jaco cert`: lists and renews certificates.
+//! `jaco cert`: lists, renews, imports and removes certificates.
 
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use jaco_core::certs::import::MAX_PEM_BYTES;
+use jaco_core::cluster::certs::Environment;
+use jaco_core::id::Domain;
 use jaco_core::view::cert::{CertList, CertRow};
 
 use crate::cli::args::CertCommand;
 use crate::cli::printer::{row, table, upper};
 use crate::cli::wiring::{GetQuery, client, messages, with_retries};
-use crate::cli::{Context, Failure};
+use crate::cli::{Context, Failure, exit};
 
 pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Result<(), Failure> {
     let client = client(&context.global)?;
@@ -32,7 +39,46 @@ pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Resu
                 format!("Ordering a certificate for {domain}\n")
             })
         }
+        CertCommand::Import { chain, key } => {
+            let request = messages::ImportCertificateRequest {
+                chain: read_pem(&chain)?,
+                key: read_pem(&key)?,
+            };
+            let done = with_retries(|| client.import_certificate(request.clone())).await?;
+            context.printer.document(&done, |done| {
+                let names: Vec<&str> = done.names.iter().map(Domain::as_str).collect();
+                let (names, end) = (names.join(", "), done.not_after);
+                format!("Imported the certificate for {names}, valid until {end}\n")
+            })
+        }
+        CertCommand::Remove { domain } => {
+            let request = messages::NameRequest {
+                name: domain,
+                consistent: context.global.consistent,
+            };
+            let done = with_retries(|| client.remove_certificate(request.clone())).await?;
+            context.printer.document(&done, |done| {
+                format!("Removed the imported certificate for {}\n", done.domain)
+            })
+        }
     }
+}
+
+/// Reads at most one byte more than the daemon accepts, so that it rejects an oversized file. Bytes
+/// that are not ASCII cannot be part of a PEM block, and are replaced.
+fn read_pem(path: &Path) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_PEM_BYTES as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| exit::file("read", path, &error))?;
+    let ascii = |byte: u8| {
+        if byte.is_ascii() {
+            char::from(byte)
+        } else {
+            '\n'
+        }
+    };
+    Ok(bytes.into_iter().map(ascii).collect())
 }
 
 pub(super) fn render(rows: &[CertRow]) -> String {
@@ -40,7 +86,10 @@ pub(super) fn render(rows: &[CertRow]) -> String {
     let rows = rows.iter().map(|row| {
         row![
             row.domain,
-            row.environment.map(|e| e.to_string()).unwrap_or_default(),
+            match row.imported_as() {
+                Some(_) => "import",
+                None => row.environment.map_or("", Environment::as_str),
+            },
             upper(&row.state),
             time(row.not_after).unwrap_or_default(),
             time(row.last_renewal_at).unwrap_or_default(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use jaco_core::certs::dns::DnsProviderSettings;
 use jaco_core::node::trust::TrustedProxy;
 use jaco_core::node::workloads::Workloads;
 use serde::Deserialize;
@@ -34,6 +35,7 @@ pub(super) struct File {
     pub(super) acme_ca: String,
     pub(super) acme_ca_root: PathBuf,
     pub(super) acme_eab: Option<ExternalAccount>,
+    pub(super) acme_dns: Vec<ZoneSection>,
     pub(super) acme_enabled: bool,
     pub(super) acme_skip_staging: bool,
     pub(super) ingress: IngressSection,
@@ -62,6 +64,17 @@ impl fmt::Debug for ExternalAccount {
             .field("kid", &self.kid)
             .finish_non_exhaustive()
     }
+}
+
+/// An entry of `acme_dns`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ZoneSection {
+    pub(super) zone: String,
+    pub(super) provider: DnsProviderSettings,
+    #[serde(default)]
+    pub(super) all_domains: bool,
+    pub(super) wait: Option<Value>,
 }
 
 /// The `dns` section of the file.
@@ -137,6 +150,7 @@ impl Default for File {
             acme_ca: String::new(),
             acme_ca_root: PathBuf::new(),
             acme_eab: None,
+            acme_dns: Vec::new(),
             acme_enabled: true,
             acme_skip_staging: false,
             ingress: IngressSection::default(),

@@ -1,14 +1,16 @@
-//! Cluster-level API calls: creating and joining a cluster, join tokens, registry logins, backups
-//! and network checks.
+//! Cluster-level API calls: creating and joining a cluster, join tokens, registry logins,
+//! imported certificates, backups and network checks.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::Caller;
+use jaco_core::certs::import;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
 use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep};
+use jaco_core::cluster::certs::{ImportedCertificate, imported_key_name};
 use jaco_core::cluster::command::{ClusterInit, NewNode};
 use jaco_core::cluster::keys::CA_KEY;
 use jaco_core::cluster::token::JoinCredential;
@@ -26,6 +28,7 @@ use jaco_core::ports::{Clock, Ids};
 use jaco_core::secret::Secret;
 use jaco_core::view::check::NetworkCheck;
 use jaco_core::view::image::ImageList;
+use jaco_core::view::receipt::CertificateImported;
 
 use super::Daemon;
 use super::active_member::{ActiveMember, write_when_elected};
@@ -210,6 +213,29 @@ impl ClusterCalls for Daemon {
             password_sealed: hex(&sealed),
         };
         membership.write(caller, command).await.map(drop)
+    }
+
+    async fn import_certificate(
+        &self,
+        caller: &Caller,
+        chain: String,
+        key: Secret,
+    ) -> Result<CertificateImported, Error> {
+        let membership = self.require_member()?;
+        let (chain, leaf) = wiring::read_certificate(&chain, &key)?;
+        let names = import::accept(&leaf, membership.member.clock.now())?;
+        let receipt = CertificateImported {
+            names: names.clone(),
+            serial: leaf.serial.clone(),
+            not_after: leaf.not_after,
+        };
+        let record = imported_key_name(&leaf.serial);
+        let key_sealed = hex(&membership.sealer.seal(&record, key.as_bytes()));
+        let imported = ImportedCertificate::new(names, leaf, chain, key_sealed);
+        membership
+            .write(caller, Command::CertificateImport(imported))
+            .await?;
+        Ok(receipt)
     }
 
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error> {

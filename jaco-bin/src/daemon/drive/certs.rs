@@ -6,16 +6,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use jaco_core::certs::{self, CertAction, Expiring, PROBE_PATH, plan, wake};
+use jaco_core::certs::dns::{self, ChallengeZone};
+use jaco_core::certs::{self, CertAction, Expiring, PROBE_PATH, plan_with_zones, wake};
 use jaco_core::cluster::certs::{
-    AccountKey, CertStep, Environment, Issued, Order, Stage, account_name, key_name,
+    AccountKey, CertStep, Challenge, Environment, Issued, Order, Stage, account_name, key_name,
 };
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::hash::hex;
 use jaco_core::id::Domain;
 use jaco_core::node::intervals::{self, RESYNC_INTERVAL};
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
-use jaco_core::ports::{CertificateAuthority, HostLookup, Measured, Meter, Sealer, WebProbe};
+use jaco_core::ports::{
+    CertificateAuthority, DnsProvider, HostLookup, Measured, Meter, Sealer, WebProbe,
+};
 use jaco_core::time::Timestamp;
 
 use crate::daemon::member::LocalMember;
@@ -46,7 +49,8 @@ impl Reconciler for CertLoop {
         }
         let now = member.clock.now();
         warn_of_expiry(state, now, &mut self.warned);
-        for action in plan(state, &self.settings, self.tasks.busy(), now) {
+        let zones = &self.issuer.zones;
+        for action in plan_with_zones(state, &self.settings, zones, self.tasks.busy(), now) {
             report_progress();
             let issuer = Arc::clone(&self.issuer);
             match action.domain().cloned() {
@@ -57,7 +61,8 @@ impl Reconciler for CertLoop {
                 None => issuer.execute(action).await,
             }
         }
-        Ok(intervals::wait(wake(state, now), now))
+        let times = [wake(state, now), dns::wake(state, zones, now)];
+        Ok(intervals::wait(times.into_iter().flatten().min(), now))
     }
 }
 
@@ -81,6 +86,9 @@ fn warn_of_expiry(state: &ClusterState, now: Timestamp, warned: &mut BTreeMap<Do
 pub(super) struct CertIssuer {
     pub(super) member: LocalMember,
     pub(super) authority: Arc<dyn CertificateAuthority>,
+    pub(super) zones: Vec<ChallengeZone>,
+    /// The provider of each zone, by its name.
+    pub(super) dns_providers: BTreeMap<Domain, Arc<dyn DnsProvider>>,
     pub(super) lookup: Arc<dyn HostLookup>,
     pub(super) web: Arc<dyn WebProbe>,
     pub(super) sealer: Arc<dyn Sealer>,
@@ -122,23 +130,7 @@ impl CertIssuer {
                 domain,
                 after,
                 order,
-            } => match self.complete(&domain, &order).await {
-                Ok(Some(step)) => {
-                    self.report(&domain, after, step).await;
-                    if order.environment == Environment::Staging {
-                        tracing::info!(
-                            subsystem = "acme",
-                            %domain,
-                            "staging self-check passed; promoting to prod"
-                        );
-                    }
-                }
-                Ok(None) => tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
-                Err(refusal) => {
-                    self.drop_unknown_account(&order.account, &refusal).await;
-                    self.fail(&domain, after, order.environment, refusal).await;
-                }
-            },
+            } => self.advance(&domain, after, &order).await,
             CertAction::AskRenewal {
                 domain,
                 after,
@@ -146,6 +138,36 @@ impl CertIssuer {
             } => self.fetch_renewal_info(&domain, after, &issued).await,
             CertAction::Commit(command) => self.member.write(command).await,
         }
+    }
+
+    /// Completes an order if the CA is ready, and then removes its challenge record.
+    async fn advance(&self, domain: &Domain, after: u64, order: &Order) {
+        match self.complete(domain, order).await {
+            Ok(Some(step)) => {
+                self.report(domain, after, step).await;
+                if order.environment == Environment::Staging {
+                    tracing::info!(
+                        subsystem = "acme",
+                        %domain,
+                        "staging self-check passed; promoting to prod"
+                    );
+                }
+            }
+            Ok(None) => return tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
+            Err(refusal) => {
+                self.drop_unknown_account(&order.account, &refusal).await;
+                self.fail(domain, after, order.environment, refusal).await;
+            }
+        }
+        if let Some((provider, record)) = self.provider(domain).zip(order.dns_challenge()) {
+            remove_record(provider, record).await;
+        }
+    }
+
+    /// Returns the DNS provider if the domain is validated by DNS-01.
+    fn provider(&self, domain: &Domain) -> Option<&dyn DnsProvider> {
+        let zone = dns::zone_for(&self.zones, domain)?;
+        self.dns_providers.get(&zone.name).map(AsRef::as_ref)
     }
 
     /// Registers an ACME account and stores its credentials.
@@ -208,15 +230,18 @@ impl CertIssuer {
         let key = self.authority.new_key()?;
         let state = self.member.state();
         let served = state.certs.get(domain).and_then(|it| it.served.as_ref());
-        let placed = match served.filter(|served| served.account == *account) {
-            Some(served) => {
-                let again = self
-                    .authority
-                    .order_again(&credentials, domain, &served.chain);
-                again.await?
-            }
-            None => self.authority.order(&credentials, domain).await?,
+        let served = served.filter(|served| served.account == *account);
+        let replaced = served.map(|served| served.chain.as_str());
+        let (authority, provider) = (&self.authority, self.provider(domain));
+        let placing = match (provider, replaced) {
+            (Some(_), _) => authority.order_by_dns(&credentials, domain, replaced),
+            (None, Some(replaced)) => authority.order_again(&credentials, domain, replaced),
+            (None, None) => authority.order(&credentials, domain),
         };
+        let placed = placing.await?;
+        if let Some((provider, record)) = provider.zip(placed.challenge.as_ref()) {
+            add_record(provider, record).await?;
+        }
         let url = placed.url;
         tracing::info!(subsystem = "acme", %domain, %environment, url, "order placed");
         Ok(CertStep::Ordered {
@@ -233,9 +258,11 @@ impl CertIssuer {
         let credentials = self.credentials(&order.account)?;
         let key = self.sealer.open_text(&key_name(domain), &order.key_sealed);
         let key = key.map_err(|error| Refusal::new(Stage::Order, error.to_string()))?;
-        let done = self
-            .authority
-            .complete(&credentials, &order.url, domain, &key);
+        let (authority, url) = (&self.authority, &order.url);
+        let done = match order.dns_challenge() {
+            Some(_) => authority.complete_by_dns(&credentials, url, domain, &key),
+            None => authority.complete(&credentials, url, domain, &key),
+        };
         let Progress::Issued { chain, leaf } = done.await? else {
             return Ok(None);
         };
@@ -330,5 +357,24 @@ impl CertIssuer {
                 step,
             })
             .await;
+    }
+}
+
+/// Creates the TXT record of a challenge.
+async fn add_record(provider: &dyn DnsProvider, record: &Challenge) -> Result<(), Refusal> {
+    let Err(error) = provider.add(&record.token, &record.answer).await else {
+        return Ok(());
+    };
+    // A request that timed out may have created the record.
+    remove_record(provider, record).await;
+    let reason = format!("cannot create the TXT record {}: {error}", record.token);
+    Err(Refusal::new(Stage::Challenge, reason))
+}
+
+/// Deletes the TXT record of a challenge. A stale record is harmless, so a failure is only logged.
+async fn remove_record(provider: &dyn DnsProvider, record: &Challenge) {
+    let name = &record.token;
+    if let Err(error) = provider.remove(name, &record.answer).await {
+        tracing::warn!(subsystem = "acme", name, %error, "failed to delete TXT record");
     }
 }

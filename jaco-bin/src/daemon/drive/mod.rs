@@ -98,6 +98,8 @@ fn start_leader_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
         issuer: Arc::new(certs::CertIssuer {
             member: member.clone(),
             authority: Arc::clone(&node.authority),
+            zones: node.config.acme.zones.clone(),
+            dns_providers: node.dns_providers.clone(),
             lookup: Arc::clone(&node.lookup),
             web: Arc::clone(&node.web),
             sealer: Arc::clone(&node.sealer),

@@ -16,6 +16,7 @@ pub(super) use host::{
     apply_process_limits, check_disk, environment, host_limits, interfaces, is_managed, sealer,
     take_inherited_sockets, user,
 };
+pub(super) use jaco_adapters::acme::read_certificate;
 pub(super) use jaco_adapters::api::server::MANIFEST_PERMITS;
 pub(super) use jaco_adapters::backup::Backup;
 pub(super) use jaco_adapters::netlink::mesh_mtu;

@@ -1,5 +1,6 @@
 //! Creates the adapter for each port of a member.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,8 +23,9 @@ use jaco_core::id::Domain;
 use jaco_core::node::forward;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{
-    CertificateAuthority, ContainerLogs, ContainerRuntime, DnsResponder, Firewall, HostLookup,
-    HostNetwork, Ids, IngressProxy, Mesh, Meter, NodeApi, Sealer, SystemProbe, WebProbe,
+    CertificateAuthority, ContainerLogs, ContainerRuntime, DnsProvider, DnsResponder, Firewall,
+    HostLookup, HostNetwork, Ids, IngressProxy, Mesh, Meter, NodeApi, Sealer, SystemProbe,
+    WebProbe,
 };
 
 use super::certificates::key_hash;
@@ -65,6 +67,8 @@ pub(in crate::daemon) struct NodeComponents {
     pub(crate) host: Arc<dyn HostNetwork>,
     pub(crate) firewall: Arc<dyn Firewall>,
     pub(crate) authority: Arc<dyn CertificateAuthority>,
+    /// The provider of each zone in `acme_dns`.
+    pub(crate) dns_providers: BTreeMap<Domain, Arc<dyn DnsProvider>>,
     pub(crate) lookup: Arc<dyn HostLookup>,
     pub(crate) web: Arc<dyn WebProbe>,
     pub(crate) sealer: Arc<dyn Sealer>,
@@ -162,6 +166,7 @@ pub(in crate::daemon) fn node_components(
         host: Arc::clone(&checks.host),
         firewall: Arc::clone(&checks.firewall),
         authority: Arc::new(authority(config)?),
+        dns_providers: dns_providers(config)?,
         lookup: Arc::new(lookup(config)),
         web,
         sealer: Arc::clone(&link.sealer),
@@ -194,6 +199,14 @@ fn authority(config: &Config) -> anyhow::Result<AcmeAuthority> {
         }
         None => Ok(authority),
     }
+}
+
+fn dns_providers(config: &Config) -> anyhow::Result<BTreeMap<Domain, Arc<dyn DnsProvider>>> {
+    let providers = config.acme.zones.iter().map(|zone| {
+        let provider = dns::provider(zone).with_context(|| format!("read acme_dns {}", zone.name));
+        Ok((zone.name.clone(), provider?))
+    });
+    providers.collect()
 }
 
 fn lookup(config: &Config) -> UpstreamLookup {

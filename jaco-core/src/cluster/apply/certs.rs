@@ -5,10 +5,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::events::record;
+use crate::certs::import::covering;
 use crate::cluster::audit::EventType;
 use crate::cluster::certs::{
-    Account, AccountKey, CertFailure, CertStep, Certificate, Environment, Issued, Order, Renewal,
-    backoff,
+    Account, AccountKey, CertFailure, CertStep, Certificate, Environment, ImportedCertificate,
+    Issued, Order, Renewal, backoff,
 };
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::state::ClusterState;
@@ -186,12 +187,77 @@ fn failed(state: &mut ClusterState, certificate: &mut Certificate, step: &CertSt
 
 /// Requests a new certificate immediately, bypassing any back-off.
 pub(super) fn renew(state: &mut ClusterState, domain: &Domain) -> Applied {
+    if let Some((name, _)) = covering(state, domain) {
+        let message = format!(
+            "{domain} uses an imported certificate; replace it with `jaco cert import`, or return \
+             to ACME with `jaco cert remove '{name}'`"
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "domain"));
+    }
     let Some(certificate) = state.certs.get_mut(domain) else {
         let message = format!("no deployment routes the domain \"{domain}\" over TLS");
         return Err(Error::new(ErrorCode::RouteNotFound, message).with("domain", domain));
     };
     Arc::make_mut(certificate).wanted_now = true;
     Ok(Outcome::Done)
+}
+
+/// Stores an imported certificate, which takes its names over from earlier imports, and abandons
+/// the orders that it makes unnecessary.
+pub(super) fn import(
+    state: &mut ClusterState,
+    identity: &Identity,
+    imported: &ImportedCertificate,
+) -> Applied {
+    state.retain_imported(|name| !imported.names.contains(name));
+    state.imported_certs.push_back(imported.clone());
+    let domains = state
+        .certs
+        .keys()
+        .filter(|it| covering(state, it).is_some());
+    for domain in domains.cloned().collect::<Vec<_>>() {
+        let certificate = Arc::make_mut(&mut state.certs[&domain]);
+        certificate.steps += 1;
+        certificate.order = None;
+        certificate.failure = None;
+        certificate.wanted_now = false;
+    }
+    audit_imported(state, identity, EventType::CertificateImported, imported);
+    Ok(Outcome::Done)
+}
+
+/// Removes the imported certificate that has this name, together with its other names.
+pub(super) fn remove(state: &mut ClusterState, identity: &Identity, name: &Domain) -> Applied {
+    let removed = match covering(state, name) {
+        Some((found, certificate)) if found == name => Ok(certificate.clone()),
+        Some((wildcard, _)) => Err(format!(
+            "{name} uses the certificate for {wildcard}; run `jaco cert remove '{wildcard}'`"
+        )),
+        None => Err(format!(
+            "no imported certificate has the name \"{name}\"; see `jaco cert list`"
+        )),
+    };
+    let removed = removed.map_err(|reason| {
+        Error::new(ErrorCode::ValidationFailed, reason).with("field", "domain")
+    })?;
+    state.retain_imported(|name| !removed.names.contains(name));
+    audit_imported(state, identity, EventType::CertificateRemoved, &removed);
+    Ok(Outcome::Done)
+}
+
+fn audit_imported(
+    state: &mut ClusterState,
+    identity: &Identity,
+    event: EventType,
+    certificate: &ImportedCertificate,
+) {
+    let names: Vec<&str> = certificate.names.iter().map(Domain::as_str).collect();
+    let payload: &[(&str, &dyn Display)] = &[
+        ("names", &names.join(", ")),
+        ("serial", &certificate.issued.serial),
+        ("not_after", &certificate.issued.not_after),
+    ];
+    record(state, identity, event, payload);
 }
 
 /// Reissues every certificate with new keys and new ACME accounts, because the current ones may be

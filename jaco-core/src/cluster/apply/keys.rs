@@ -137,6 +137,12 @@ fn reseal(state: &mut ClusterState, value: &Resealed) {
                 take(&mut order.key_sealed);
             }
         }
+        SealedRecord::Imported(serial) => {
+            let certificates = state.imported_certs.iter_mut();
+            for certificate in certificates.filter(|it| it.issued.serial == *serial) {
+                take(&mut Arc::make_mut(&mut certificate.issued).key_sealed);
+            }
+        }
         SealedRecord::Served(domain) => {
             let certificate = state.certs.get_mut(domain).map(Arc::make_mut);
             let newest = certificate.and_then(|it| it.served.as_mut().or(it.expired.as_mut()));

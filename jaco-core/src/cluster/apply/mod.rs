@@ -283,6 +283,8 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             step,
         } => certs::step(state, domain, *after, step),
         Command::CertificateRenew { domain } => certs::renew(state, domain),
+        Command::CertificateImport(imported) => certs::import(state, &caller.identity, imported),
+        Command::CertificateRemove { name } => certs::remove(state, &caller.identity, name),
         Command::AcmeAccount {
             account,
             credentials_sealed,

@@ -13,7 +13,7 @@ mod records;
 use std::time::Duration;
 
 use super::backup::destination::{Destination, SECRET_KEY};
-use super::certs::key_name;
+use super::certs::{imported_key_name, key_name};
 use super::incidents;
 use super::node::{Node, NodeCondition};
 use super::state::{Cluster, ClusterState};
@@ -307,8 +307,16 @@ pub fn sealed_values(state: &ClusterState) -> impl Iterator<Item = SealedValue<'
         });
         order.into_iter().chain(served)
     });
+    let imported = state.imported_certs.iter().map(move |certificate| {
+        let issued = &certificate.issued;
+        value(
+            SealedRecord::Imported(issued.serial.clone()),
+            imported_key_name(&issued.serial),
+            issued.key_sealed.as_str(),
+        )
+    });
     let credentials = accounts.chain(registries).chain(receivers).chain(stores);
-    ca.chain(credentials).chain(certificates)
+    ca.chain(credentials).chain(certificates).chain(imported)
 }
 
 /// Returns the step that re-encrypts the next batch of values. `reseal` returns `None` for a value

@@ -105,6 +105,8 @@ pub enum SealedRecord {
     Order(Domain),
     /// The private key of a served certificate.
     Served(Domain),
+    /// The private key of an imported certificate, by its serial number.
+    Imported(String),
 }
 
 /// A value re-encrypted with a newer key.

@@ -72,6 +72,7 @@ fn advice(exposure: &NodeExposure) -> String {
     let NodeExposure {
         secrets: exposed,
         cluster_files,
+        imported_certificates,
     } = exposure;
     let mut text = "\nJACO is replacing the CA, the state key and all certificate keys; `jaco \
                     cluster status` shows the progress.\n"
@@ -91,6 +92,12 @@ fn advice(exposure: &NodeExposure) -> String {
     for (kind, name) in cluster_files.iter().filter_map(|it| it.split_once('/')) {
         text += &format!(
             "It had access to the {kind} {name}: replace it with `jaco {kind} set {name}`.\n"
+        );
+    }
+    for name in imported_certificates {
+        text += &format!(
+            "It had access to the imported key for {name}, which JACO cannot replace: revoke the \
+             certificate, then run `jaco cert import` with a new key.\n"
         );
     }
     for registry in &exposed.registries {

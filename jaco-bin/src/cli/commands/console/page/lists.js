@@ -29,7 +29,7 @@ function certificates(rows) {
     ["Domain", (row) => row.domain, "name"],
     ["State", (row) => [
       state(row.state), row.environment === "staging" && h("span", { class: "tag" }, "staging"),
-      notes(row),
+      row.details?.imported_as && h("span", { class: "tag" }, "imported"), notes(row),
     ], "wide"],
     ["Expires", left],
     ["Renewed", (row) => ago(row.last_renewal_at)],

@@ -1,0 +1,196 @@
+//! Tests of the HTTP providers against local mocks, and of the hook. `bed_certs.rs` tests RFC 2136
+//! against a real name server.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use jaco_core::ports::DnsProvider;
+use jaco_core::time::Timestamp;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use super::cloudflare::Cloudflare;
+use super::hetzner::Hetzner;
+use super::hook::DnsHook;
+use super::rest::JsonApi;
+use super::route53::{Route53, basic_format};
+
+const NAME: &str = "_acme-challenge.shop.example.com";
+
+/// A server that expects a fixed series of requests.
+struct MockApi {
+    url: String,
+    /// The `Authorization` header and the body of each request.
+    seen: Arc<Mutex<Vec<(String, String)>>>,
+}
+
+impl MockApi {
+    /// Takes the expected method and target of each request, with the status and body to return.
+    async fn start(script: &[(&str, u16, &str)]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let owned = |&(line, status, body): &(&str, u16, &str)| {
+            (line.to_owned(), status, Bytes::from(body.to_owned()))
+        };
+        let (script, log): (Vec<_>, _) = (script.iter().map(owned).collect(), Arc::clone(&seen));
+        tokio::spawn(async move {
+            for (line, status, reply) in &script {
+                let log = &log;
+                let respond = service_fn(|request: Request<Incoming>| async move {
+                    let (head, body) = request.into_parts();
+                    assert_eq!(format!("{} {}", head.method, head.uri), *line);
+                    let body = body.collect().await.unwrap().to_bytes().to_vec();
+                    let key = head.headers["authorization"].to_str().unwrap().to_owned();
+                    log.lock().push((key, String::from_utf8(body).unwrap()));
+                    let response = Response::builder().status(*status);
+                    Ok::<_, Infallible>(response.body(Full::new(reply.clone())).unwrap())
+                });
+                let stream = TokioIo::new(listener.accept().await.unwrap().0);
+                let mut server = http1::Builder::new();
+                let served = server.keep_alive(false).serve_connection(stream, respond);
+                served.await.unwrap();
+            }
+        });
+        Self { url, seen }
+    }
+
+    fn api(&self) -> JsonApi {
+        JsonApi::new(&self.url, "token".to_owned().into())
+    }
+
+    fn json(&self, request: usize) -> Value {
+        let (authorization, body) = &self.seen.lock()[request];
+        assert_eq!(authorization, "Bearer token");
+        serde_json::from_str(body).unwrap()
+    }
+}
+
+async fn failure(provider: &dyn DnsProvider) -> String {
+    provider.add(NAME, "v").await.unwrap_err().to_string()
+}
+
+#[tokio::test]
+async fn cloudflare_changes_only_its_own_record() {
+    let zones = "GET /zones?name=example.com";
+    let zone = (zones, 200, r#"{"result":[{"id":"z"}]}"#);
+    let list = format!("GET /zones/z/dns_records?type=TXT&name={NAME}");
+    let both = r#"{"result":[{"id":"1","content":"other"},{"id":"2","content":"\"v\""}]}"#;
+    let mock = MockApi::start(&[
+        zone,
+        (&list, 200, r#"{"result":[{"id":"1","content":"other"}]}"#),
+        ("POST /zones/z/dns_records", 200, "{}"),
+        zone,
+        (&list, 200, both),
+        zone,
+        (&list, 200, both),
+        ("DELETE /zones/z/dns_records/2", 200, "{}"),
+        (zones, 200, r#"{"result":[]}"#),
+        (zones, 403, r#"{"errors":[{"message":"Invalid token"}]}"#),
+    ])
+    .await;
+    let (api, zone) = (mock.api(), "example.com".to_owned());
+    let provider = Cloudflare { api, zone };
+    provider.add(NAME, "v").await.unwrap();
+    let record = json!({"type": "TXT", "name": NAME, "content": "\"v\"", "ttl": 60});
+    assert_eq!(mock.json(2), record);
+    provider.add(NAME, "v").await.unwrap();
+    provider.remove(NAME, "v").await.unwrap();
+    assert!(failure(&provider).await.contains("no access to the zone"));
+    assert_eq!(failure(&provider).await, "403 Forbidden: Invalid token");
+}
+
+#[tokio::test]
+async fn hetzner_waits_for_its_action() {
+    let actions = "POST /zones/example.com/rrsets/_acme-challenge.shop/TXT/actions";
+    let [add, remove] = ["add", "remove"].map(|verb| format!("{actions}/{verb}_records"));
+    let done = r#"{"action":{"id":7,"status":"success"}}"#;
+    let failed = r#"{"action":{"status":"error","error":{"message":"locked"}}}"#;
+    let mock = MockApi::start(&[
+        (&add, 201, r#"{"action":{"id":7,"status":"running"}}"#),
+        ("GET /actions/7", 200, done),
+        (&remove, 201, done),
+        (&add, 201, failed),
+        (&add, 404, r#"{"error":{"message":"zone not found"}}"#),
+        (&add, 502, "<html>"),
+    ])
+    .await;
+    let (api, zone) = (mock.api(), "example.com".to_owned());
+    let provider = Hetzner { api, zone };
+    provider.add(NAME, "v").await.unwrap();
+    provider.remove(NAME, "v").await.unwrap();
+    let records = json!([{"value": "\"v\""}]);
+    assert_eq!(mock.json(0), json!({"records": records, "ttl": 60}));
+    assert_eq!(mock.json(2), json!({"records": records}));
+    assert_eq!(failure(&provider).await, "add_records failed: locked");
+    assert_eq!(failure(&provider).await, "404 Not Found: zone not found");
+    assert_eq!(failure(&provider).await, "502 Bad Gateway");
+}
+
+/// Returns a client with the example credentials from the documentation of AWS.
+fn route53(api: &str) -> Route53 {
+    Route53 {
+        api: api.to_owned(),
+        hosted_zone_id: "Z1".to_owned(),
+        access_key_id: "AKIDEXAMPLE".to_owned(),
+        secret_access_key: "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned().into(),
+    }
+}
+
+#[test]
+fn route53_signature_matches_the_aws_test_suite() {
+    let time = basic_format(Timestamp::parse("2015-08-30T12:36:00.5Z").unwrap());
+    // The case `post-vanilla`. Nothing is sent.
+    assert_eq!(
+        route53("https://example.amazonaws.com").authorization("service", "/", &time, ""),
+        "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, \
+         SignedHeaders=host;x-amz-date, \
+         Signature=5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b"
+    );
+}
+
+#[tokio::test]
+async fn route53_upserts_and_deletes_the_record() {
+    let post = "POST /2013-04-01/hostedzone/Z1/rrset/";
+    let denied = "<ErrorResponse><Error><Message>denied</Message></Error></ErrorResponse>";
+    let mock = MockApi::start(&[(post, 200, ""), (post, 200, ""), (post, 403, denied)]).await;
+    let provider = route53(&mock.url);
+    provider.add(NAME, "v").await.unwrap();
+    provider.remove(NAME, "v").await.unwrap();
+    assert_eq!(failure(&provider).await, "403 Forbidden: denied");
+    for ((authorization, body), action) in mock.seen.lock().iter().zip(["UPSERT", "DELETE"]) {
+        assert!(authorization.contains("/us-east-1/route53/aws4_request"));
+        let change = format!("<Action>{action}</Action><ResourceRecordSet><Name>{NAME}.</Name>");
+        assert!(
+            body.contains(&change) && body.contains("<Value>\"v\"</Value>"),
+            "{body}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn failed_hook_reports_its_last_line() {
+    let words = [
+        "/bin/sh",
+        "-c",
+        "echo first >&2; echo \"$*\" >&2; exit 3",
+        "hook",
+    ];
+    let hook = DnsHook(words.map(str::to_owned).into());
+    let expected = format!("/bin/sh failed (exit status: 3): present {NAME}. v");
+    assert_eq!(failure(&hook).await, expected);
+    let missing = DnsHook(vec!["/missing/hook".to_owned()]);
+    assert!(
+        failure(&missing)
+            .await
+            .starts_with("cannot run /missing/hook")
+    );
+}
