@@ -80,6 +80,21 @@ fn init_writes_jaco_yaml_and_never_overwrites() {
 }
 
 #[test]
+fn init_prints_the_command_that_sets_a_login() {
+    let project = Project::new("login").unwrap();
+    let labels = "{caddy: a.test, caddy.reverse_proxy: '{{upstreams}}', \
+                  caddy.basic_auth.Ann: $$2a$$14$$hash}";
+    let compose = format!("name: shop\nservices: {{web: {{image: 'w:1', labels: {labels}}}}}\n");
+    project.write("compose.yaml", &compose).unwrap();
+    let mut init = Command::new(env!("CARGO_BIN_EXE_jaco"));
+    let output = init.arg("init").current_dir(project.dir()).output();
+    let notes = String::from_utf8(output.unwrap().stderr).unwrap();
+    let command = "printf '%s\\n' 'Ann:$2a$14$hash' | jaco secret set shop-web-users\n";
+    assert!(notes.contains(command), "{notes}");
+    assert!(validate(&project, &[]).status.success());
+}
+
+#[test]
 fn compose_file_variable_selects_files_in_any_encoding() {
     let project = Project::new("listed").unwrap();
     project

@@ -84,6 +84,7 @@ mod stale_plan_props;
 mod start_failure_props;
 mod starter;
 mod starter_access;
+mod starter_keys;
 mod stop_timeout_props;
 mod support;
 mod top;

@@ -85,10 +85,7 @@ pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
             return Err(findings.into_parts().0);
         }
     }
-    let carried = BundleFiles {
-        bundle,
-        taken: RefCell::default(),
-    };
+    let carried = BundleFiles::new(bundle);
     if bundle.jaco.len() > MAX_MANIFEST {
         let message = format!(
             "jaco.yaml has {} bytes; at most {MAX_MANIFEST} are allowed",
@@ -106,12 +103,19 @@ pub fn parse(bundle: &Bundle) -> Result<DeploymentSpec, Report> {
 }
 
 /// A content source that reads from the bundle and records which blobs were used.
-struct BundleFiles<'a> {
+pub(super) struct BundleFiles<'a> {
     bundle: &'a Bundle,
     taken: RefCell<BTreeMap<String, Content>>,
 }
 
-impl BundleFiles<'_> {
+impl<'a> BundleFiles<'a> {
+    pub(super) fn new(bundle: &'a Bundle) -> Self {
+        Self {
+            bundle,
+            taken: RefCell::default(),
+        }
+    }
+
     fn tree(&self, path: &str) -> Result<Vec<CarriedFile>, ContentError> {
         let files = self.bundle.files.get(path);
         let files = files.ok_or_else(|| ContentError::FileNotBundled {

@@ -14,8 +14,7 @@ use super::route_rules::RouteRules;
 use super::schedule::Schedule;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
-pub use crate::id::is_domain;
-use crate::id::{ANY_DOMAIN, is_dns_label};
+use crate::id::{ANY_DOMAIN, is_dns_label, is_domain};
 
 /// A decoded `jaco.yaml`, before the rules that involve the compose file have run.
 #[derive(Default)]

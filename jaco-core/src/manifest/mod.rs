@@ -40,19 +40,19 @@ mod tuning;
 mod validate;
 mod yaml;
 
+pub use crate::id::is_domain;
 pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
 pub use contents::{BindKind, CarriedFile};
 pub use document::Document;
 pub use encoding::{TextError, decode_text};
 pub use findings::Notice;
-pub use jaco::is_domain;
 pub use paths::is_same_path;
 pub use redact::{redacted, unredacted};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, Source, builds, compose_files, resolve, starter,
 };
-pub use starter::{Starter, deployment_name, is_private, trial_domain};
+pub use starter::{Starter, StarterSecret, deployment_name, is_private, trial_domain};
 
 /// The former name of [`unredacted`].
 pub use unredacted as shown;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use jaco_core::context::addresses;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::{Starter, is_private, trial_domain};
+use jaco_core::manifest::{Starter, StarterSecret, is_private, trial_domain};
 use jaco_core::view::cluster::ClusterStatus;
 use serde_json::json;
 
@@ -36,10 +36,13 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
         }
     }
     write(context, &starter)?;
+    let secrets = starter.secrets.iter();
+    let secrets = secrets.map(|it| json!({"name": it.name, "command": it.command}));
     let answer = json!({
         "file": JACO,
         "without_domain": starter.without_domain,
         "withheld_routes": starter.withheld_routes().collect::<Vec<_>>(),
+        "secrets": secrets.collect::<Vec<_>>(),
     });
     context.printer.document(&answer, |_| {
         let next = if starter.without_domain.is_empty() {
@@ -105,6 +108,11 @@ pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure>
         context
             .printer
             .note(&format!("notice: {reason} It is commented out in {JACO}."));
+    }
+    for StarterSecret { name, command } in &starter.secrets {
+        context.printer.note(&format!(
+            "notice: `basic_auth` needs the secret {name}. Before you apply, run:\n  {command}"
+        ));
     }
     let path = Path::new(JACO);
     let file = OpenOptions::new().write(true).create_new(true).open(path);

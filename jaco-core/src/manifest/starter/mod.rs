@@ -5,22 +5,29 @@
 //! reason.
 
 mod caddy;
+mod keys;
+mod logins;
 mod nginx_proxy;
+mod reconcile;
 mod route;
-mod rule;
 mod service;
+mod text;
 mod traefik;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
+use self::logins::LoginSecrets;
+pub use self::logins::StarterSecret;
 use self::route::{StarterRoute, TRIAL, Withheld};
-use self::service::StarterService;
-use super::bounds::MAX_ROUTES;
+use self::service::{StarterService, volume_source};
+pub use self::text::deployment_name;
+use self::text::scalar;
+use super::bounds::{MAX_MANIFEST, MAX_ROUTES};
 use super::compose::{is_loopback_port, web_port};
-use super::jaco::is_domain;
 use super::yaml::{YamlNode, to_value};
+use crate::id::is_domain;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
@@ -43,20 +50,6 @@ pub fn is_private(address: IpAddr) -> bool {
     }
 }
 
-/// Derives a valid deployment name from `text`, such as a folder name.
-pub fn deployment_name(text: &str) -> Option<String> {
-    let letter = |c: char| {
-        if c.is_ascii_alphanumeric() {
-            c.to_ascii_lowercase()
-        } else {
-            '-'
-        }
-    };
-    let name: String = text.chars().map(letter).take(40).collect();
-    let name = name.trim_matches('-');
-    (!name.is_empty()).then(|| name.to_owned())
-}
-
 /// Returns the beginning of `jaco.yaml` with the deployment named after the compose project.
 pub(crate) fn named(head: &str, name: Option<&str>) -> String {
     match (name.and_then(deployment_name), head.split_once('\n')) {
@@ -72,6 +65,8 @@ pub struct Starter {
     pub text: String,
     /// The services whose routes still lack a domain.
     pub without_domain: Vec<String>,
+    /// The cluster secrets to set before the file is applied.
+    pub secrets: Vec<StarterSecret>,
 }
 
 impl Starter {
@@ -102,7 +97,10 @@ pub(crate) fn write(
         .iter()
         .map(StarterService::new)
         .collect();
-    let mut routes = proxied_routes(&services);
+    let deployment = head.lines().find_map(|it| it.strip_prefix("deployment: "));
+    let deployment = deployment.and_then(deployment_name).unwrap_or_default();
+    let mut logins = LoginSecrets::new(&deployment);
+    let mut routes = proxied_routes(&services, &mut logins);
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
     if proxied.is_empty() {
         routes = published_routes(&services, domain);
@@ -124,7 +122,7 @@ pub(crate) fn write(
         }
         let settings = settings(service, is_privileged(name), &undecided);
         if !settings.is_empty() {
-            let _ = write!(entries, "  - name: {}\n{settings}", route::scalar(name));
+            let _ = write!(entries, "  - name: {}\n{settings}", scalar(name));
         }
     }
     if !entries.is_empty() {
@@ -134,34 +132,48 @@ pub(crate) fn write(
     let open = routes
         .iter()
         .filter(|it| it.domain.is_none() && it.withheld.is_none());
+    let mut secrets = logins.secrets;
+    secrets.retain(|secret| routes.iter().any(|it| it.keys.uses_secret(&secret.name)));
     Starter {
         text,
+        secrets,
         without_domain: open.map(|route| route.service.to_owned()).collect(),
     }
 }
 
 /// Returns the routes that services declare for Traefik, caddy-docker-proxy and nginx-proxy.
-fn proxied_routes<'a>(services: &[StarterService<'a>]) -> Vec<StarterRoute<'a>> {
-    let traefik = traefik::Traefik::new(services);
-    let has_passwords = services.iter().any(nginx_proxy::has_passwords);
+fn proxied_routes<'a>(
+    services: &[StarterService<'a>],
+    logins: &mut LoginSecrets<'_>,
+) -> Vec<StarterRoute<'a>> {
+    let traefik = traefik::Traefik::new(services, logins);
+    let caddy = caddy::Caddy::new(services, logins);
+    let nginx_proxy = nginx_proxy::NginxProxy::new(services);
     // With chained proxies, the application's own route is listed first so that it wins.
     let mut services: Vec<&StarterService<'a>> = services.iter().collect();
     services.sort_by_cached_key(|service| service.web_ports().next().is_some());
+    let too_many = |service| {
+        let reason = "the labels describe more routes than fit into jaco.yaml".to_owned();
+        vec![StarterRoute::new(service, "", 80).withhold(Withheld::Unsupported(reason))]
+    };
     let mut routes = Vec::new();
     for service in services {
         let mut own = traefik.routes(service);
-        own.extend(caddy::routes(service));
-        own.extend(nginx_proxy::routes(service, has_passwords));
-        own.sort_by(|a, b| (&a.domain, &a.path, a.port).cmp(&(&b.domain, &b.path, b.port)));
+        own.extend(caddy.routes(service));
+        own.extend(nginx_proxy.routes(service));
+        own.sort_by(|a, b| (&a.domain, &a.path).cmp(&(&b.domain, &b.path)));
         routes.append(&mut own);
         if routes.len() >= MAX_ROUTES {
-            let reason = format!("the labels describe {MAX_ROUTES} routes or more");
-            return vec![
-                StarterRoute::new(service.name, "", 80).withhold(Withheld::Unsupported(reason)),
-            ];
+            return too_many(service.name);
         }
     }
-    route::reconcile(&routes)
+    let routes = reconcile::reconcile(routes.into_iter().map(StarterRoute::checked).collect());
+    let size: usize = routes.iter().map(|route| route.to_yaml().len()).sum();
+    // The other half is for the services.
+    if size > MAX_MANIFEST / 2 {
+        return too_many(routes[0].service);
+    }
+    routes
 }
 
 /// Returns a route for each service that publishes port 80 or 443 itself.
@@ -223,16 +235,12 @@ fn settings(
                  copy at each restart\n";
     }
     for (bind, word) in binds {
-        let _ = writeln!(text, "      {}: {word}", route::scalar(&bind));
+        let _ = writeln!(text, "      {}: {word}", scalar(&bind));
     }
     text
 }
 
 /// Returns the source of a volume entry if it is a relative bind.
 fn bind(volume: &YamlNode) -> Option<&str> {
-    let source = match volume.as_text() {
-        Some(text) => text.split_once(':')?.0,
-        None => volume.get("source")?.as_text()?,
-    };
-    source.starts_with(['.', '~']).then_some(source)
+    volume_source(volume).filter(|source| source.starts_with(['.', '~']))
 }

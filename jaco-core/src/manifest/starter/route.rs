@@ -1,8 +1,8 @@
 //! A route found by `jaco init`, and whether it is safe to publish.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::manifest::jaco::is_domain;
+use super::keys::{ProxySetting, RouteKeys};
+use super::text::{is_accepted, is_plain, one_line, scalar};
+use crate::id::is_domain;
 
 /// The suffix of names that resolve to the address that they contain.
 pub(super) const TRIAL: &str = ".sslip.io";
@@ -17,7 +17,12 @@ pub(super) struct StarterRoute<'a> {
     pub(super) domain: Option<String>,
     /// The path prefix without a trailing slash, or empty for the entire domain.
     pub(super) path: String,
+    /// Set if the proxy's prefix `/admin` also matches `/admin.php`, which the route's does not.
+    pub(super) matches_partial_segment: bool,
+    /// Traefik selects the matching router with the highest priority, not the longest path.
+    pub(super) priority: i64,
     pub(super) strip_path: bool,
+    pub(super) keys: RouteKeys,
     pub(super) port: u16,
     pub(super) comment: String,
     pub(super) withheld: Option<Withheld>,
@@ -35,17 +40,21 @@ pub(super) enum Withheld {
 impl<'a> StarterRoute<'a> {
     /// Creates the route that a service declares for a proxy.
     pub(super) fn new(service: &'a str, host: &str, port: u16) -> Self {
-        let domain = is_domain(host).then(|| host.to_ascii_lowercase());
+        let is_valid = is_domain(host.strip_prefix("*.").unwrap_or(host));
+        let domain = is_valid.then(|| host.to_ascii_lowercase());
         let reason = || match host {
             "" => "it specifies no domain".to_owned(),
-            _ => format!("`{host:.100}` is not a single domain"),
+            _ => format!("`{host:.100}` is not a domain"),
         };
         Self {
             service,
             withheld: domain.is_none().then(|| Withheld::Unsupported(reason())),
             domain,
             path: String::new(),
+            matches_partial_segment: false,
+            priority: 0,
             strip_path: false,
+            keys: RouteKeys::default(),
             port,
             comment: "from its labels or variables for a proxy".to_owned(),
         }
@@ -55,6 +64,7 @@ impl<'a> StarterRoute<'a> {
     pub(super) fn below(mut self, path: &str) -> Self {
         if path.is_empty() || path.starts_with('/') && is_plain(path) && path.len() <= 200 {
             path.trim_end_matches('/').clone_into(&mut self.path);
+            self.matches_partial_segment = !path.is_empty() && !path.ends_with('/');
             return self;
         }
         self.withhold(Withheld::Unsupported(format!(
@@ -69,21 +79,41 @@ impl<'a> StarterRoute<'a> {
         self
     }
 
+    /// Adds a setting, and withholds the route if it cannot be converted safely.
+    pub(super) fn with(mut self, setting: &ProxySetting) -> Self {
+        let reason = self.keys.add(setting).err();
+        self.withhold(reason.map(Withheld::Protected))
+    }
+
+    /// Withholds the route if `jaco validate` would reject the combination of its keys.
+    pub(super) fn checked(self) -> Self {
+        if self.withheld.is_some() || is_accepted(&self.to_yaml()) {
+            return self;
+        }
+        let reason = "a route cannot combine these settings".to_owned();
+        self.withhold(Withheld::Protected(reason))
+    }
+
     pub(super) fn to_yaml(&self) -> String {
         let domain = self.domain.as_deref().unwrap_or(NO_DOMAIN);
         let service = scalar(self.service);
-        let mut lines = vec![
-            format!("- domain: {domain} # {}", one_line(&self.comment)),
-            format!("  service: {service}"),
-            format!("  port: {}", self.port),
-        ];
+        let comment = one_line(&self.comment);
+        let mut lines = vec![format!("- domain: {} # {comment}", scalar(domain))];
+        let is_redirect = self.keys.has("redirect");
+        if !is_redirect {
+            lines.push(format!("  service: {service}"));
+            lines.push(format!("  port: {}", self.port));
+        }
         if domain.ends_with(TRIAL) {
             lines.push("  tls: off # a trial domain gets no certificate".into());
+        } else if domain.starts_with('*') {
+            lines.push("  # Matches one label. Its certificate needs DNS-01 or an import.".into());
         }
         if !self.path.is_empty() {
             lines.push(format!("  path: {}", self.path));
-            lines.extend(self.strip_path.then(|| "  strip_path: true".into()));
+            lines.extend((self.strip_path && !is_redirect).then(|| "  strip_path: true".into()));
         }
+        lines.extend(self.keys.lines().iter().map(|line| format!("  {line}")));
         let mut indent = "  ";
         if let Some(Withheld::Unsupported(reason) | Withheld::Protected(reason)) = &self.withheld {
             lines.insert(0, format!("{WITHHELD}{service}: {}.", one_line(reason)));
@@ -91,60 +121,4 @@ impl<'a> StarterRoute<'a> {
         }
         lines.iter().flat_map(|line| [indent, line, "\n"]).collect()
     }
-
-    /// Returns true if this route would serve requests that are meant for a protected route.
-    fn bypasses(&self, protected: &Self) -> bool {
-        if self.service != protected.service {
-            return (&self.domain, &self.path) == (&protected.domain, &protected.path);
-        }
-        protected.domain.is_none() || protected.path.starts_with(&self.path)
-    }
-}
-
-/// Withholds routes that would bypass a protected one, and keeps one for each domain and path.
-pub(super) fn reconcile<'a>(routes: &[StarterRoute<'a>]) -> Vec<StarterRoute<'a>> {
-    let mut protected: BTreeMap<_, Vec<&StarterRoute<'_>>> = BTreeMap::new();
-    for route in routes {
-        if matches!(route.withheld, Some(Withheld::Protected(_))) {
-            protected.entry(&route.domain).or_default().push(route);
-        }
-    }
-    let checked = routes.iter().map(|route| {
-        let near = [&route.domain, &None]
-            .into_iter()
-            .filter_map(|it| protected.get(it));
-        let bypassed = near.flatten().find(|other| route.bypasses(other));
-        route
-            .clone()
-            .withhold(bypassed.and_then(|other| other.withheld.clone()))
-    });
-    let mut routes: Vec<StarterRoute<'_>> = checked.collect();
-    routes.sort_by_key(|route| route.withheld.is_some());
-    // The same host usually has a router for HTTP and one for HTTPS.
-    let mut places = BTreeSet::new();
-    routes.retain(|route| {
-        let service = route.withheld.as_ref().map(|_| route.service);
-        places.insert((route.domain.clone(), route.path.clone(), service))
-    });
-    routes
-}
-
-/// Formats `text` as a YAML scalar.
-pub(super) fn scalar(text: &str) -> String {
-    if is_plain(text) && !text.starts_with('-') && !text.eq_ignore_ascii_case("null") {
-        return text.to_owned();
-    }
-    serde_json::Value::from(one_line(text)).to_string()
-}
-
-fn is_plain(text: &str) -> bool {
-    text.bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b".-_/~".contains(&byte))
-}
-
-/// Replaces characters that would let a label break out of a comment line.
-fn one_line(text: &str) -> String {
-    let is_special =
-        |c: char| c.is_control() || c.is_whitespace() || ('\u{feff}'..='\u{ffff}').contains(&c);
-    text.replace(is_special, " ")
 }

@@ -3,16 +3,32 @@
 use std::collections::BTreeMap;
 
 use crate::manifest::compose::web_port;
+use crate::manifest::merge::volume_target;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
 
 /// Maximum length of a label that is interpreted, since many routes can refer to one label.
 const MAX_LABEL: usize = 4_096;
 
+/// A label with the original spelling of its key, which matters for users and headers.
+#[derive(Clone, Copy)]
+pub(super) struct Label<'a> {
+    pub(super) key: &'a str,
+    pub(super) text: &'a str,
+}
+
+impl Label<'_> {
+    /// Shortens the key to its last `length` bytes.
+    pub(super) fn suffix(self, length: usize) -> Self {
+        let key = &self.key[self.key.len() - length..];
+        Self { key, ..self }
+    }
+}
+
 pub(super) struct StarterService<'a> {
     pub(super) name: &'a str,
     pub(super) node: &'a YamlNode,
     /// The labels by lower-case key, including those under `deploy`, where Swarm stacks put them.
-    pub(super) labels: BTreeMap<String, &'a str>,
+    pub(super) labels: BTreeMap<String, Label<'a>>,
     pub(super) environment: BTreeMap<&'a str, &'a str>,
     /// The port that proxies use if none is specified.
     pub(super) default_port: u16,
@@ -27,7 +43,7 @@ impl<'a> StarterService<'a> {
             name: &key[..key.floor_char_boundary(128)],
             node: value,
             labels: labels
-                .map(|(key, text)| (key.to_ascii_lowercase(), text))
+                .map(|(key, text)| (key.to_ascii_lowercase(), Label { key, text }))
                 .collect(),
             environment: pairs(value, "environment").collect(),
             default_port: exposed.and_then(last_number).unwrap_or(80),
@@ -35,13 +51,34 @@ impl<'a> StarterService<'a> {
     }
 
     pub(super) fn label(&self, key: &str) -> Option<&'a str> {
-        self.labels.get(&key.to_ascii_lowercase()).copied()
+        self.labels.get(&key.to_ascii_lowercase()).map(|it| it.text)
     }
 
     /// Returns the labels that start with `prefix`, with the prefix removed.
-    pub(super) fn labels_below(&self, prefix: &str) -> impl Iterator<Item = (&str, &'a str)> {
+    pub(super) fn labels_below(&self, prefix: &str) -> impl Iterator<Item = (&str, Label<'a>)> {
         let labels = self.labels.range(prefix.to_owned()..);
-        labels.map_while(move |(key, text)| Some((key.strip_prefix(prefix)?, *text)))
+        labels.map_while(move |(key, label)| {
+            let key = key.strip_prefix(prefix)?;
+            Some((key, label.suffix(key.len())))
+        })
+    }
+
+    /// Returns true if the name of the service's image contains `program`.
+    pub(super) fn runs(&self, program: &str) -> bool {
+        let image = self.node.get("image").and_then(YamlNode::as_text);
+        image.is_some_and(|image| image.contains(program))
+    }
+
+    /// Returns the path on the host of a file that is bound into the container at `path`.
+    pub(super) fn host_path(&self, path: &str) -> Option<String> {
+        let paths = self.node.items("volumes").iter().filter_map(|volume| {
+            let rest = path.strip_prefix(volume_target(volume)?.trim_end_matches('/'))?;
+            let is_below = rest.is_empty() || rest.starts_with('/');
+            is_below.then_some((rest, volume_source(volume)?))
+        });
+        let (rest, source) = paths.min_by_key(|(rest, _)| rest.len())?;
+        let is_bind = source.starts_with(['.', '/']);
+        is_bind.then(|| format!("{}{rest}", source.trim_end_matches('/')))
     }
 
     /// Returns the entries of `ports` that publish 80 or 443.
@@ -58,6 +95,13 @@ impl<'a> StarterService<'a> {
     }
 }
 
+pub(super) fn volume_source(volume: &YamlNode) -> Option<&str> {
+    match volume.as_text() {
+        Some(text) => Some(text.split_once(':')?.0),
+        None => volume.get("source")?.as_text(),
+    }
+}
+
 /// Returns the port in a text such as `/api/v1* {{upstreams h2c 8080}}`.
 pub(super) fn last_number(text: &str) -> Option<u16> {
     let mut numbers = text.rsplit(|c: char| !c.is_ascii_digit());
@@ -71,12 +115,12 @@ fn pairs<'a>(owner: &'a YamlNode, key: &str) -> impl Iterator<Item = (&'a str, &
     let entries = entries.map(|it| (&*it.key, it.value.as_text().unwrap_or_default()));
     let items = owner.items(key).iter().filter_map(YamlNode::as_text);
     let items = items.map(|text| text.split_once('=').unwrap_or((text, "")));
-    // The replacement is not a valid rule, name or path, so the route is commented out.
+    // The replacement is not a valid rule, name, path or value, so the route is commented out.
     entries.chain(items).map(|(key, text)| {
         (
             key,
             if text.len() > MAX_LABEL {
-                "(too long)"
+                "(too\nlong)"
             } else {
                 text
             },

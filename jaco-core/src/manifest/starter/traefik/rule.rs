@@ -1,5 +1,7 @@
 //! Parses the rule of a Traefik router into alternatives, each of which may become a route.
 
+use crate::id::is_domain;
+
 /// Maximum number of alternatives. Needed because `&&` multiplies those of its two sides.
 const MAX_ALTERNATIVES: usize = 256;
 const MAX_DEPTH: usize = 16;
@@ -7,7 +9,9 @@ const MAX_DEPTH: usize = 16;
 /// A conjunction of conditions on a request.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Alternative<'a> {
-    pub(super) host: Option<&'a str>,
+    host: Option<&'a str>,
+    /// Set if `host` is a regular expression.
+    is_regex: bool,
     pub(super) prefix: Option<&'a str>,
     /// The text of an additional condition that no route can express.
     pub(super) unsupported: Option<&'a str>,
@@ -22,7 +26,31 @@ pub(super) fn parse(rule: &str) -> Alternatives<'_> {
     parsed.unwrap_or_else(|| vec![Alternative::unsupported(rule)])
 }
 
+/// Returns the wildcard domain for an expression that matches every subdomain of one domain.
+fn wildcard(regex: &str) -> Option<String> {
+    const ANY_LABEL: [&str; 5] = [".+", ".*", "[^.]+", "[a-z0-9-]+", "[a-zA-Z0-9-]+"];
+    let regex = regex.trim_start_matches('^').trim_end_matches('$');
+    let regex = regex.replace("\\.", ".");
+    // Traefik 2 writes `{name:expression}`, or `{name}` for any label.
+    let parent = match regex.strip_prefix('{').and_then(|it| it.split_once('}')) {
+        Some((variable, parent)) => {
+            let label = variable.split_once(':').map_or("[^.]+", |(_, label)| label);
+            ANY_LABEL.contains(&label).then_some(parent)
+        }
+        None => ANY_LABEL.iter().find_map(|label| regex.strip_prefix(label)),
+    };
+    let parent = parent?.strip_prefix('.')?;
+    is_domain(parent).then(|| format!("*.{parent}"))
+}
+
 impl<'a> Alternative<'a> {
+    /// Returns the domain of the route, which is empty if any host matches.
+    pub(super) fn domain(&self) -> String {
+        let host = self.host.unwrap_or_default();
+        let wildcard = wildcard(host).filter(|_| self.is_regex);
+        wildcard.unwrap_or_else(|| host.to_owned())
+    }
+
     fn unsupported(text: &'a str) -> Self {
         Self {
             unsupported: Some(text.trim()),
@@ -34,6 +62,11 @@ impl<'a> Alternative<'a> {
         let second = self.host.and(other.host).or(self.prefix.and(other.prefix));
         Self {
             host: self.host.or(other.host),
+            is_regex: if self.host.is_some() {
+                self.is_regex
+            } else {
+                other.is_regex
+            },
             prefix: self.prefix.or(other.prefix),
             unsupported: self.unsupported.or(other.unsupported).or(second),
         }
@@ -85,6 +118,11 @@ impl<'a> Parser<'a> {
         let alternatives = arguments.into_iter().map(Some).map(|argument| match name {
             "Host" | "host" | "HostHeader" => Alternative {
                 host: argument,
+                ..any
+            },
+            "HostRegexp" | "hostregexp" if argument.and_then(wildcard).is_some() => Alternative {
+                host: argument,
+                is_regex: true,
                 ..any
             },
             "PathPrefix" | "pathprefix" => Alternative {

@@ -1,0 +1,109 @@
+//! Withholds the routes that would let a client get around the protection of another route.
+
+use std::collections::BTreeSet;
+
+use super::route::{StarterRoute, Withheld};
+
+/// Withholds routes that would bypass a protected one, and keeps one for each domain and path.
+pub(super) fn reconcile(mut routes: Vec<StarterRoute<'_>>) -> Vec<StarterRoute<'_>> {
+    let guarded = routes.iter().filter(|route| route.keys.is_guarded());
+    let guarded: Vec<_> = guarded.cloned().collect();
+    for route in routes.iter_mut().filter(|route| route.withheld.is_none()) {
+        let reason = guarded.iter().find_map(|other| gap(route, other));
+        route.withheld = reason.map(Withheld::Unsupported);
+    }
+    withhold_bypasses(&mut routes);
+    routes.sort_by_key(|route| route.withheld.is_some());
+    // The same host usually has a router for HTTP and one for HTTPS.
+    let mut places = BTreeSet::new();
+    routes.retain(|route| {
+        let service = route.withheld.as_ref().map(|_| route.service);
+        places.insert((route.domain.clone(), route.path.clone(), service))
+    });
+    note_priorities(&mut routes);
+    routes
+}
+
+/// Adds a comment to each route whose requests Traefik passes to a router with a shorter path.
+fn note_priorities(routes: &mut [StarterRoute<'_>]) {
+    for index in 0..routes.len() {
+        let route = &routes[index];
+        let outranks = |other: &StarterRoute<'_>| {
+            other.priority > route.priority
+                && other.withheld.is_none()
+                && !is_same_place(route, other)
+                && route.path.starts_with(&other.path)
+                && share_hosts(route, other)
+                && !route.domain.as_ref().is_some_and(|it| it.starts_with('*'))
+        };
+        if routes.iter().any(outranks) {
+            let name = "the higher priority of another router that matches these requests";
+            routes[index].keys.dropped.insert(name.to_owned());
+        }
+    }
+}
+
+/// Returns the reason if the ingress would select `route` for requests that the proxy passes to
+/// `guarded`, and skip one of its checks.
+fn gap(route: &StarterRoute<'_>, guarded: &StarterRoute<'_>) -> Option<String> {
+    if !share_hosts(route, guarded) || route.keys.has("redirect") {
+        return None;
+    }
+    let key = route.keys.missing_guard(&guarded.keys)?;
+    let path = &guarded.path;
+    let is_outranked = guarded.priority > route.priority && route.path.starts_with(path);
+    let is_around = route.service == guarded.service && path.starts_with(&route.path);
+    if is_outranked || is_same_place(route, guarded) {
+        Some(format!("the proxy applies `{key}` to the same requests"))
+    } else if guarded.matches_partial_segment && is_around && *path != route.path {
+        Some(format!(
+            "the proxy also applies `{key}` to paths such as {path}.php, which this route would \
+             serve without it"
+        ))
+    } else {
+        None
+    }
+}
+
+/// Withholds each route that would serve the requests of a protected route that is withheld.
+fn withhold_bypasses(routes: &mut [StarterRoute<'_>]) {
+    let is_protected = |route: &&StarterRoute<'_>| match route.withheld {
+        Some(Withheld::Protected(_)) => true,
+        Some(Withheld::Unsupported(_)) => route.keys.is_guarded(),
+        None => false,
+    };
+    let mut pending: Vec<_> = routes.iter().filter(is_protected).cloned().collect();
+    while let Some(protected) = pending.pop() {
+        for route in routes.iter_mut().filter(|route| route.withheld.is_none()) {
+            if bypasses(route, &protected) {
+                route.withheld.clone_from(&protected.withheld);
+                pending.extend(route.keys.is_guarded().then(|| route.clone()));
+            }
+        }
+    }
+}
+
+fn bypasses(route: &StarterRoute<'_>, protected: &StarterRoute<'_>) -> bool {
+    let is_near = share_hosts(route, protected);
+    let is_outranked =
+        protected.priority > route.priority && route.path.starts_with(&protected.path);
+    if is_same_place(route, protected) || is_near && is_outranked {
+        return true;
+    }
+    route.service == protected.service
+        && (protected.domain.is_none() || is_near && protected.path.starts_with(&route.path))
+}
+
+fn is_same_place(a: &StarterRoute<'_>, b: &StarterRoute<'_>) -> bool {
+    (&a.domain, &a.path) == (&b.domain, &b.path)
+}
+
+/// Returns true if some host matches the domains of both routes.
+fn share_hosts(a: &StarterRoute<'_>, b: &StarterRoute<'_>) -> bool {
+    let covers = |wildcard: &str, domain: &str| {
+        let suffix = wildcard.strip_prefix('*');
+        suffix.is_some_and(|suffix| domain.ends_with(suffix))
+    };
+    let domains = a.domain.as_ref().zip(b.domain.as_ref());
+    domains.is_some_and(|(a, b)| a == b || covers(a, b) || covers(b, a))
+}
