@@ -19,6 +19,7 @@ CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.ex
 BENCH := $(RELEASE)/jaco-bench
 CAPPED := prlimit --data=512000000
 JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
+JACO_TRAEFIK ?= $(CURDIR)/target/traefik/bin/traefik
 MDBOOK := $(shell command -v mdbook || echo target/mdbook/bin/mdbook)
 # Test clusters mostly wait, so run more tests at once than there are processors.
 THREADS := $(shell echo $$((2 * $$(nproc))))
@@ -261,6 +262,13 @@ parity-config: ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<pa
 parity: parity-config deps build ## Also compare containers with those of docker-compose, key by key
 	@packaging/install-deps.sh parity
 	@$(BIN)/jaco-bench parity
+
+.PHONY: parity-traefik
+parity-traefik: deps ## Compare Traefik with the routes that init writes (JACO_TRAEFIK=<path>, or micromamba)
+	@[ -x $(JACO_TRAEFIK) ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/traefik \
+		--channel conda-forge traefik=3
+	@JACO_TRAEFIK=$(JACO_TRAEFIK) $(CARGO) test --quiet -p jaco-bin --test integration \
+		bed_traefik -- --ignored --nocapture
 
 .PHONY: soak-sim
 soak-sim: release ## Simulate clusters under faults (SEEDS=20000)

@@ -43,6 +43,7 @@ mod bed_smoke;
 mod bed_staging;
 mod bed_supervision;
 mod bed_tour;
+mod bed_traefik;
 mod bed_up;
 mod bed_upgrade;
 mod cli_page;
