@@ -6,4 +6,4 @@ routes:
     port: 8080
 services:
   - name: web
-    ports: [] # without 80 and 443, which belong to JACO's ingress
+    ports: [] # without 80 and 443, which JACO's ingress uses
