@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use jaco_testkit::bed::{Bed, Host, SOON, cluster_status, join, poll_until};
+use jaco_testkit::bed::{Bed, Host, SOON, cluster_status, join, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
@@ -94,12 +94,15 @@ fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
     for _ in 0..2 {
         let words = ["backup", "schedule", directory, "--keep", "1"];
         assert_eq!(host.jaco_json(&words).unwrap()["destination"], directory);
-        poll_until(SOON, "a new backup of each member", || {
+        poll_ok(SOON, "a new backup of each member", || {
             let shown = host.jaco_json(&["backup", "schedule"]).unwrap();
             let members = shown["members"].as_array().unwrap().iter();
             let files = members.filter_map(|it| Some(it["file"].as_str()?.to_owned()));
             let files: BTreeSet<String> = files.collect();
-            files.len() == 3 && files.is_disjoint(&earlier) && files == kept()
+            let kept = kept();
+            let is_done = files.len() == 3 && files.is_disjoint(&earlier) && files == kept;
+            anyhow::ensure!(is_done, "{shown}\nkept: {kept:?}\nearlier: {earlier:?}");
+            Ok(())
         })
         .unwrap();
         earlier = kept();

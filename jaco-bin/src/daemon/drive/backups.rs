@@ -36,10 +36,10 @@ impl Reconciler for BackupLoop {
         // After a restart, the local state may not yet show that the backup was already taken.
         member.caught_up().await;
         let state = member.state();
-        let Some(job) = due(&state) else {
+        let Some(mut job) = due(&state) else {
             return Ok(BACKUP_INTERVAL);
         };
-        let backup = tokio::time::timeout(BACKUP_TIMEOUT, self.backups.take(&job, state));
+        let backup = tokio::time::timeout(BACKUP_TIMEOUT, self.backups.take(&mut job, state));
         // Commit failures instead of returning them: the schedule has its own back-off and finding.
         let outcome = match without_deadline(backup)
             .await

@@ -105,7 +105,7 @@ impl BackupService {
     /// Stores a scheduled backup, verifies it and then removes expired backups.
     pub(crate) async fn take(
         &self,
-        job: &Job,
+        job: &mut Job,
         state: Arc<ClusterState>,
     ) -> Result<TakenBackup, BackupError> {
         let store = self.media.store(&job.destination)?;
@@ -116,9 +116,11 @@ impl BackupService {
                 path: self.disk.path(),
                 source,
             })?;
-        for name in job.partial_files(&store.names().await?) {
+        let names = store.names().await?;
+        for name in job.partial_files(&names) {
             store.remove(name).await?;
         }
+        job.avoid_names(&names);
         let archive = self.archive(Arc::clone(&state)).await?;
         let bytes = store.put(&job.name, archive).await?;
         if let Err(error) = self.verify(&*store, &job.name, state).await {

@@ -223,6 +223,14 @@ impl Members {
         is_faulty: bool,
     ) -> Result<TakenBackup, BackupError> {
         self.clock.advance(DAY);
+        self.back_up_now(store, is_faulty).await
+    }
+
+    async fn back_up_now(
+        &self,
+        store: &FakeBackupStore,
+        is_faulty: bool,
+    ) -> Result<TakenBackup, BackupError> {
         self.commit(Command::Backups(BackupStep::Set(BackupPlan {
             destination: Destination::Directory("/var/backups/jaco".to_owned()),
             rhythm: Recurrence::Every(DAY.as_secs()),
@@ -239,8 +247,8 @@ impl Members {
                 is_faulty,
             }),
         };
-        let job = due(&self.state(), &service.member.name, true).unwrap();
-        service.take(&job, self.state()).await
+        let mut job = due(&self.state(), &service.member.name, true).unwrap();
+        service.take(&mut job, self.state()).await
     }
 }
 
@@ -435,6 +443,18 @@ async fn backup_replaces_old_one_only_if_restorable() {
     assert!(matches!(faulty, Err(BackupError::NotRestorable(_))));
     assert_eq!(store.names().await.unwrap(), first);
     members.back_up(&store, false).await.unwrap();
+    let last = store.names().await.unwrap();
+    assert!(last.len() == 1 && last != first);
+}
+
+#[tokio::test]
+async fn backups_within_one_second_get_different_names() {
+    let (members, store) = (Members::new().await, FakeBackupStore::default());
+    members.back_up(&store, false).await.unwrap();
+    let first = store.names().await.unwrap();
+    members.back_up_now(&store, true).await.unwrap_err();
+    assert_eq!(store.names().await.unwrap(), first);
+    members.back_up_now(&store, false).await.unwrap();
     let last = store.names().await.unwrap();
     assert!(last.len() == 1 && last != first);
 }

@@ -118,6 +118,17 @@ impl Job {
             .saturating_add(SPARE_BYTES)
     }
 
+    /// Advances the time in the name until none of `names` has it. Two schedules that are set
+    /// within one second would otherwise write the same file, and a failed test restore would
+    /// remove the earlier backup.
+    pub fn avoid_names(&mut self, names: &[String]) {
+        let mut at = self.at;
+        while names.contains(&self.name) {
+            at = at + Duration::from_secs(1);
+            self.name = format!("{}{}{EXTENSION}", self.prefix, stamp(at));
+        }
+    }
+
     /// Returns the incomplete files among `names`. Only one attempt runs at a time, so all of them
     /// are stale.
     pub fn partial_files<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
