@@ -216,6 +216,13 @@ bench-ingress: release ## The ingress compared with nginx, HAProxy and Caddy, on
 	@packaging/install-deps.sh bench
 	@$(BENCH) ingress
 
+.PHONY: bench-released
+bench-released: ## bench-ingress with the last release as one more peer
+	@[ -d target/released/src ] || git archive --prefix=target/released/src/ $(RELEASED) | tar -x
+	@cd target/released/src && $(CARGO) build --release --target-dir ../target \
+		-p jaco-bin -p jaco-benches --bin jaco-bench
+	@JACO_BENCH_BASELINE=$(CURDIR)/target/released/$(BENCH) $(MAKE) bench-ingress
+
 .PHONY: soak-ingress
 soak-ingress: release ## Changes, tunnels, large bodies, idle and hostile clients (ROUNDS=1000 changes)
 	@packaging/install-deps.sh wrk nginx-light libnginx-mod-stream haproxy caddy

@@ -57,27 +57,41 @@ impl Load {
 /// Fails if any request fails.
 pub fn run(front: &Front, load: Load, connections: usize, seconds: usize) -> Result<Sample> {
     let url = load.url(front).context("this proxy has no such port")?;
-    let before = front.cpu()?;
-    let (total, mut sample) = match load {
+    with_cpu_time(front, || match load {
         Load::Http2 => h2load(&url, connections, seconds),
         Load::Handshakes => handshakes::run(front.https, connections, seconds),
-        _ => wrk(&url, load == Load::Resumptions, connections, seconds),
-    }
-    .with_context(|| format!("{} {}", front.name, load.name()))?;
+        // wrk reconnects with its session ticket, so neither end computes a signature.
+        Load::Resumptions => wrk(&url, Some("Connection: close"), connections, seconds),
+        _ => wrk(&url, None, connections, seconds),
+    })
+    .with_context(|| format!("{} {}", front.name, load.name()))
+}
+
+/// Runs a load that returns its number of requests, and adds the proxy's CPU time per request.
+pub(super) fn with_cpu_time(
+    front: &Front,
+    load: impl FnOnce() -> Result<(f64, Sample)>,
+) -> Result<Sample> {
+    let before = front.cpu()?;
+    let (total, mut sample) = load()?;
     let cpu: Duration = front.cpu()?.saturating_sub(before);
     sample.cpu = cpu.as_secs_f64() * 1e6 / total.max(1.0);
     Ok(sample)
 }
 
-/// Runs wrk. With `close`, it reconnects with its session ticket, so neither end computes a
-/// signature.
-fn wrk(url: &str, close: bool, connections: usize, seconds: usize) -> Result<(f64, Sample)> {
+/// Runs wrk, optionally with one more request header.
+pub(super) fn wrk(
+    url: &str,
+    header: Option<&str>,
+    connections: usize,
+    seconds: usize,
+) -> Result<(f64, Sample)> {
     let mut command = Command::new("wrk");
     command
         .args(["-t1", "--latency", "--timeout", "30s"])
         .args([format!("-c{connections}"), format!("-d{seconds}s")]);
-    if close {
-        command.args(["-H", "Connection: close"]);
+    if let Some(header) = header {
+        command.args(["-H", header]);
     }
     let output = command.arg(url).output()?;
     let text = String::from_utf8_lossy(&output.stdout);

@@ -1,6 +1,7 @@
 //! Runs JACO's ingress and its peers on loopback, each in its own process with one worker, in front
 //! of one backend.
 
+pub mod compression;
 mod handshakes;
 pub mod load;
 mod ours;
@@ -27,7 +28,13 @@ pub const HOST: &str = "localhost";
 pub const PLAIN: &str = "127.0.0.1";
 
 /// The Debian packages of the peers.
-pub const PACKAGES: [&str; 4] = ["nginx-light", "libnginx-mod-stream", "haproxy", "caddy"];
+pub const PACKAGES: [&str; 5] = [
+    "nginx-light",
+    "libnginx-mod-http-brotli-filter",
+    "libnginx-mod-stream",
+    "haproxy",
+    "caddy",
+];
 
 /// A running proxy that listens on loopback.
 pub struct Front {

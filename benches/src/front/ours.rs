@@ -79,12 +79,21 @@ impl Ours {
     ///
     /// Fails if it does not listen in time.
     pub fn start(&self, name: &'static str, files: &Path) -> Result<Front> {
+        self.start_from(&std::env::current_exe()?, name, files)
+    }
+
+    /// Starts the ingress of another build of this program.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it does not listen in time.
+    pub fn start_from(&self, program: &Path, name: &'static str, files: &Path) -> Result<Front> {
         let file = write(
             files,
             &format!("{name}.json"),
             &serde_json::to_string(self)?,
         )?;
-        let program = std::env::current_exe()?.to_string_lossy().into_owned();
+        let program = program.to_string_lossy();
         Ok(Front {
             name,
             http: self.http,

@@ -27,19 +27,21 @@ pub fn backend(files: &Path) -> Result<(Running, u16)> {
 
 /// Starts nginx as a single process, which is easy to kill. TLS 1.3 is enabled explicitly: this
 /// version defaults to TLS 1.2, whose resumed sessions skip the key agreement, and the other
-/// proxies use 1.3.
-fn start_nginx(files: &Path, name: &str, server: &str, stream: &str, port: u16) -> Result<Running> {
+/// proxies use 1.3. `main` is configuration outside the `http` block.
+pub(super) fn start_nginx(
+    files: &Path,
+    name: &str,
+    server: &str,
+    main: &str,
+    port: u16,
+) -> Result<Running> {
     let home = files.join(name);
     std::fs::create_dir(&home)?;
     let home = home.to_string_lossy();
-    let load = match stream {
-        "" => String::new(),
-        _ => format!("load_module {STREAM};\n"),
-    };
     let config = format!(
-        "{load}daemon off; master_process off; worker_processes 1; pid {home}/pid;\n\
+        "{main}\ndaemon off; master_process off; worker_processes 1; pid {home}/pid;\n\
          error_log /dev/null crit;\n\
-         events {{ worker_connections 8192; }}\n{stream}\n\
+         events {{ worker_connections 8192; }}\n\
          http {{\n\
          ssl_protocols TLSv1.2 TLSv1.3;\n\
          access_log off; keepalive_requests 100000000; keepalive_timeout 600;\n\
@@ -87,7 +89,7 @@ pub fn nginx(files: &Path, backend: u16, others: usize) -> Result<Front> {
         );
     }
     let stream = format!(
-        "stream {{ upstream bytes {{ server 127.0.0.1:{backend}; }}\n\
+        "load_module {STREAM};\nstream {{ upstream bytes {{ server 127.0.0.1:{backend}; }}\n\
          server {{ listen 127.0.0.1:{tcp} backlog=4096; proxy_pass bytes; }} }}"
     );
     Ok(Front {

@@ -3,7 +3,8 @@
 //! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
 //! generator drives each in turn for a few seconds per round, so that noise on the machine affects
 //! all of them. JACO runs a second time with metrics on and its access log discarded.
-//! `JACO_BENCH_LOADS=http,tcp` selects loads.
+//! `JACO_BENCH_LOADS=http,tcp` selects loads. `JACO_BENCH_BASELINE` is the path of another build of
+//! this program, whose ingress then runs too.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use anyhow::{Context, Result};
 use jaco_benches::front::load::{Load, run};
 use jaco_benches::front::sample::Sample;
 use jaco_benches::front::{
-    self, Front, Ours, backend, caddy, haproxy, nginx, one_worker, start_here,
+    self, Front, Ours, backend, caddy, compression, haproxy, nginx, one_worker, start_here,
 };
 use jaco_benches::peer::{install, setting};
 use jaco_benches::{Row, median};
@@ -58,6 +59,9 @@ pub(crate) fn main() -> Result<()> {
         }
     }
     drop(fronts);
+    if only.is_empty() || only.contains("compression") {
+        compression::run(files.path(), rounds, seconds)?;
+    }
     if only.is_empty() || only.contains("memory") {
         memory(files.path(), port)?;
     }
@@ -88,13 +92,17 @@ fn fronts(files: &Path, backend: u16) -> Result<Vec<Front>> {
         metered: true,
         ..Ours::new(backend)?
     };
-    Ok(vec![
+    let mut fronts = vec![
         Ours::new(backend)?.start("jaco", files)?,
         logged.start("jaco-logged", files)?,
         nginx(files, backend, 0)?,
         haproxy(files, backend)?,
         caddy(files, backend)?,
-    ])
+    ];
+    if let Some(program) = std::env::var_os("JACO_BENCH_BASELINE") {
+        fronts.push(Ours::new(backend)?.start_from(program.as_ref(), "baseline", files)?);
+    }
+    Ok(fronts)
 }
 
 /// The measurements of one proxy, by round.
