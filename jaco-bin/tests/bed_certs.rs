@@ -448,3 +448,67 @@ fn wildcards_are_issued_and_renewed_by_dns() {
     })
     .unwrap();
 }
+
+/// Approves the hosts that start with `shop`.
+const APPROVER: &str = r#"#!/bin/sh
+case "$QUERY_STRING" in domain=shop*) ;; *) printf 'Status: 404 Not Found\r\n' ;; esac
+printf 'Content-Type: text/plain\r\n\r\n'
+"#;
+
+#[test]
+fn first_client_of_an_approved_host_gets_a_certificate() {
+    let bed = cluster("ondemand", &[]);
+    let addresses: Vec<Ipv4Addr> = bed.hosts().iter().map(Host::address).collect();
+    let [first, second, third, unknown] = ["shop1.test", "shop2.test", "shop3.test", "other.test"];
+    for name in [first, second, third, unknown] {
+        bed.acme().set_addresses(name, &addresses).unwrap();
+    }
+    let project = Project::new("ondemand").unwrap();
+    let jaco = "deployment: web\nroutes:\n- {domain: '*', service: web, port: 80,\n   \
+        on_demand: {ask: 'http://web/cgi-bin/known', limit: 2}}\n";
+    let compose = json!({
+        "services": {"web": {
+            "image": bed.image("web:1"),
+            "configs": [{"source": "known", "target": "/www/cgi-bin/known", "mode": 0o755}],
+        }},
+        "configs": {"known": {"file": "./known"}},
+    });
+    project.write("jaco.yaml", jaco).unwrap();
+    project.write("known", APPROVER).unwrap();
+    project.write("compose.yaml", &compose.to_string()).unwrap();
+    let host = bed.host(2);
+    apply(host, &project);
+    for &address in &addresses {
+        poll_until(SOON, "every node routes", || {
+            let page = host.http_get("10.0.0.1", &format!("{address}:80"), "/");
+            page.is_ok_and(|page| page.status == 200)
+        })
+        .unwrap();
+    }
+    assert_eq!(plain(host, addresses[0], first), 308);
+    assert_eq!(shown(host, addresses[0], unknown), "");
+
+    // The handshakes wait for one order, on whichever node they arrive.
+    std::thread::scope(|scope| {
+        for &address in &addresses {
+            let serial = move || shown(host, address, first);
+            scope.spawn(move || assert_ne!(serial(), "", "{}", row(host, first)));
+        }
+    });
+    assert_eq!(fetched(&bed, host, addresses[2], second), "2 200");
+    assert_eq!(shown(host, addresses[2], third), "", "the limit is reached");
+    assert_eq!(
+        wait_for(host, second, "issued")["details"]["on_demand"],
+        "*"
+    );
+    assert_eq!(events(host, "certificate_issued").len(), 2);
+    assert_eq!(row(host, unknown), Value::Null);
+
+    host.jaco_text(&["cert", "remove", first]).unwrap();
+    assert_eq!(fetched(&bed, host, addresses[1], third), "2 200");
+    host.jaco_text(&["cert", "renew", second]).unwrap();
+    poll_until(SOON, "the renewal", || {
+        row(host, second)["last_renewal_at"].is_string()
+    })
+    .unwrap();
+}

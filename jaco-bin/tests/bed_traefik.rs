@@ -105,10 +105,9 @@ const BACKEND_HEADERS: [&str; 12] = [
 ];
 
 /// The observations that are known to differ, each with the beginning of the URLs where it does.
-const KNOWN_DIFFERENCES: [(&str, &str); 6] = [
-    // The ingress does not send these headers.
+const KNOWN_DIFFERENCES: [(&str, &str); 5] = [
+    // The ingress does not send this header.
     ("backend x-real-ip", ""),
-    ("backend x-forwarded-prefix", "shop.test/api/"),
     // The ingress adds `charset="UTF-8"` (RFC 7617).
     ("www-authenticate", "shop.test/admin/"),
     // Traefik passes a forged header on to `sso`.

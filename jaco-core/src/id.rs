@@ -159,3 +159,17 @@ pub fn is_domain(text: &str) -> bool {
 
 /// The domain of a route that serves every host without a more specific one.
 pub const ANY_DOMAIN: &str = "*";
+
+/// Returns the wildcard that matches `host`: `*.example.com` for `shop.example.com`.
+pub fn wildcard_of(host: &str) -> Option<String> {
+    let (label, parent) = host.split_once('.')?;
+    (!label.is_empty()).then(|| format!("*.{parent}"))
+}
+
+/// Looks up `host` in any letter case, and then its wildcard.
+pub fn find_by_host<T>(host: &str, get: impl Fn(&str) -> Option<T>) -> Option<T> {
+    get(host).or_else(|| {
+        let host = host.to_ascii_lowercase();
+        get(&host).or_else(|| get(&wildcard_of(&host)?))
+    })
+}

@@ -68,6 +68,8 @@ fn invalid_rules_are_rejected_with_a_reason() {
         ("canary: {service: web, percent: 101}", "from 0 to 100"),
         ("request_headers: {Content-Length: 1}", "managed by the"),
         ("response_headers: {X: \"a\\r\\nB: c\"}", "printable ASCII"),
+        ("on_demand: 'http://web/known'", "needs a domain such as"),
+        ("on_demand: 'https://b.test/known'", "http://<service>"),
         ("rate_limit: 0/s", "a rate such as"),
         ("error_pages: {200: ./a.html}", "use a status from 400"),
         ("error_pages: {404: ./a.html}", "no such file"),
@@ -163,11 +165,7 @@ fn other_spellings_cannot_bypass_a_protected_path() {
     ]);
     let is_stopped = |path: &str| {
         let route = table.find("a.test", &matched_path(path).unwrap()).unwrap();
-        let is_marked = route
-            .policy
-            .as_ref()
-            .is_some_and(|it| it.has_protected_sibling);
-        is_marked && table.is_ambiguous("a.test", path, route)
+        table.is_ambiguous("a.test", path, route)
     };
     for path in [
         "//admin",

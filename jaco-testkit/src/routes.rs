@@ -37,7 +37,7 @@ pub fn with_open_rules(route: Route) -> Route {
          canary: {service: next, percent: 50}",
     );
     policy.canary = Arc::clone(&route.upstreams);
-    policy.has_protected_sibling = true;
+    policy.guarded_prefix = Some(route.path.clone());
     Route {
         policy: Some(Arc::new(policy)),
         ..route

@@ -14,6 +14,7 @@
 mod client;
 mod context;
 mod deadline;
+mod demand;
 mod http2;
 mod io;
 mod l4;
@@ -38,7 +39,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
-use jaco_core::id::ReplicaId;
+use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::{InFlight, RouteTable};
@@ -198,7 +199,7 @@ impl HyperIngress {
         self.control.listeners().address(ListenerKind::Http)
     }
 
-    /// Returns the HTTPS listen address, or `None` while there is no certificate.
+    /// Returns the HTTPS listen address, or `None` while no route is served over TLS.
     pub fn https_address(&self) -> Option<SocketAddr> {
         self.control.listeners().address(ListenerKind::Https)
     }
@@ -228,6 +229,14 @@ impl IngressProxy for HyperIngress {
 
     fn add_rate_usage(&self, usage: &[RateUsage]) {
         self.control.shared.rate_limits.add_usage(usage);
+    }
+
+    async fn demanded_host(&self) -> Domain {
+        self.control.shared.handshakes.next_host().await
+    }
+
+    fn resume_handshakes(&self, host: &Domain) {
+        self.control.shared.handshakes.resume(host);
     }
 
     async fn leave(&self, grace: Duration) {
@@ -349,7 +358,7 @@ fn wanted(table: &Table) -> BTreeSet<ListenerKind> {
     if routes.needs_http() {
         wanted.insert(ListenerKind::Http);
     }
-    if table.has_certificates() {
+    if table.has_certificates() || table.has_on_demand {
         wanted.insert(ListenerKind::Https);
     }
     wanted

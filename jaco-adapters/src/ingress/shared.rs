@@ -11,6 +11,7 @@ use jaco_core::node::trust::{ProxyHeaderPolicy, TrustedPeers};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
+use super::demand::WaitingHandshakes;
 use super::table::Table;
 
 /// Maximum number of logins that are remembered. At the limit, all are forgotten.
@@ -18,11 +19,12 @@ const MAX_LOGINS: usize = 10_000;
 /// Maximum time that a request waits for its password to be checked.
 const LOGIN_WAIT: Duration = Duration::from_secs(5);
 
-/// Trusted proxies, rate limits and logins, and the signal for held requests.
+/// Trusted proxies, rate limits and logins, and what held requests and handshakes wait for.
 pub(crate) struct SharedState {
     trusted: TrustedPeers,
     pub(crate) rate_limits: RateLimits,
     pub(crate) logins: PasswordChecks,
+    pub(crate) handshakes: WaitingHandshakes,
     /// Notified after each new table.
     pub(crate) published: Notify,
 }
@@ -52,6 +54,7 @@ impl SharedState {
                 valid: Mutex::default(),
                 running: Arc::new(Semaphore::new(1)),
             },
+            handshakes: WaitingHandshakes::new(),
             published: Notify::new(),
         }
     }

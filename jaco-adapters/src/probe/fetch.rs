@@ -1,7 +1,7 @@
 //! Fetches a page over HTTP to check which server responds at an address.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,17 +11,16 @@ use hyper::client::conn::http1;
 use hyper::header::HOST;
 use hyper_util::rt::TokioIo;
 use jaco_core::certs::Probed;
-use jaco_core::id::Domain;
 use tokio::net::TcpStream;
 
 /// The port that clients and CAs use for plain HTTP.
-const PORT: u16 = 80;
+pub(super) const PORT: u16 = 80;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum body size in bytes. The expected response is shorter, so longer bodies are discarded.
 const MAX_BODY_BYTES: usize = 4096;
 
 /// Requests `path` from `address` and returns the outcome.
-pub(super) async fn fetch(address: IpAddr, host: &Domain, path: &str) -> Probed {
+pub(super) async fn fetch(address: SocketAddr, host: &str, path: &str) -> Probed {
     match tokio::time::timeout(FETCH_TIMEOUT, ask(address, host, path)).await {
         Ok(Ok(probed)) => probed,
         Ok(Err(error)) => Probed::Silent(error.to_string()),
@@ -29,11 +28,11 @@ pub(super) async fn fetch(address: IpAddr, host: &Domain, path: &str) -> Probed 
     }
 }
 
-async fn ask(address: IpAddr, host: &Domain, path: &str) -> io::Result<Probed> {
-    let stream = TcpStream::connect(SocketAddr::new(address, PORT)).await?;
+async fn ask(address: SocketAddr, host: &str, path: &str) -> io::Result<Probed> {
+    let stream = TcpStream::connect(address).await?;
     let handshake = http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-    let request = Request::get(path).header(HOST, host.as_str());
+    let request = Request::get(path).header(HOST, host);
     let request = request
         .body(Empty::<Bytes>::new())
         .map_err(io::Error::other)?;

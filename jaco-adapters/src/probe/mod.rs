@@ -99,7 +99,13 @@ impl Probe for HostProbe {
 impl HostProbe {
     /// Requests `path` for the domain `host` from `address` over plain HTTP.
     pub async fn fetch(&self, address: IpAddr, host: &HostName, path: &str) -> Probed {
-        fetch::fetch(address, host, path).await
+        let address = SocketAddr::new(address, fetch::PORT);
+        self.fetch_from(address, host.as_str(), path).await
+    }
+
+    /// Requests `path` from any port over plain HTTP, with `authority` as the `Host` header.
+    pub async fn fetch_from(&self, address: SocketAddr, authority: &str, path: &str) -> Probed {
+        fetch::fetch(address, authority, path).await
     }
 }
 

@@ -204,7 +204,7 @@ pub(super) enum CertCommand {
         /// PEM file with the unencrypted private key
         key: PathBuf,
     },
-    /// Remove an imported certificate; its domains return to ACME
+    /// Remove an imported certificate, whose domains return to ACME, or one on demand
     Remove {
         /// One of the certificate's names, such as '*.example.com'
         domain: String,

@@ -57,6 +57,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Incidents { .. }
         | Command::KeyStep(_) => EntryRequirement::Leader,
         Command::Certificate { .. }
+        | Command::CertificateDemand { .. }
         | Command::OneOffEnd { .. }
         | Command::Notified { .. }
         | Command::AcmeAccount { .. }

@@ -28,14 +28,14 @@ pub struct Expiring {
     pub reason: String,
 }
 
-/// Returns true if a route of the certificate's deployment uses TLS for its domain.
+/// Returns true if a route of the certificate's deployment has its domain and needs it.
 pub fn is_routed(state: &ClusterState, certificate: &Certificate) -> bool {
     let deployment = state.deployments.get(&certificate.deployment);
     deployment
         .filter(|deployment| !deployment.deleting)
         .is_some_and(|deployment| {
             let mut routes = deployment.spec().routes.iter();
-            routes.any(|route| route.tls && route.domain == certificate.domain)
+            routes.any(|route| route.needs_certificate() && route.domain == certificate.domain)
         })
 }
 

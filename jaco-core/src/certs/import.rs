@@ -10,7 +10,7 @@ use super::names::{is_host_name, name_covers, overlaps};
 use crate::cluster::certs::ImportedCertificate;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
-use crate::id::Domain;
+use crate::id::{ANY_DOMAIN, Domain};
 use crate::time::Timestamp;
 
 /// Maximum size of a chain file or a key file, in bytes.
@@ -99,7 +99,8 @@ pub fn in_use(state: &ClusterState) -> impl Iterator<Item = (&Domain, &ImportedC
     names(state).filter(|(name, _)| {
         let deployments = state.deployments.values().filter(|it| !it.deleting);
         let mut routes = deployments.flat_map(|deployment| &deployment.spec().routes);
-        routes.any(|route| route.tls && overlaps(name, &route.domain))
+        let matches = |domain: &Domain| domain.as_str() == ANY_DOMAIN || overlaps(name, domain);
+        routes.any(|route| route.tls && matches(&route.domain))
     })
 }
 

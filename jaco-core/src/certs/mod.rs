@@ -11,6 +11,7 @@ pub mod dns;
 mod expiry;
 pub mod import;
 pub(crate) mod names;
+pub mod on_demand;
 mod preflight;
 mod renewal;
 
@@ -26,6 +27,7 @@ use crate::id::{Domain, NodeName};
 use crate::time::Timestamp;
 
 use dns::ChallengeZone;
+use on_demand::DemandRoutes;
 
 pub use check::{Leaf, check};
 pub(crate) use expiry::import_warning;
@@ -162,12 +164,22 @@ pub fn plan_with_zones(
         .filter_map(|domain| state.certs.get(domain))
         .map(|certificate| account(state, settings, certificate).1)
         .collect();
-    let mut records = records_in_use(state, busy);
+    let demand = DemandRoutes::of(state);
+    let mut records = records_in_use(state, &demand, busy);
     let idle = state.certs.values().filter(|c| !busy.contains(&c.domain));
-    for certificate in idle {
-        let Some(action) = next(state, settings, zones, certificate, now) else {
-            continue;
-        };
+    let due = idle.filter_map(|certificate| {
+        let action = next(state, settings, zones, certificate, now);
+        if demand.find(&certificate.domain).is_some() {
+            Some((true, next_on_demand(certificate, action, now)?))
+        } else {
+            let action = action.filter(|it| is_expiry(it) || is_routed(state, certificate));
+            Some((false, action?))
+        }
+    });
+    let mut due: Vec<_> = due.collect();
+    // The cluster's own domains go before those of its customers.
+    due.sort_by_key(|(is_on_demand, _)| *is_on_demand);
+    for (_, action) in due {
         let Some(action) = with_account(state, action, &mut registering) else {
             continue;
         };
@@ -208,10 +220,13 @@ pub fn wake(state: &ClusterState, now: Timestamp) -> Option<Timestamp> {
 }
 
 /// Returns the names of the TXT records that running actions and pending orders may use.
-fn records_in_use(state: &ClusterState, busy: &BTreeSet<Domain>) -> BTreeSet<String> {
-    let certificates = state.certs.values();
-    let pending =
-        certificates.filter(|it| dns::pending_order(it).is_some() && is_routed(state, it));
+fn records_in_use(
+    state: &ClusterState,
+    demand: &DemandRoutes<'_>,
+    busy: &BTreeSet<Domain>,
+) -> BTreeSet<String> {
+    let pending = (state.certs.values()).filter(|it| dns::pending_order(it).is_some());
+    let pending = pending.filter(|it| is_routed(state, it) || demand.find(&it.domain).is_some());
     let domains = pending.map(|it| &it.domain).chain(busy);
     domains.map(dns::record_name).collect()
 }
@@ -230,14 +245,40 @@ fn next(
     if served.is_some_and(|served| served.not_after <= now) {
         return Some(commit(certificate, CertStep::Expired));
     }
-    let action = match &certificate.order {
+    match &certificate.order {
         _ if !settings.enabled => None,
         Some(_) if dns::propagated_at(zones, certificate).is_some_and(|at| at > now) => None,
         Some(order) => advance_order(state, certificate, order, now),
         None if is_due(certificate, now) => Some(order(state, settings, zones, certificate)),
         None => renewal_info_action(certificate, now),
-    };
-    action.filter(|_| is_routed(state, certificate))
+    }
+}
+
+fn is_expiry(action: &CertAction) -> bool {
+    matches!(
+        action,
+        CertAction::Commit(Command::Certificate {
+            step: CertStep::Expired,
+            ..
+        })
+    )
+}
+
+/// Adapts the next action to a certificate on demand.
+fn next_on_demand(
+    certificate: &Certificate,
+    mut action: Option<CertAction>,
+    now: Timestamp,
+) -> Option<CertAction> {
+    if on_demand::is_abandoned(certificate, now) {
+        return Some(commit(certificate, CertStep::Abandoned));
+    }
+    if let Some(CertAction::Order { preflight, .. }) = &mut action {
+        // A customer can leave or move the domain at any time, so renewals are checked too.
+        *preflight = true;
+        return action.filter(|_| !on_demand::is_resting(certificate, now));
+    }
+    action
 }
 
 /// Returns true if a new certificate should be ordered.
@@ -326,7 +367,9 @@ fn account(
     settings: &CertSettings,
     certificate: &Certificate,
 ) -> (Environment, AccountKey) {
-    let staging = settings.staging.as_ref().filter(|_| is_new(certificate));
+    // A certificate on demand skips staging, because a client is waiting for it.
+    let is_staged = |_: &&String| is_new(certificate) && is_routed(state, certificate);
+    let staging = settings.staging.as_ref().filter(is_staged);
     let environment = staging.map_or(Environment::Prod, |_| Environment::Staging);
     let deployment = state.deployments.get(&certificate.deployment);
     let contact = deployment.and_then(|deployment| deployment.spec().acme_email.clone());

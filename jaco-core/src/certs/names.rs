@@ -1,6 +1,6 @@
 //! The names in certificates, and the domains that they cover.
 
-use crate::id::{Domain, is_dns_label};
+use crate::id::{Domain, is_dns_label, wildcard_of};
 
 /// Returns true for a lower-case DNS name without a wildcard.
 pub(super) fn is_host_name(name: &str) -> bool {
@@ -14,7 +14,6 @@ pub(crate) fn overlaps(name: &Domain, routed: &Domain) -> bool {
 
 /// Returns true if `name` is `domain`, or a wildcard for its first label (RFC 9525, section 6.3).
 pub(super) fn name_covers(name: &Domain, domain: &Domain) -> bool {
-    let parent = || domain.as_str().split_once('.').map(|(_, parent)| parent);
-    let wildcard = name.as_str().strip_prefix("*.");
-    name == domain || wildcard.is_some_and(|base| Some(base) == parent())
+    let is_wildcard = name.as_str().starts_with("*.");
+    name == domain || is_wildcard && wildcard_of(domain.as_str()).as_deref() == Some(name.as_str())
 }

@@ -294,6 +294,8 @@ pub enum CertStep {
     Renewal(Renewal),
     /// The served certificate has expired.
     Expired,
+    /// The order of a certificate on demand has failed, and its record is removed.
+    Abandoned,
 }
 
 /// Credentials of an account at a CA.

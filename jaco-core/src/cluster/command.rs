@@ -314,8 +314,10 @@ pub enum Command {
     },
     /// Stores a certificate that an operator supplied.
     CertificateImport(ImportedCertificate),
-    /// Removes the imported certificate that has this name.
+    /// Removes the imported certificate that has this name, or else the one on demand.
     CertificateRemove { name: Domain },
+    /// Requests a certificate for a host that the service of `on_demand` has approved.
+    CertificateDemand { host: Domain },
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference

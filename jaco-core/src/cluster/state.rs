@@ -367,7 +367,7 @@ impl ClusterState {
             routes.map(|route| route.domain.clone())
         });
         let domains: BTreeSet<Domain> = domains.collect();
-        seen.certs = filter_keys(&seen.certs, |domain| domains.contains(domain));
+        seen.certs = filter_keys(&seen.certs, |it| rights.covers(&self.certs[it].deployment));
         seen.retain_imported(|name| domains.iter().any(|domain| overlaps(name, domain)));
         let is_theirs = |event: &Event| {
             let named = event.payload.get("deployment");

@@ -1,6 +1,7 @@
 //! Decodes `jaco.yaml`, the cluster settings for a compose file. Unknown keys are rejected. See
 //! `docs/reference/jaco.yaml.md`.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::paths::without_slash;
 use super::read::schedule::schedule;
 use super::read::{Fields, View, boolean, choice, count, list, map, non_empty, port, string};
 use super::route_keys;
-use super::route_rules::RouteRules;
+use super::route_rules::{OnDemand, RouteRules};
 use super::schedule::Schedule;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
@@ -123,7 +124,9 @@ pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco>
         acme: fields.take("acme", boolean).unwrap_or(true),
         acme_email: fields.take("acme_email", email),
         routes: fields.take_or_default("routes", |it| {
-            list(|it| route(it, contents))(it.at_most(MAX_ROUTES)?)
+            let mut routes = list(|it| route(it, contents))(it.at_most(MAX_ROUTES)?)?;
+            share_on_demand(&mut routes);
+            Some(routes)
         }),
         overrides: fields.take_or_default("services", services),
     };
@@ -178,11 +181,7 @@ fn route(view: View<'_>, contents: &dyn ContentSource) -> Option<RouteEntry> {
         let service = fields.require("service", located(non_empty));
         (service, fields.require("port", port))
     };
-    let is_catch_all = domain.as_deref() == Some(ANY_DOMAIN);
-    let tls = fields.take("tls", |view| match tls(view)? {
-        true if is_catch_all => view.invalid("no certificate covers every host; remove tls: auto"),
-        tls => Some(tls),
-    });
+    let tls = fields.take("tls", tls);
     let path = fields.take_or_default("path", route_path);
     let strip_path = fields.take_or_default("strip_path", boolean);
     let response_timeout = fields.take("response_timeout", route_keys::timeout);
@@ -192,7 +191,7 @@ fn route(view: View<'_>, contents: &dyn ContentSource) -> Option<RouteEntry> {
     fields.close_without_extensions();
     Some(RouteEntry {
         domain: domain?,
-        tls: tls.or(is_catch_all.then_some(false)),
+        tls,
         service: if is_redirect { None } else { Some(service?) },
         port: port?,
         path,
@@ -203,6 +202,22 @@ fn route(view: View<'_>, contents: &dyn ContentSource) -> Option<RouteEntry> {
         other_services,
         entry: located(|_| Some(()))(view)?,
     })
+}
+
+/// Extends `on_demand` to all routes of its domain, and sets the defaults of `tls` that depend on
+/// it. Without certificates on demand, no certificate covers the catch-all domain.
+fn share_on_demand(routes: &mut [RouteEntry]) {
+    let declared =
+        |route: &RouteEntry| Some((route.domain.clone(), route.rules.on_demand.clone()?));
+    let by_domain: BTreeMap<String, OnDemand> = routes.iter().rev().filter_map(declared).collect();
+    for route in routes {
+        if let Some(on_demand) = by_domain.get(&route.domain) {
+            (route.rules.on_demand).get_or_insert_with(|| on_demand.clone());
+            route.tls.get_or_insert(true);
+        } else if route.domain == ANY_DOMAIN {
+            route.tls.get_or_insert(false);
+        }
+    }
 }
 
 /// The keys of a route that have no meaning without a service.
@@ -235,6 +250,8 @@ fn other_services(fields: &Fields<'_>, rules: &RouteRules) -> Vec<Located<String
         .map(|it| ("canary", it.service.as_str()));
     let auth = rules.forward_auth.iter().filter(|it| it.port.is_some());
     let named = canary.chain(auth.map(|it| ("forward_auth", it.host.as_str())));
+    let asked = rules.on_demand.iter();
+    let named = named.chain(asked.map(|it| ("on_demand", it.service.as_str())));
     let locate = |(key, service): (&str, &str)| Located {
         value: service.to_owned(),
         at: fields.at(key),

@@ -8,7 +8,9 @@ use super::contents::ContentSource;
 use super::read::{
     Fields, View, boolean, bytes, duration, integer, list, non_empty, parse_duration, port, string,
 };
-use super::route_rules::{BasicAuth, Canary, ForwardAuth, RateLimit, Redirect, RouteRules};
+use super::route_rules::{
+    BasicAuth, Canary, ForwardAuth, OnDemand, RateLimit, Redirect, RouteRules,
+};
 use crate::id::{ServiceName, is_domain};
 use crate::node::blocks::{self, Block};
 
@@ -20,6 +22,8 @@ pub(super) const MAX_ENTRIES: usize = 50;
 const MAX_TEXT: usize = 4_096;
 /// Maximum number of requests in a rate or a burst.
 const MAX_REQUESTS: u32 = 1_000_000;
+/// The default and the maximum `limit` of `on_demand`.
+const CERTIFICATE_LIMITS: (u32, u32) = (1_000, 10_000);
 /// The allowed timeouts of a route, and periods of a rate limit.
 const PERIODS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 
@@ -76,6 +80,7 @@ pub(super) fn rules(
         sticky: fields.take_or_default("sticky", boolean),
         error_pages: fields.take_or_default("error_pages", |it| error_pages(it, contents)),
         canary: fields.take("canary", |it| canary(it, port)),
+        on_demand: fields.take_raw("on_demand", on_demand),
     }
 }
 
@@ -238,6 +243,33 @@ fn auth_url(view: View<'_>) -> Option<ForwardAuth> {
     });
     auth.or_else(|| {
         view.expected("http://<service>:<port>/<path>, or a URL that the cluster routes")
+    })
+}
+
+fn on_demand(view: View<'_>) -> Option<OnDemand> {
+    let (default, most) = CERTIFICATE_LIMITS;
+    let ask = |view: View<'_>| {
+        let text = string(view)?;
+        let url = split_url(&text).filter(|url| !url.path.contains('#'));
+        let url = url.filter(|url| text.starts_with("http://") && !is_domain(url.host));
+        let Some(url) = url else {
+            return view.expected("http://<service>:<port>/<path>");
+        };
+        Some(OnDemand {
+            service: ServiceName::new(url.host),
+            port: url.port.unwrap_or(80),
+            path: if url.path.is_empty() { "/" } else { url.path }.to_owned(),
+            limit: default,
+        })
+    };
+    let options = |fields: &mut Fields<'_>| {
+        let limit = fields.take("limit", integer(1, most.into()));
+        limit.and_then(|it| u32::try_from(it).ok())
+    };
+    let (on_demand, limit) = short_or_long(view, "ask", ask, options)?;
+    Some(OnDemand {
+        limit: limit.unwrap_or(default),
+        ..on_demand
     })
 }
 

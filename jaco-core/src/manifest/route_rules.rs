@@ -52,6 +52,9 @@ pub struct RouteRules {
     pub error_pages: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
+    /// The same on all routes of a domain, which is a pattern.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_demand: Option<OnDemand>,
 }
 
 /// The target of a route that only redirects.
@@ -104,6 +107,18 @@ pub struct Canary {
     pub service: ServiceName,
     pub port: u16,
     pub percent: u8,
+}
+
+/// Certificates for the single hosts of a domain pattern, ordered when a client first asks for one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnDemand {
+    /// The service of the same deployment that approves each host.
+    pub service: ServiceName,
+    pub port: u16,
+    /// The path and query at which it is asked.
+    pub path: String,
+    /// Maximum number of certificates.
+    pub limit: u32,
 }
 
 impl RouteRules {

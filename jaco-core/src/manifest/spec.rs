@@ -87,7 +87,14 @@ impl RouteSpec {
         let canary = canary.map(|it| (it.service.as_str(), it.port));
         let auth = self.rules.forward_auth.as_ref();
         let auth = auth.and_then(|it| Some((it.host.as_str(), it.port?)));
-        [own, canary, auth].into_iter().flatten()
+        let asked = self.rules.on_demand.as_ref();
+        let asked = asked.map(|it| (it.service.as_str(), it.port));
+        [own, canary, auth, asked].into_iter().flatten()
+    }
+
+    /// Returns true if the route needs one certificate for exactly its domain.
+    pub fn needs_certificate(&self) -> bool {
+        self.tls && self.rules.on_demand.is_none()
     }
 }
 

@@ -4,6 +4,7 @@
 //! Invariants (`tests/ingress_props.rs`): the longest path that matches on a segment boundary wins;
 //! only serving replicas are listed, each at the port of its own revision.
 
+pub mod approval;
 pub mod compression;
 pub mod htpasswd;
 pub mod policy;
@@ -22,7 +23,9 @@ use crate::certs;
 use crate::cluster::certs::{Challenge, Issued};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
-use crate::id::{ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName};
+use crate::id::{
+    ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_domain,
+};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};
 use crate::time::Timestamp;
 use policy::RoutePolicy;
@@ -72,6 +75,11 @@ impl Route {
         self.upstreams.iter().chain(others)
     }
 
+    /// Returns true if the hosts of the route's domain get their certificates on demand.
+    pub fn is_on_demand(&self) -> bool {
+        (self.policy.as_ref()).is_some_and(|it| it.rules.on_demand.is_some())
+    }
+
     /// Returns the policy if it keeps some clients out.
     fn protection(&self) -> Option<&RoutePolicy> {
         self.policy.as_deref().filter(|it| it.rules.is_protected())
@@ -116,36 +124,37 @@ impl RouteTable {
 
     /// Returns the routes of the most specific domain: the host itself, its wildcard, or `*`.
     fn routes_of(&self, host: &str) -> Option<&Vec<Route>> {
-        self.domains.get(host).or_else(|| {
-            let host = host.to_ascii_lowercase();
-            let wildcard = || {
-                let (_, parent) = host.split_once('.').filter(|it| !it.0.is_empty())?;
-                self.domains.get(format!("*.{parent}").as_str())
-            };
-            let routes = self.domains.get(host.as_str()).or_else(wildcard);
-            routes.or_else(|| self.domains.get(ANY_DOMAIN))
-        })
+        find_by_host(host, |name| self.domains.get(name)).or_else(|| self.domains.get(ANY_DOMAIN))
+    }
+
+    /// Returns true if `host` may get a certificate on demand.
+    pub fn is_on_demand(&self, host: &str) -> bool {
+        let route = self.routes_of(host).and_then(|routes| routes.first());
+        route.is_some_and(Route::is_on_demand) && is_domain(host)
+    }
+
+    /// Returns true if any domain has certificates on demand.
+    pub fn has_on_demand(&self) -> bool {
+        self.domains.values().flatten().any(Route::is_on_demand)
     }
 
     /// Returns true if the application may take `path`, which matched `route`, for the path of a
     /// route that keeps out more clients. `path` must be as the client sent it.
     pub fn is_ambiguous(&self, host: &str, path: &str, route: &Route) -> bool {
         let routes = self.routes_of(host).map_or(&[][..], Vec::as_slice);
-        let prefix = |route: &Route| {
-            let [literal, _] = spellings::readings(&route.path);
-            literal
-        };
-        let prefixes: Vec<String> = routes.iter().map(prefix).collect();
-        spellings::readings(path).iter().any(|reading| {
-            let matching = || {
-                let all = routes.iter().zip(&prefixes);
-                all.filter(|(_, prefix)| covers(prefix, reading))
-            };
-            let longest = matching().map(|(_, prefix)| prefix.len()).max();
-            matching().any(|(other, prefix)| {
-                Some(prefix.len()) == longest && other.is_stricter_than(route)
+        let prefixes = routes.iter().filter_map(|other| {
+            let prefix = other.policy.as_ref()?.guarded_prefix.as_deref()?;
+            Some((other, prefix))
+        });
+        let is_guarded = prefixes.clone().next().is_some();
+        is_guarded
+            && spellings::readings(path).iter().any(|reading| {
+                let mut matching = prefixes.clone().filter(|(_, it)| covers(it, reading));
+                let longest = matching.clone().map(|(_, prefix)| prefix.len()).max();
+                matching.any(|(other, prefix)| {
+                    Some(prefix.len()) == longest && other.is_stricter_than(route)
+                })
             })
-        })
     }
 
     /// Returns the hashes of the blobs that the routes need: users and error pages.
@@ -169,9 +178,9 @@ impl RouteTable {
         !self.domains.is_empty()
     }
 
-    /// Returns true if any domain has a certificate, so the TLS listener is needed.
+    /// Returns true if any domain has a certificate or can get one, so the TLS listener is needed.
     pub fn needs_https(&self) -> bool {
-        !self.certificates.is_empty()
+        !self.certificates.is_empty() || self.has_on_demand()
     }
 }
 
@@ -334,17 +343,13 @@ fn policy(
     Some(policy)
 }
 
-/// Marks the routes of a domain through which a request could bypass the protection of another.
+/// Marks the routes of a domain if a request could bypass the protection of one through another.
 fn mark_protected_siblings(routes: &mut [Route]) {
-    let mut protected = routes.iter().filter(|route| route.protection().is_some());
-    let Some(first) = protected.next().cloned() else {
-        return;
-    };
-    // Every route differs from one of any two different protections, so two are enough.
-    let second = protected.find(|it| it.is_stricter_than(&first)).cloned();
-    for route in routes {
-        if second.is_some() || first.is_stricter_than(route) {
-            Arc::make_mut(route.policy.get_or_insert_default()).has_protected_sibling = true;
+    let protected = routes.iter().find(|route| route.protection().is_some());
+    if protected.is_some_and(|first| routes.iter().any(|it| first.is_stricter_than(it))) {
+        for route in routes {
+            let [literal, _] = spellings::readings(&route.path);
+            Arc::make_mut(route.policy.get_or_insert_default()).guarded_prefix = Some(literal);
         }
     }
 }
@@ -376,13 +381,15 @@ fn resolve_auth_domains(table: &mut RouteTable) {
 }
 
 fn add_certificates(table: &mut RouteTable, state: &ClusterState) {
+    let is_served = |route: &Route| route.tls && !route.is_on_demand();
     for certificate in state.certs.values() {
         if let Some(challenge) = certificate.order.as_ref().and_then(|o| o.http_challenge()) {
             let Challenge { token, answer } = challenge.clone();
             table.challenges.insert(token, answer);
         }
         let routes = table.domains.get(&certificate.domain);
-        let routed = routes.is_some_and(|routes| routes.iter().any(|route| route.tls));
+        let routed = routes.is_some_and(|routes| routes.iter().any(is_served));
+        let routed = routed || table.is_on_demand(certificate.domain.as_str());
         if let Some(issued) = certificate.newest().filter(|_| routed) {
             let domain = certificate.domain.clone();
             table.certificates.insert(domain, Arc::clone(issued));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::cluster::traffic::Responses;
-use crate::id::ReplicaId;
+use crate::id::{Domain, ReplicaId};
 use crate::node::ingress::rate_limit::RateUsage;
 use crate::node::ingress::{InFlight, RouteTable};
 
@@ -37,6 +37,15 @@ pub trait IngressProxy: Send + Sync + 'static {
 
     /// Charges clients for what they have used on another node.
     fn add_rate_usage(&self, _usage: &[RateUsage]) {}
+
+    /// Waits until a TLS handshake needs a certificate on demand, and returns its host. The same
+    /// host is not returned again before [`Self::resume_handshakes`]. Cancel-safe.
+    async fn demanded_host(&self) -> Domain {
+        std::future::pending().await
+    }
+
+    /// Continues the handshakes that wait for `host`, with the current table.
+    fn resume_handshakes(&self, _host: &Domain) {}
 
     /// Shuts down gracefully: waits up to `grace` for requests in progress, then stops accepting
     /// connections. If a service manager holds the sockets, clients queue there for the next

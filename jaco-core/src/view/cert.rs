@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::certs::on_demand::DemandRoutes;
 use crate::certs::{import, import_warning, is_routed, warning};
 use crate::cluster::certs::{CertFailure, CertState, Certificate, Environment, Issued};
 use crate::cluster::state::ClusterState;
@@ -13,6 +14,9 @@ use crate::time::Timestamp;
 
 /// The key in [`CertRow::details`] of the imported name that covers the domain.
 const IMPORTED_AS: &str = "imported_as";
+
+/// The key in [`CertRow::details`] of the domain pattern of a certificate on demand.
+const ON_DEMAND: &str = "on_demand";
 
 /// The status of one domain's certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,12 +60,23 @@ pub struct CertList {
     pub certs: Vec<CertRow>,
 }
 
-/// Returns the certificates of all routed domains and imported names, sorted by domain.
+/// Returns all certificates, sorted by domain.
 pub fn list(state: &ClusterState) -> CertList {
+    let demand = DemandRoutes::of(state);
+    let on_demand = (state.certs.values()).filter_map(|it| on_demand_row(state, &demand, it));
+    let mut certs = declared(state);
+    certs.extend(on_demand.filter(|row| row.imported_as() != Some(row.domain.as_str())));
+    certs.sort_by(|a, b| a.domain.cmp(&b.domain));
+    CertList { certs }
+}
+
+/// Returns the certificates of routed domains and imported names. Those on demand are left out:
+/// there can be thousands, and they fail whenever a customer moves a domain.
+pub(super) fn declared(state: &ClusterState) -> Vec<CertRow> {
     let deployments = state.deployments.values().filter(|d| !d.deleting);
     let routes = deployments.flat_map(|d| d.spec().routes.iter().map(|r| (&d.name, r)));
     let routed: BTreeSet<_> = routes
-        .filter(|(_, route)| route.tls)
+        .filter(|(_, route)| route.needs_certificate())
         .map(|(deployment, route)| (deployment, &route.domain))
         .collect();
     let wanted = state
@@ -77,14 +92,12 @@ pub fn list(state: &ClusterState) -> CertList {
             row
         });
     }
-    CertList {
-        certs: rows.into_values().collect(),
-    }
+    rows.into_values().collect()
 }
 
 /// Returns the certificates of one deployment.
 pub(super) fn rows(state: &ClusterState, deployment: &DeploymentName) -> Vec<CertRow> {
-    let mut rows = list(state).certs;
+    let mut rows = declared(state);
     rows.retain(|row| row.deployment == *deployment);
     rows
 }
@@ -95,9 +108,11 @@ pub(super) fn rows(state: &ClusterState, deployment: &DeploymentName) -> Vec<Cer
 ///
 /// `route_not_found`.
 pub fn one(state: &ClusterState, domain: &Domain) -> Result<CertRow, Error> {
-    let certificate = state.certs.get(domain).filter(|c| is_routed(state, c));
-    certificate
+    let certificate = state.certs.get(domain);
+    let routed = certificate.filter(|c| is_routed(state, c));
+    routed
         .map(|certificate| row(state, certificate))
+        .or_else(|| on_demand_row(state, &DemandRoutes::of(state), certificate?))
         .ok_or_else(|| {
             let message = format!("no deployment routes the domain \"{domain}\" over TLS");
             Error::new(ErrorCode::RouteNotFound, message)
@@ -131,6 +146,17 @@ fn row(state: &ClusterState, certificate: &Certificate) -> CertRow {
         code: failure.map(|_| ErrorCode::CertFailed),
         details: failure.map(details).unwrap_or_default(),
     }
+}
+
+fn on_demand_row(
+    state: &ClusterState,
+    demand: &DemandRoutes<'_>,
+    certificate: &Certificate,
+) -> Option<CertRow> {
+    let pattern = demand.find(&certificate.domain)?.pattern.to_string();
+    let mut row = row(state, certificate);
+    row.details.insert(ON_DEMAND.to_owned(), pattern);
+    Some(row)
 }
 
 fn imported_row(name: &Domain, issued: &Issued, now: Timestamp) -> CertRow {

@@ -233,7 +233,7 @@ fn backup_on(state: &ClusterState, node: &Node) -> Option<Problem> {
 }
 
 fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {
-    let rows = cert::list(state).certs.into_iter();
+    let rows = cert::declared(state).into_iter();
     rows.filter_map(|row| {
         let advice = match row.imported_as() {
             // A wildcard is reported once, not for every domain that it covers.

@@ -47,6 +47,7 @@ pub(super) fn describe(rules: &RouteRules, maintenance: Option<&Maintenance>) ->
         flag(rules.sticky, "sticky"),
         names("error_pages", &rules.error_pages),
         (rules.canary.as_ref()).map(|it| format!("canary {} {}%", it.service, it.percent)),
+        (rules.on_demand.as_ref()).map(|it| format!("on_demand {} limit {}", it.service, it.limit)),
     ];
     described.into_iter().flatten().collect()
 }

@@ -3,5 +3,6 @@
 mod dns;
 mod import;
 mod issuance_props;
+mod on_demand;
 mod rules;
 mod support;

@@ -48,10 +48,11 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 22] = [
+    pub const LOOPS: [&str; 23] = [
         "audit",
         "backups",
         "blobs",
+        "cert_demand",
         "certs",
         "clock",
         "dns",

@@ -1,12 +1,12 @@
 //! Chooses the coding of a response, and adjusts its headers.
 
+use hyper::Response;
 use hyper::body::Body as _;
 use hyper::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE,
     COOKIE, ETAG, HeaderMap, HeaderName, HeaderValue, VARY,
 };
 use hyper::http::request::Parts;
-use hyper::{Method, Response};
 use jaco_core::node::ingress::compression::{self, Coding, ResponseTraits};
 
 use super::encoder::BodyEncoder;
@@ -19,12 +19,9 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// Returns the coding that a client prefers.
 pub(super) fn accepted(head: &Parts) -> Option<Coding> {
     let accepted = head.headers.get(ACCEPT_ENCODING)?;
-    // Another site could make a browser send such requests, and guess secrets in the responses from
-    // their compressed sizes (BREACH).
-    let site = head.headers.get(SEC_FETCH_SITE);
-    let is_forgeable =
-        site.is_some_and(|it| it == "cross-site") && head.headers.contains_key(COOKIE);
-    if is_forgeable || head.method == Method::HEAD {
+    let site = head.headers.get(SEC_FETCH_SITE).map(HeaderValue::as_bytes);
+    let has_cookies = head.headers.contains_key(COOKIE);
+    if !compression::is_allowed_for(head.method.as_str(), site, has_cookies) {
         return None;
     }
     compression::negotiate(accepted.to_str().ok()?)

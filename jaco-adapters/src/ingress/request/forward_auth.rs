@@ -10,6 +10,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Uri};
 use jaco_core::manifest::route_rules::ForwardAuth;
+use jaco_core::node::ingress::policy::{is_hidden_from_auth, is_identity_header};
 
 use super::attempts::RequestHead;
 use super::headers::X_FORWARDED_HOST;
@@ -37,10 +38,7 @@ pub(super) fn question(
     for name in framing.into_iter().chain([CONNECTION, UPGRADE, TE]) {
         headers.remove(name);
     }
-    // Some servers prefer these to `X-Forwarded-*`, so a client could name a public URL in them.
-    let claims = ["x-original-url", "x-original-uri", "x-original-method"];
-    remove_all_spellings(&mut headers, &claims);
-    remove_all_spellings(&mut headers, &auth.headers);
+    remove_if(&mut headers, |name| is_hidden_from_auth(auth, name));
     let authority = match auth.port {
         Some(port) => format!("{}:{port}", auth.host),
         None => auth.host.clone(),
@@ -66,7 +64,7 @@ pub(super) async fn accept(
     request: &mut HeaderMap,
 ) -> Vec<HeaderValue> {
     let (approval, mut body) = approval.into_parts();
-    remove_all_spellings(request, &auth.headers);
+    remove_if(request, |name| is_identity_header(auth, name));
     let names = auth.headers.iter().flat_map(HeaderName::try_from);
     for name in names {
         for value in approval.headers.get_all(&name) {
@@ -79,13 +77,9 @@ pub(super) async fn accept(
     cookies.iter().cloned().collect()
 }
 
-/// Removes headers, also if they are spelled with `_`, which many applications treat as `-`.
-fn remove_all_spellings(headers: &mut HeaderMap, names: &[impl AsRef<str>]) {
-    let is_named = |name: &&HeaderName| {
-        let name = name.as_str().replace('_', "-");
-        names.iter().any(|it| it.as_ref().replace('_', "-") == name)
-    };
-    let present: Vec<HeaderName> = headers.keys().filter(is_named).cloned().collect();
+fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    let present = headers.keys().filter(|name| is_unwanted(name.as_str()));
+    let present: Vec<HeaderName> = present.cloned().collect();
     for name in present {
         headers.remove(name);
     }

@@ -15,6 +15,7 @@ use super::error::ProxyError;
 pub(super) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(super) const X_FORWARDED_USER: HeaderName = HeaderName::from_static("x-forwarded-user");
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -111,6 +112,13 @@ pub(super) fn to_upstream(
     }
     headers.insert(X_REQUEST_ID, forwarded.request_id);
     Ok(())
+}
+
+/// Tells the upstream which prefix was removed from the path, unless a trusted load balancer has.
+pub(super) fn set_stripped_prefix(headers: &mut HeaderMap, prefix: &str) {
+    if let (false, Ok(prefix)) = (prefix.is_empty(), HeaderValue::from_str(prefix)) {
+        headers.entry(X_FORWARDED_PREFIX).or_insert(prefix);
+    }
 }
 
 /// Removes an untrusted client's claims about its address and connection, because some applications

@@ -170,6 +170,9 @@ async fn forward(
         entry.request_id = Some(forwarded.request_id.clone());
     }
     let upgrade = convert_headers(&mut head, forwarded, upload.is_some())?;
+    if route.strip_path {
+        headers::set_stripped_prefix(&mut head.headers, &route.path);
+    }
     if upload.is_none() || head.version != Version::HTTP_11 {
         head.headers.remove(EXPECT);
     }
@@ -212,7 +215,8 @@ fn find_route<'a>(
     route.ok_or(ProxyError::NoRoute)
 }
 
-/// Returns a redirect to HTTPS if the route uses TLS and has a certificate.
+/// Returns a redirect to HTTPS if the route uses TLS and has a certificate, or may get one on
+/// demand.
 fn tls_redirect(
     context: &WorkerContext,
     table: &Table,
@@ -220,7 +224,8 @@ fn tls_redirect(
     host: &str,
     uri: &Uri,
 ) -> Option<Response<ResponseBody>> {
-    let is_served = route.tls && table.certificate(host).is_some();
+    let is_served =
+        route.tls && (table.certificate(host).is_some() || table.routes.is_on_demand(host));
     is_served.then(|| responses::redirect(target::with_tls(host, context.https_port, uri)))
 }
 

@@ -10,7 +10,7 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
-use jaco_core::node::ingress::policy::{self, RoutePolicy, UpstreamChoice};
+use jaco_core::node::ingress::policy::{self, RequestCheck, RoutePolicy, UpstreamChoice};
 use jaco_core::node::ingress::redirect::{self, RedirectedRequest};
 use jaco_core::node::ingress::{Route, Upstream};
 use jaco_core::node::trust;
@@ -58,43 +58,64 @@ impl RoutedRequest<'_> {
     pub(super) async fn screen(
         self,
         rules: &mut ResponseRules,
-        to_https: Option<Response<ResponseBody>>,
+        mut to_https: Option<Response<ResponseBody>>,
     ) -> Result<Option<Response<ResponseBody>>, ProxyError> {
-        let Self {
-            context,
-            table,
-            route,
-            head,
-            host,
-            ..
-        } = self;
+        let (shared, routes) = (&self.context.shared, &self.table.routes);
         let policy = &*Arc::clone(&rules.policy);
-        admit(context, table, policy, self.client, &head.headers)?;
-        if policy.has_protected_sibling && table.routes.is_ambiguous(host, head.uri.path(), route) {
-            return Err(AMBIGUOUS_PATH);
-        }
-        if to_https.is_some() {
-            return Ok(to_https);
-        }
-        if let Some(auth) = &policy.rules.basic_auth {
-            let logins = &context.shared.logins;
-            rules.user = basic_auth::user(logins, policy, auth, &head.headers).await?;
-            if rules.user.is_none() {
-                return Ok(Some(responses::unauthorized(&auth.realm)));
+        let address = self.client_address();
+        for check in RequestCheck::ORDER {
+            let response = match check {
+                RequestCheck::AddressLists if !policy.admits(address) => {
+                    return Err(ProxyError::Forbidden);
+                }
+                RequestCheck::RateLimit if let Some(limit) = &policy.rules.rate_limit => {
+                    let client = address.unwrap_or(self.client.ip);
+                    let admitted = shared.rate_limits.admit((policy.id, limit), client);
+                    admitted.map_err(ProxyError::TooManyRequests)?;
+                    None
+                }
+                RequestCheck::PathSpelling
+                    if routes.is_ambiguous(self.host, self.head.uri.path(), self.route) =>
+                {
+                    return Err(AMBIGUOUS_PATH);
+                }
+                RequestCheck::RedirectToTls => to_https.take(),
+                RequestCheck::Password if let Some(auth) = &policy.rules.basic_auth => {
+                    let headers = &self.head.headers;
+                    rules.user = basic_auth::user(&shared.logins, policy, auth, headers).await?;
+                    (rules.user.is_none()).then(|| responses::unauthorized(&auth.realm))
+                }
+                RequestCheck::Maintenance => (policy.maintenance.as_ref())
+                    .map(|it| responses::maintenance(&it.message, rules.wants_html)),
+                RequestCheck::BodySize
+                    if let Some((upload, limit)) = self.upload.zip(policy.rules.max_body)
+                        && !upload.limit(limit) =>
+                {
+                    return Err(ProxyError::TooLarge);
+                }
+                RequestCheck::Redirect => self.redirect(policy, rules.is_tls),
+                RequestCheck::AddressLists
+                | RequestCheck::RateLimit
+                | RequestCheck::PathSpelling
+                | RequestCheck::Password
+                | RequestCheck::BodySize => None,
+            };
+            if response.is_some() {
+                return Ok(response);
             }
         }
-        if let Some(maintenance) = &policy.maintenance {
-            return Ok(Some(responses::maintenance(
-                &maintenance.message,
-                rules.wants_html,
-            )));
-        }
-        if let (Some(upload), Some(limit)) = (self.upload, policy.rules.max_body)
-            && !upload.limit(limit)
-        {
-            return Err(ProxyError::TooLarge);
-        }
-        Ok(self.redirect(policy, rules.is_tls))
+        Ok(None)
+    }
+
+    /// Returns the address of the client, which may be behind trusted load balancers.
+    fn client_address(&self) -> Option<IpAddr> {
+        let forwarded = self.head.headers.get_all(X_FORWARDED_FOR).iter();
+        let forwarded = forwarded.map(|line| line.to_str().unwrap_or_default());
+        let is_trusted = |address: IpAddr| {
+            let policy = || self.context.shared.proxy_header_policy(self.table, address);
+            self.client.is_trusted && policy().is_some()
+        };
+        trust::client_address(self.client.ip, forwarded, is_trusted)
     }
 
     /// Returns the response of a route that only redirects.
@@ -116,31 +137,6 @@ impl RoutedRequest<'_> {
         let status = StatusCode::from_u16(redirect::status(target, self.head.method.as_str()));
         Some(responses::moved(status.ok()?, location))
     }
-}
-
-/// Checks a client against the address lists and the rate limit.
-fn admit(
-    context: &WorkerContext,
-    table: &Table,
-    policy: &RoutePolicy,
-    client: &ClientConnection,
-    headers: &HeaderMap,
-) -> Result<(), ProxyError> {
-    let forwarded = headers.get_all(X_FORWARDED_FOR).iter();
-    let forwarded = forwarded.map(|line| line.to_str().unwrap_or_default());
-    let is_trusted = |address: IpAddr| {
-        client.is_trusted && context.shared.proxy_header_policy(table, address).is_some()
-    };
-    let address = trust::client_address(client.ip, forwarded, is_trusted);
-    if !policy.admits(address) {
-        return Err(ProxyError::Forbidden);
-    }
-    let Some(limit) = &policy.rules.rate_limit else {
-        return Ok(());
-    };
-    let limits = &context.shared.rate_limits;
-    let admitted = limits.admit((policy.id, limit), address.unwrap_or(client.ip));
-    admitted.map_err(ProxyError::TooManyRequests)
 }
 
 /// Returns the first table in which the route of a request is not under maintenance, or the newest

@@ -8,7 +8,7 @@ use std::net::SocketAddrV4;
 use std::sync::Arc;
 
 use jaco_core::cluster::certs::Issued;
-use jaco_core::id::{Domain, ReplicaId};
+use jaco_core::id::{Domain, ReplicaId, find_by_host};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::balance::UpstreamLoad;
 use jaco_core::node::ingress::{InFlight, Route, RouteTable, Upstream};
@@ -32,6 +32,8 @@ pub(super) struct Table {
     counts: HashMap<usize, Arc<RouteCounts>>,
     /// Number of published UDP ports.
     pub(super) udp_ports: usize,
+    /// True if any domain has certificates on demand.
+    pub(super) has_on_demand: bool,
 }
 
 impl Table {
@@ -83,6 +85,7 @@ impl Table {
         let ports = routes.ports.keys();
         Self {
             udp_ports: ports.filter(|(_, it)| *it == Protocol::Udp).count(),
+            has_on_demand: routes.has_on_demand(),
             counts: counted.collect(),
             certificates: certificates.collect(),
             routes,
@@ -128,12 +131,7 @@ impl Table {
 
     /// Returns the certificate for a host name, or else for the wildcard one label above it.
     pub(super) fn certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
-        let certificate = self.certificates.get(host).or_else(|| {
-            let host = host.to_ascii_lowercase();
-            let (_, parent) = host.split_once('.')?;
-            let wildcard = || self.certificates.get(format!("*.{parent}").as_str());
-            self.certificates.get(host.as_str()).or_else(wildcard)
-        });
+        let certificate = find_by_host(host, |name| self.certificates.get(name));
         Some(&certificate?.key)
     }
 

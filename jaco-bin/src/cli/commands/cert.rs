@@ -58,7 +58,7 @@ pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Resu
             };
             let done = with_retries(|| client.remove_certificate(request.clone())).await?;
             context.printer.document(&done, |done| {
-                format!("Removed the imported certificate for {}\n", done.domain)
+                format!("Removed the certificate for {}\n", done.domain)
             })
         }
     }

@@ -14,6 +14,7 @@ use jaco_core::cluster::certs::{
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::hash::hex;
 use jaco_core::id::Domain;
+use jaco_core::node::ingress::approval;
 use jaco_core::node::intervals::{self, RESYNC_INTERVAL};
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
 use jaco_core::ports::{
@@ -21,6 +22,7 @@ use jaco_core::ports::{
 };
 use jaco_core::time::Timestamp;
 
+use super::cert_demand;
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{LoopSpec, Reconciler, TaskSet, report_progress};
 
@@ -184,9 +186,16 @@ impl CertIssuer {
         Ok(())
     }
 
-    /// Checks that the domain resolves to this cluster before the CA tries to validate it.
+    /// Checks that the domain resolves to this cluster before the CA tries to validate it, and that
+    /// the service still approves a host on demand.
     async fn preflight_check(&self, domain: &Domain) -> Result<(), Refusal> {
         let failed = |reason| Refusal::new(Stage::Preflight, reason);
+        let question = approval::question(&self.member.state(), &self.member.name, domain);
+        if let Some(question) = question
+            && cert_demand::ask(&*self.web, &question).await == Some(false)
+        {
+            return Err(failed(approval::declined(domain)));
+        }
         let found = self.lookup.addresses(domain.as_str()).await;
         let found = found.map_err(|error| failed(format!("cannot resolve {domain}: {error}")))?;
         if found.is_empty() {

@@ -4,6 +4,7 @@
 mod audit;
 mod backups;
 mod blobs;
+mod cert_demand;
 mod certs;
 mod cleanup;
 mod clock;
@@ -229,6 +230,17 @@ fn start_reporting_loops(
         reported_at: None,
     };
     supervisor.spawn_loop(member, rate_limit);
+    let cert_demand = cert_demand::CertDemandLoop {
+        requester: Arc::new(cert_demand::CertRequester {
+            member: member.clone(),
+            ingress: Arc::clone(&node.ingress),
+            web: Arc::clone(&node.web),
+            signals: Arc::clone(&node.signals),
+        }),
+        supervisor: Arc::clone(supervisor),
+        host: None,
+    };
+    supervisor.spawn_loop(member, cert_demand);
     let clock = clock::ClockLoop {
         clock: Arc::clone(&member.clock),
         signals: Arc::clone(&node.signals),

@@ -1,7 +1,7 @@
 //! Creates the adapter for each port of a member.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -226,6 +226,10 @@ impl WebProbe for PageFetcher {
             Ok(node) => node.fetch_page(address, host, path).await,
             Err(error) => Probed::Silent(error.to_string()),
         }
+    }
+
+    async fn ask_replica(&self, replica: SocketAddr, authority: &str, target: &str) -> Probed {
+        HostProbe.fetch_from(replica, authority, target).await
     }
 }
 

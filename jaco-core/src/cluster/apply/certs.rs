@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::events::record;
 use crate::certs::import::covering;
+use crate::certs::on_demand::{self, DemandRoutes};
 use crate::cluster::audit::EventType;
 use crate::cluster::certs::{
     Account, AccountKey, CertFailure, CertStep, Certificate, Environment, ImportedCertificate,
@@ -25,15 +26,17 @@ pub(super) fn sync(state: &mut ClusterState, name: &DeploymentName) {
     let routes = deployment.map(|deployment| Arc::clone(deployment.spec()));
     let routes = routes.iter().flat_map(|spec| spec.routes.iter());
     let routed: BTreeSet<Domain> = routes
-        .filter(|route| route.tls)
+        .filter(|route| route.needs_certificate())
         .map(|route| route.domain.clone())
         .collect();
     let exists = state.deployments.get(name).is_some_and(|d| !d.deleting);
     let now = state.clock;
+    let demand = DemandRoutes::of(state);
     let keeps = |certificate: &Certificate| {
         let valid = |served: &Arc<Issued>| served.not_after > now;
         certificate.deployment != *name
             || routed.contains(&certificate.domain)
+            || exists && demand.find(&certificate.domain).is_some()
             || exists && certificate.served.as_ref().is_some_and(valid)
     };
     let dropped: Vec<Domain> = state
@@ -55,6 +58,17 @@ pub(super) fn sync(state: &mut ClusterState, name: &DeploymentName) {
             }
         }
     }
+}
+
+/// Adds the record for a certificate on demand, unless it exists.
+pub(super) fn demand(state: &mut ClusterState, host: &Domain) -> Applied {
+    if !state.certs.contains_key(host) {
+        let route = on_demand::admit(state, host);
+        let route = route.map_err(|it| Error::new(ErrorCode::ValidationFailed, it.to_string()))?;
+        let wanted = Certificate::wanted(host.clone(), route.deployment.name.clone());
+        state.certs.insert(host.clone(), Arc::new(wanted));
+    }
+    Ok(Outcome::Done)
 }
 
 /// Applies a step that was planned at step count `after`. A stale step is ignored.
@@ -96,6 +110,10 @@ pub(super) fn step(
             let payload: &[(&str, &dyn Display)] =
                 &[("domain", domain), ("reason", &"the certificate expired")];
             audit(state, EventType::CertificateFailed, payload);
+        }
+        CertStep::Abandoned => {
+            state.certs.remove(domain);
+            return Ok(Outcome::Done);
         }
     }
     state.certs.insert(domain.clone(), certificate);
@@ -226,15 +244,27 @@ pub(super) fn import(
     Ok(Outcome::Done)
 }
 
-/// Removes the imported certificate that has this name, together with its other names.
+/// Removes the imported certificate that has this name, together with its other names, or else the
+/// certificate on demand.
 pub(super) fn remove(state: &mut ClusterState, identity: &Identity, name: &Domain) -> Applied {
+    let is_on_demand = DemandRoutes::of(state).find(name).is_some();
+    if is_on_demand && covering(state, name).is_none() && state.certs.remove(name).is_some() {
+        record(
+            state,
+            identity,
+            EventType::CertificateRemoved,
+            &[("names", name)],
+        );
+        return Ok(Outcome::Done);
+    }
     let removed = match covering(state, name) {
         Some((found, certificate)) if found == name => Ok(certificate.clone()),
         Some((wildcard, _)) => Err(format!(
             "{name} uses the certificate for {wildcard}; run `jaco cert remove '{wildcard}'`"
         )),
         None => Err(format!(
-            "no imported certificate has the name \"{name}\"; see `jaco cert list`"
+            "no imported certificate or certificate on demand has the name \"{name}\"; see `jaco \
+             cert list`"
         )),
     };
     let removed = removed.map_err(|reason| {

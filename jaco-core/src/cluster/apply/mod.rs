@@ -284,6 +284,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         } => certs::step(state, domain, *after, step),
         Command::CertificateRenew { domain } => certs::renew(state, domain),
         Command::CertificateImport(imported) => certs::import(state, &caller.identity, imported),
+        Command::CertificateDemand { host } => certs::demand(state, host),
         Command::CertificateRemove { name } => certs::remove(state, &caller.identity, name),
         Command::AcmeAccount {
             account,

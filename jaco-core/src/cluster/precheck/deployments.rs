@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use super::host;
 use crate::access::{Rights, Role};
+use crate::certs::on_demand::DemandRoutes;
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, Domain, wildcard_of};
 use crate::manifest::spec::DeploymentSpec;
 
 /// Maximum number of published ports across all deployments. Every node listens on each of them,
@@ -150,12 +151,20 @@ fn check_wildcards(
     let others = state.deployments.values();
     let others = others.filter(|it| !rights.covers(&it.name));
     let wildcards = others.flat_map(|it| domains(it.spec()));
-    let parents: BTreeSet<&str> = wildcards.filter_map(|it| it.strip_prefix("*.")).collect();
+    let wildcards: BTreeSet<&str> = wildcards.filter(|it| it.starts_with("*.")).collect();
+    // Of the hosts that a catch-all route serves, only those with a certificate are known.
+    let demand = DemandRoutes::of(state);
+    let is_foreign = |host: &&Domain| {
+        (demand.find(host)).is_some_and(|route| !rights.covers(&route.deployment.name))
+    };
+    let customers = state.certs.keys().filter(is_foreign).map(Domain::as_str);
+    let customers = customers.flat_map(|host| [Some(host.to_owned()), wildcard_of(host)]);
+    let customers: BTreeSet<String> = customers.flatten().collect();
     let current = current_spec(state, &spec.name).into_iter();
     let had: BTreeSet<&str> = current.flat_map(domains).collect();
     let is_covered = |domain: &&str| {
-        let parent = domain.split_once('.').map(|(_, parent)| parent);
-        parent.is_some_and(|parent| parents.contains(parent)) && !had.contains(domain)
+        let has_wildcard = wildcard_of(domain).is_some_and(|it| wildcards.contains(&*it));
+        (has_wildcard || customers.contains(*domain)) && !had.contains(domain)
     };
     let Some(domain) = domains(spec).find(is_covered) else {
         return Ok(());

@@ -59,6 +59,7 @@ impl<'a> Rules<'a> {
     pub(crate) fn check_jaco(&self) {
         self.routes_are_distinct();
         route_rules::check_aliases(&self.jaco.routes, self.findings);
+        route_rules::check_on_demand(&self.jaco.routes, self.findings);
         self.domains_have_one_tls_mode();
     }
 

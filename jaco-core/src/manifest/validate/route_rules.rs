@@ -1,15 +1,16 @@
-//! Validation of what route rules refer to: other services, and the domains of aliases.
+//! Validation of what route rules refer to: other services, domains and certificates.
 
 use std::collections::BTreeMap;
 
+use crate::id::ANY_DOMAIN;
 use crate::manifest::bounds::MAX_ROUTES;
 use crate::manifest::compose::ComposeService;
 use crate::manifest::findings::Findings;
 use crate::manifest::jaco::RouteEntry;
 use crate::manifest::spec::NetworkMode;
 
-/// Checks that the services of `canary` and `forward_auth` have an address on a cluster network.
-/// Unknown services are reported elsewhere.
+/// Checks that the services of `canary`, `forward_auth` and `on_demand` have an address on a
+/// cluster network. Unknown services are reported elsewhere.
 pub(super) fn check_other_services(
     routes: &[RouteEntry],
     services: &BTreeMap<&str, &ComposeService>,
@@ -20,8 +21,8 @@ pub(super) fn check_other_services(
         let mode = services.get(name).map(|service| &service.network_mode);
         if mode.is_some_and(|mode| *mode != NetworkMode::Networks) {
             let message = format!(
-                "service {name:?} sets network_mode, so it cannot be a canary or authenticate \
-                 requests"
+                "service {name:?} sets network_mode, so it cannot be a canary, authenticate \
+                 requests or approve domains"
             );
             findings.invalid(other.at, &other.path, message);
         }
@@ -46,5 +47,28 @@ pub(super) fn check_aliases(routes: &[RouteEntry], findings: &Findings) {
             };
             findings.invalid(alias.at, &alias.path, message);
         }
+    }
+}
+
+/// Checks that `on_demand` and `tls` fit each other and the domain.
+pub(super) fn check_on_demand(routes: &[RouteEntry], findings: &Findings) {
+    let mut by_domain = BTreeMap::new();
+    for route in routes {
+        let (domain, on_demand) = (&*route.domain, route.rules.on_demand.as_ref());
+        let message = match (on_demand, route.tls) {
+            (None, Some(true)) if domain == ANY_DOMAIN => {
+                "no certificate covers every host; remove tls: auto, or add on_demand"
+            }
+            (None, _) => continue,
+            _ if !domain.starts_with('*') => {
+                r#"on_demand needs a domain such as "*" or "*.example.com"; remove it"#
+            }
+            (_, Some(false)) => "a domain with on_demand cannot have tls: off",
+            _ if *by_domain.entry(domain).or_insert(on_demand) != on_demand => {
+                "another route of this domain has a different on_demand; keep one of them"
+            }
+            _ => continue,
+        };
+        findings.invalid(route.entry.at, &route.entry.path, message);
     }
 }

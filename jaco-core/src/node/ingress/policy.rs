@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::upstreams::Upstream;
 use crate::cluster::deployment::Maintenance;
 use crate::id::ReplicaId;
-use crate::manifest::route_rules::RouteRules;
+use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::Content;
 
 /// The name of the cookie that keeps a client on its replica.
@@ -23,6 +23,40 @@ const SECURITY_HEADERS: [(&str, &str); 4] = [
     ("x-frame-options", "SAMEORIGIN"),
     ("referrer-policy", "strict-origin-when-cross-origin"),
 ];
+
+/// Headers that some authentication servers prefer to `X-Forwarded-*`. A client could name a public
+/// URL in them.
+const ORIGINAL_REQUEST_HEADERS: [&str; 3] =
+    ["x-original-url", "x-original-uri", "x-original-method"];
+
+/// A check that a request passes before it is forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestCheck {
+    AddressLists,
+    RateLimit,
+    PathSpelling,
+    RedirectToTls,
+    Password,
+    Maintenance,
+    BodySize,
+    Redirect,
+}
+
+impl RequestCheck {
+    /// All checks in order. A rejected address uses up no rate limit, the rate limit slows down the
+    /// guessing of passwords, a password is never requested in clear text, and only admitted
+    /// clients see the maintenance message or the target of a redirect.
+    pub const ORDER: [Self; 8] = [
+        Self::AddressLists,
+        Self::RateLimit,
+        Self::PathSpelling,
+        Self::RedirectToTls,
+        Self::Password,
+        Self::Maintenance,
+        Self::BodySize,
+        Self::Redirect,
+    ];
+}
 
 /// Everything that sets a route apart from a plain one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,9 +72,9 @@ pub struct RoutePolicy {
     pub authenticators: Arc<Vec<Upstream>>,
     /// The path and query at which `authenticators` are asked.
     pub auth_path: String,
-    /// True if another route of the domain admits other clients. See
+    /// The route's normalized path, if the routes of its domain admit different clients. See
     /// [`RouteTable::is_ambiguous`](super::RouteTable::is_ambiguous).
-    pub has_protected_sibling: bool,
+    pub guarded_prefix: Option<String>,
     /// The blobs of the rules that this node has loaded, by hash.
     pub blobs: BTreeMap<String, Arc<Content>>,
 }
@@ -130,6 +164,24 @@ impl RoutePolicy {
         self.blobs
             .get(pages.get(&status.to_string()).or_else(class)?)
     }
+}
+
+/// Returns true if only the authentication server may set the header `name`, which is in lower
+/// case.
+pub fn is_identity_header(auth: &ForwardAuth, name: &str) -> bool {
+    auth.headers.iter().any(|it| is_same_header(it, name))
+}
+
+/// Returns true if the authentication server must not see a client's header `name`.
+pub fn is_hidden_from_auth(auth: &ForwardAuth, name: &str) -> bool {
+    let mut original = ORIGINAL_REQUEST_HEADERS.iter();
+    original.any(|it| is_same_header(it, name)) || is_identity_header(auth, name)
+}
+
+/// Compares header names as many applications do, with `_` equal to `-`.
+fn is_same_header(ours: &str, theirs: &str) -> bool {
+    let dashed = |byte: u8| if byte == b'_' { b'-' } else { byte };
+    ours.bytes().map(dashed).eq(theirs.bytes().map(dashed))
 }
 
 /// Returns the `Set-Cookie` value that keeps a client on a replica of the route at `path`.
