@@ -28,22 +28,25 @@ for argument in "$@"; do
 done
 [ -n "$packages" ] || { echo "usage: install-deps.sh <group|package>..." >&2; exit 2; }
 
-# shellcheck disable=SC2086
-present=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' $packages 2>/dev/null || true)
-missing=""
-for package in $packages; do
-    case "
-$present
-" in
-        *"
-installed $package
-"*) ;;
-        *) missing="$missing $package" ;;
-    esac
-done
-[ -n "$missing" ] || exit 0
+# Sets $missing, and exits if every package is installed.
+find_missing() {
+    # shellcheck disable=SC2086
+    present=$(dpkg-query -W -f '${db:Status-Status} ${Package}\n' $packages 2>/dev/null || true)
+    missing=""
+    for package in $packages; do
+        echo "$present" | grep -qxF "installed $package" || missing="$missing $package"
+    done
+    [ -n "$missing" ] || exit 0
+}
+find_missing
 
 [ "$(id -u)" = 0 ] || { echo "install-deps.sh: must be root to install$missing" >&2; exit 1; }
+
+# Tests run in parallel, but apt-get fails instead of waiting for its locks. This lock also keeps
+# one run from removing policy-rc.d while another relies on it.
+exec 9>/run/jaco-install-deps.lock
+flock 9
+find_missing
 
 log=$(mktemp)
 policy=/usr/sbin/policy-rc.d
@@ -63,6 +66,6 @@ fi
 
 export DEBIAN_FRONTEND=noninteractive
 echo "installing$missing" >&2
-apt-get update >"$log" 2>&1
+apt-get update >"$log" 2>&1 9>&-
 # shellcheck disable=SC2086
-apt-get install -y --no-install-recommends $missing >"$log" 2>&1
+apt-get install -y --no-install-recommends $missing >"$log" 2>&1 9>&-
