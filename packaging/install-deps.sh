@@ -12,6 +12,7 @@ bed="docker.io nftables iproute2 iptables busybox-static docker-registry
     pebble knot openssl curl python3 postgresql minisign"
 bench="wrk nghttp2-client jq nginx-light libnginx-mod-stream haproxy caddy dnsmasq-base dnsperf etcd-server"
 parity="docker-compose"
+browser="chromium"
 machine="debootstrap systemd-container openssh-client rpm"
 arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static"
 
@@ -21,6 +22,7 @@ for argument in "$@"; do
         bed) packages="$packages $bed" ;;
         bench) packages="$packages $bench" ;;
         parity) packages="$packages $parity" ;;
+        browser) packages="$packages $browser" ;;
         machine) packages="$packages $machine" ;;
         arm64) packages="$packages $arm64" ;;
         *) packages="$packages $argument" ;;

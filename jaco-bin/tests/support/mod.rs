@@ -1,6 +1,7 @@
 //! Helpers shared by the tests that run on test clusters.
 
 pub mod balancer;
+pub mod browser;
 pub mod console;
 pub mod guides;
 pub mod laptop;

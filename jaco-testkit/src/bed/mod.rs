@@ -418,8 +418,8 @@ fn engine_or_installed(version: &str) -> Option<PathBuf> {
     programs.inspect_err(complain).ok()
 }
 
-/// Installs a group of packages.
-fn install(group: &str) -> Result<()> {
+/// Installs a group of Debian packages from `packaging/install-deps.sh`.
+pub fn install(group: &str) -> Result<()> {
     let output = Command::new("sh")
         .args(["-c", INSTALL, "install-deps.sh", group])
         .output()
