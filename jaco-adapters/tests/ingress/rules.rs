@@ -1,8 +1,8 @@
 //! Tests of route rules: redirects, access, limits, headers, sticky sessions and maintenance.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -16,7 +16,11 @@ use jaco_core::node::trust::TrustedPeers;
 use jaco_core::ports::IngressProxy;
 use jaco_testkit::routes::policy;
 
-use super::support::{Message, Rig, Upstream, addresses, closed_address, ok, post, route, sealer};
+use super::support::{
+    DEADLINE, Message, Rig, Upstream, addresses, closed_address, ok, post, route, sealer,
+};
+
+const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
 fn with_policy(upstreams: &[&Upstream], policy: RoutePolicy) -> Route {
     Route {
@@ -172,6 +176,39 @@ fn body_over_the_limit_is_rejected_however_it_is_framed() {
     let head = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n";
     let chunked = format!("{head}6\r\n012345\r\n6\r\n012345\r\n0\r\n\r\n");
     assert_eq!(rig.ask(&chunked).status(), 413);
+}
+
+#[test]
+fn idle_timeout_closes_stalled_bodies_and_tunnels() {
+    for (headers, status, response) in [
+        ("", 200, "OK\r\nContent-Length: 100"),
+        (UPGRADE, 101, "Switching Protocols\r\nUpgrade: websocket"),
+    ] {
+        let (closed, closes) = mpsc::channel();
+        let upstream = Upstream::raw(move |mut wire| {
+            wire.request();
+            wire.send(&format!("HTTP/1.1 {status} {response}\r\n\r\nfirst\n"));
+            // Only the ingress may end the connection.
+            wire.stream().set_read_timeout(None).unwrap();
+            let _ = closed.send(wire.rest());
+        });
+        let rig = rig(&upstream, policy("idle_timeout: 1s"));
+        rig.route("a.test", "/default", &[&upstream]);
+        let [patient, mut limited] = ["/default", "/"].map(|path| {
+            let mut client = rig.client();
+            client.send(&request(headers).replace("/page", path));
+            assert_eq!(client.bodiless().status(), status);
+            assert_eq!(client.line().unwrap(), "first");
+            client
+        });
+        assert!(limited.ended(), "{status}");
+        assert_eq!(closes.recv_timeout(DEADLINE).unwrap(), b"");
+
+        // This connection has been idle for longer, on a route without the rule.
+        patient.stream().set_nonblocking(true).unwrap();
+        let pending = patient.stream().peek(&mut [0]).unwrap_err();
+        assert_eq!(pending.kind(), ErrorKind::WouldBlock, "{status}");
+    }
 }
 
 #[test]
