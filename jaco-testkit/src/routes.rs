@@ -1,10 +1,21 @@
 //! Route policies for tests of the ingress, written as in `jaco.yaml`.
 
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 
+use jaco_core::id::ReplicaId;
+use jaco_core::manifest::spec::Content;
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::node::ingress::{Route, Upstream};
+
+/// The header lines that pass the basic authentication of [`with_all_rules`], and that ask for its
+/// error page and for compression.
+pub const BROWSER_HEADERS: &str =
+    "Authorization: Basic YWRhOnNlY3JldA==\r\nAccept: text/html\r\nAccept-Encoding: gzip\r\n";
+
+/// The page that [`with_all_rules`] serves for every error.
+pub const ERROR_PAGE: &str = "<p>Sorry\n";
 
 /// Returns the policy of a route with these keys, in YAML flow style. The services `web`, `next`
 /// and `auth` exist.
@@ -42,4 +53,29 @@ pub fn with_open_rules(route: Route) -> Route {
         policy: Some(Arc::new(policy)),
         ..route
     }
+}
+
+/// Switches on the rules of [`with_open_rules`], error pages, basic authentication, and forward
+/// authentication by the server at `authenticator`. Requests need [`BROWSER_HEADERS`].
+#[must_use]
+pub fn with_all_rules(route: Route, authenticator: SocketAddrV4) -> Route {
+    let mut route = with_open_rules(route);
+    let protected = policy("basic_auth: users, forward_auth: 'http://auth:9091/verify'");
+    let all = Arc::make_mut(route.policy.get_or_insert_default());
+    all.rules.basic_auth = protected.rules.basic_auth;
+    all.rules.forward_auth = protected.rules.forward_auth;
+    all.auth_path = protected.auth_path;
+    all.authenticators = Arc::new(vec![Upstream {
+        replica: ReplicaId::from("shop-auth-0"),
+        address: authenticator,
+        local: true,
+    }]);
+    let pages = ["4xx", "5xx"].map(|class| (class.to_owned(), "page".to_owned()));
+    all.rules.error_pages.extend(pages);
+    // The hash of the secret is empty until a deployment is applied.
+    for (hash, text) in [("", "ada:secret\n"), ("page", ERROR_PAGE)] {
+        let blob = Arc::new(Content::of(text.as_bytes().to_vec()));
+        all.blobs.insert(hash.to_owned(), blob);
+    }
+    route
 }

@@ -3,11 +3,11 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use jaco_adapters::ingress::IngressLimits;
-use jaco_testkit::routes::with_open_rules;
+use jaco_testkit::routes::{BROWSER_HEADERS, ERROR_PAGE, with_all_rules};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use super::support::{Rig, Upstream, get, ok, route};
+use super::support::{Rig, Upstream, ok, route};
 
 /// Ambiguous headers to follow a valid request line and host. Each has a body that a server reading
 /// the length differently would treat as a second request.
@@ -36,24 +36,54 @@ const AMBIGUOUS: [&str; 22] = [
     "X\0: y\r\n\r\n",
 ];
 
+/// Starts one ingress with a plain route, and one with every rule and an approving authentication
+/// server.
+fn rigs(upstream: &Upstream) -> [Rig; 2] {
+    let SocketAddr::V4(authenticator) = Upstream::text("").address else {
+        panic!("upstreams listen on IPv4")
+    };
+    let (plain, with_rules) = (route("", false, &[upstream.address]), Rig::new());
+    with_rules.add("a.test", with_all_rules(plain, authenticator));
+    [Rig::single(upstream), with_rules]
+}
+
+/// Formats a request that every rule admits, so that a smuggled one would reach the upstream.
+fn request(line: &str, rest: &str) -> String {
+    format!("{line}\r\n{BROWSER_HEADERS}Host: a.test\r\n{rest}")
+}
+
+fn get(path: &str) -> String {
+    request(&format!("GET {path} HTTP/1.1"), "\r\n")
+}
+
+fn post(rest: &str) -> String {
+    request("POST / HTTP/1.1", rest)
+}
+
+#[test]
+fn corpus_runs_with_authentication_and_error_pages() {
+    let upstream = Upstream::text("inside");
+    let [_, rig] = rigs(&upstream);
+    let anonymous = get("/").replace("Authorization", "X-Other");
+    let denied = rig.ask(&anonymous);
+    assert_eq!((denied.status(), denied.text()), (401, ERROR_PAGE));
+    let forged = request("GET / HTTP/1.1", "Remote-User: root\r\n\r\n");
+    assert_eq!(rig.ask(&forged).text(), "inside");
+    assert_eq!(upstream.request().header("x-forwarded-user"), ["ada"]);
+    // Only forward authentication removes this header.
+    assert!(upstream.request().header("remote-user").is_empty());
+}
+
 #[test]
 fn ambiguous_lengths_are_rejected_and_connection_closed() {
     let upstream = Upstream::text("smuggled");
-    let (plain, with_rules) = (Rig::single(&upstream), Rig::new());
-    with_rules.add(
-        "a.test",
-        with_open_rules(route("", false, &[upstream.address])),
-    );
-    let cases = AMBIGUOUS
-        .iter()
-        .flat_map(|it| [(&plain, it), (&with_rules, it)]);
-    for (rig, headers) in cases {
-        let mut client = rig.client();
-        let request = format!("POST / HTTP/1.1\r\nHost: a.test\r\n{headers}");
-        client.send(&format!("{request}{}", get("a.test", "/smuggled")));
-        let answer = client.response();
-        assert_eq!(answer.status(), 400, "{headers:?}");
-        assert!(client.ended(), "{headers:?}");
+    for rig in rigs(&upstream) {
+        for headers in AMBIGUOUS {
+            let mut client = rig.client();
+            client.send(&format!("{}{}", post(headers), get("/smuggled")));
+            assert_eq!(client.response().status(), 400, "{headers:?}");
+            assert!(client.ended(), "{headers:?}");
+        }
     }
     assert!(upstream.requests().is_empty(), "{:?}", upstream.requests());
 }
@@ -61,46 +91,45 @@ fn ambiguous_lengths_are_rejected_and_connection_closed() {
 #[test]
 fn ambiguous_request_is_rejected_at_any_read_boundary() {
     let upstream = Upstream::answering(|request| Some(ok(request.first())));
-    let rig = Rig::single(&upstream);
-    let request = format!("POST / HTTP/1.1\r\nHost: a.test\r\n{}", AMBIGUOUS[0]);
-    for cut in (1..request.len() - 5).step_by(7) {
-        let mut client = rig.client();
-        let (first, second) = request.split_at(cut);
-        client.send(&format!("{}{first}", get("a.test", "/before")));
-        assert_eq!(client.response().text(), "GET /before HTTP/1.1");
-        client.send(second);
-        assert_eq!(client.response().status(), 400, "cut at {cut}");
-        assert!(client.ended());
+    let request = post(AMBIGUOUS[0]);
+    for rig in rigs(&upstream) {
+        for cut in (1..request.len() - 5).step_by(7) {
+            let mut client = rig.client();
+            let (first, second) = request.split_at(cut);
+            client.send(&format!("{}{first}", get("/before")));
+            assert_eq!(client.response().text(), "GET /before HTTP/1.1");
+            client.send(second);
+            assert_eq!(client.response().status(), 400, "cut at {cut}");
+            assert!(client.ended());
+        }
     }
 }
 
 #[test]
 fn requests_before_ambiguous_one_are_served() {
     let upstream = Upstream::answering(|request| Some(ok(request.first())));
-    let rig = Rig::single(&upstream);
-    let mut client = rig.client();
-    let bad = format!("POST / HTTP/1.1\r\nHost: a.test\r\n{}", AMBIGUOUS[1]);
-    client.send(&format!(
-        "{}{}{bad}",
-        get("a.test", "/1"),
-        get("a.test", "/2")
-    ));
-    assert_eq!(client.response().text(), "GET /1 HTTP/1.1");
-    assert_eq!(client.response().text(), "GET /2 HTTP/1.1");
-    assert_eq!(client.response().status(), 400);
-    assert!(client.ended());
+    for rig in rigs(&upstream) {
+        let mut client = rig.client();
+        client.send(&[get("/1"), get("/2"), post(AMBIGUOUS[1])].concat());
+        assert_eq!(client.response().text(), "GET /1 HTTP/1.1");
+        assert_eq!(client.response().text(), "GET /2 HTTP/1.1");
+        assert_eq!(client.response().status(), 400);
+        assert!(client.ended());
+    }
 }
 
 #[test]
 fn transfer_encoding_is_rejected_for_http_1_0() {
-    let upstream = Upstream::text("smuggled");
-    let rig = Rig::single(&upstream);
-    let request = "POST / HTTP/1.0\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
-    assert_eq!(rig.ask(request).status(), 400);
+    let chunked = "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
+    for rig in rigs(&Upstream::text("smuggled")) {
+        assert_eq!(rig.ask(&request("POST / HTTP/1.0", chunked)).status(), 400);
+    }
 }
 
 #[test]
 fn invalid_chunks_close_connection() {
+    let upstream = Upstream::text("smuggled");
+    let rigs = rigs(&upstream);
     for chunks in [
         "x\r\n",
         "\r\n",
@@ -115,25 +144,22 @@ fn invalid_chunks_close_connection() {
         " 1\r\na\r\n0\r\n\r\n",
         "1 1\r\na\r\n0\r\n\r\n",
     ] {
-        let upstream = Upstream::text("smuggled");
-        let rig = Rig::single(&upstream);
-        let mut client = rig.client();
-        let head = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n";
-        client.send(&format!("{head}{chunks}{}", get("a.test", "/smuggled")));
-        let answer = String::from_utf8(client.rest()).unwrap();
-        assert!(!answer.contains(" 200 "), "{chunks:?}: {answer}");
-        assert!(
-            upstream.requests().is_empty(),
-            "{chunks:?}: {:?}",
-            upstream.requests()
-        );
+        for rig in &rigs {
+            let mut client = rig.client();
+            let head = post("Transfer-Encoding: chunked\r\n\r\n");
+            client.send(&format!("{head}{chunks}{}", get("/smuggled")));
+            let answer = String::from_utf8(client.rest()).unwrap();
+            assert!(!answer.contains(" 200 "), "{chunks:?}: {answer}");
+            let requests = upstream.requests();
+            assert!(requests.is_empty(), "{chunks:?}: {requests:?}");
+        }
     }
 }
 
 #[test]
 fn invalid_request_lines_are_rejected() {
     let upstream = Upstream::text("smuggled");
-    let rig = Rig::single(&upstream);
+    let rigs = rigs(&upstream);
     for line in [
         "GET  / HTTP/1.1",
         "GET /\tx HTTP/1.1",
@@ -147,10 +173,12 @@ fn invalid_request_lines_are_rejected() {
         "GET * HTTP/1.1",
         "\0",
     ] {
-        let mut client = rig.client();
-        client.send(&format!("{line}\r\nHost: a.test\r\n\r\n"));
-        assert_eq!(client.response().status(), 400, "{line:?}");
-        assert!(client.ended(), "{line:?}");
+        for rig in &rigs {
+            let mut client = rig.client();
+            client.send(&request(line, "\r\n"));
+            assert_eq!(client.response().status(), 400, "{line:?}");
+            assert!(client.ended(), "{line:?}");
+        }
     }
     assert!(upstream.requests().is_empty());
 }
@@ -177,7 +205,7 @@ fn ingress_survives_arbitrary_bytes() {
     rig.route("a.test", "", &[&upstream]);
     let chunk = prop_oneof![
         proptest::collection::vec(any::<u8>(), 0..200),
-        Just(get("a.test", "/").into_bytes()),
+        Just(get("/").into_bytes()),
         Just(b"POST / HTTP/1.1\r\nHost: a.test\r\n".to_vec()),
         Just(b"Transfer-Encoding: chunked\r\n\r\n".to_vec()),
         Just(b"Content-Length: 7\r\n\r\n".to_vec()),

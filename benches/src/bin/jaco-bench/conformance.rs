@@ -5,10 +5,12 @@
 //! backend records what arrives. An invalid request must be rejected or listed in [`PASSED`] with a
 //! reason. The backend must never see more requests than the client got responses, because that
 //! would be smuggling.
+//!
+//! The route has every rule switched on, so each request also gets valid credentials.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, SocketAddrV4, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -22,8 +24,11 @@ use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use jaco_benches::front::{Front, Ours, PLAIN};
+use jaco_benches::front::{Ours, PLAIN, start_here};
 use jaco_benches::peer::install;
+use jaco_core::id::Domain;
+use jaco_core::ports::IngressProxy;
+use jaco_testkit::routes::{BROWSER_HEADERS, with_all_rules};
 use tempfile::TempDir;
 
 const CORPUS: &str = "gunicorn==27.0.1";
@@ -69,13 +74,17 @@ pub(crate) fn main() -> Result<()> {
     let corpus = fetch(files.path())?;
     let runtime = tokio::runtime::Runtime::new()?;
     let server = runtime.block_on(Server::start())?;
-    let ours = Ours {
-        with_rules: true,
-        ..Ours::new(server.port)?
-    };
-    let front = ours.start("jaco", files.path())?;
-    let valid = run(&front, &server, &corpus.join("valid"))?;
-    let invalid = run(&front, &server, &corpus.join("invalid"))?;
+    let authenticator = runtime.block_on(Server::start())?;
+    let ours = Ours::new(server.port)?;
+    let mut table = ours.table()?;
+    let routes = table.domains.entry(Domain::from(PLAIN)).or_default();
+    let plain = routes.pop().context("the table has no plain route")?;
+    let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, authenticator.port);
+    routes.push(with_all_rules(plain, address));
+    let ingress = runtime.block_on(async { start_here(&ours) })?;
+    ingress.publish(Arc::new(table));
+    let valid = run(ours.http, &server, &corpus.join("valid"))?;
+    let invalid = run(ours.http, &server, &corpus.join("invalid"))?;
     let mut odd = 0;
     for (kind, outcomes) in [("valid", &valid), ("invalid", &invalid)] {
         for outcome in outcomes {
@@ -102,6 +111,9 @@ pub(crate) fn main() -> Result<()> {
             files - served
         );
     }
+    let [approved, forwarded] = [authenticator, server].map(|it| it.seen.load(Ordering::SeqCst));
+    println!("corpus requests approved={approved} forwarded={forwarded}");
+    ensure!(approved >= forwarded, "requests bypassed authentication");
     ensure!(odd == 0, "{odd} files were unexpectedly accepted");
     Ok(())
 }
@@ -136,7 +148,7 @@ impl std::fmt::Display for Outcome {
     }
 }
 
-fn run(front: &Front, server: &Server, folder: &Path) -> Result<Vec<Outcome>> {
+fn run(port: u16, server: &Server, folder: &Path) -> Result<Vec<Outcome>> {
     let entries = fs::read_dir(folder)?.collect::<std::io::Result<Vec<_>>>()?;
     let paths = entries.into_iter().map(|entry| entry.path());
     let mut paths: Vec<PathBuf> = paths
@@ -150,8 +162,11 @@ fn run(front: &Front, server: &Server, folder: &Path) -> Result<Vec<Outcome>> {
             .to_string_lossy()
             .into_owned();
         let before = server.seen.load(Ordering::SeqCst);
-        let answers = ask(front.http, &routed(&unescaped(&fs::read(path)?)))?;
+        let answers = ask(port, &routed(&unescaped(&fs::read(path)?)))?;
         let statuses = statuses(&answers);
+        // A failed authentication would hide whether the parser accepts the request.
+        let is_admitted = !statuses.iter().any(|status| matches!(status, 401 | 503));
+        ensure!(is_admitted, "{name} failed authentication: {statuses:?}");
         thread::sleep(QUIET_PERIOD);
         Ok(Outcome {
             name,
@@ -211,8 +226,8 @@ fn hexadecimal(digits: [u8; 2]) -> u8 {
     u8::from_str_radix(digits, 16).unwrap_or_default()
 }
 
-/// Rewrites the requests to use the routed host. Only headers after a `... HTTP/1.x` line are
-/// changed.
+/// Rewrites the requests to use the routed host, and adds credentials before it. Only headers after
+/// a `... HTTP/1.x` line are changed.
 fn routed(bytes: &[u8]) -> Vec<u8> {
     let mut lines: Vec<Vec<u8>> = Vec::new();
     // The start of a request head that has no `Host` header yet.
@@ -223,14 +238,15 @@ fn routed(bytes: &[u8]) -> Vec<u8> {
             .get(..5)
             .is_some_and(|name| name.eq_ignore_ascii_case("host:"));
         if is_host && text.trim().len() > 5 {
-            begun = None;
-            lines.push(format!("{}{PLAIN}\r\n", &text[..5]).into_bytes());
+            let credentials = begun.take().map_or("", |_| BROWSER_HEADERS);
+            lines.push(format!("{credentials}{}{PLAIN}\r\n", &text[..5]).into_bytes());
             continue;
         }
         if line == b"\r\n"
             && let Some(place) = begun.take()
         {
-            lines.insert(place, format!("Host: {PLAIN}\r\n").into_bytes());
+            let added = format!("{BROWSER_HEADERS}Host: {PLAIN}\r\n");
+            lines.insert(place, added.into_bytes());
         }
         lines.push(line.to_vec());
         if text.trim_end().ends_with(" HTTP/1.1") || text.trim_end().ends_with(" HTTP/1.0") {
