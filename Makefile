@@ -231,8 +231,9 @@ soak-ingress: release ## Changes, tunnels, large bodies, idle and hostile client
 		$(BENCH) soak-ingress
 
 .PHONY: conformance
-conformance: build ## The requests of a public corpus through the ingress, byte by byte
+conformance: ## The requests of a public corpus through the ingress, byte by byte
 	@packaging/install-deps.sh python3-pip
+	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(BIN)/jaco-bench conformance
 
 .PHONY: bench-limits
@@ -268,6 +269,7 @@ parity-config: ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<pa
 .PHONY: parity
 parity: parity-config deps build ## Also compare containers with those of docker-compose, key by key
 	@packaging/install-deps.sh parity
+	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(BIN)/jaco-bench parity
 
 .PHONY: parity-traefik
