@@ -31,7 +31,7 @@ impl Cloudflare {
             )));
         };
         let path = format!("/zones/{id}/dns_records");
-        let query = format!("{path}?type=TXT&name={name}");
+        let query = format!("{path}?type=TXT&name.exact={name}");
         let records = self.api.call(Method::GET, &query, None).await?;
         let mut records = records["result"].as_array().into_iter().flatten();
         let record = records.find(|record| {

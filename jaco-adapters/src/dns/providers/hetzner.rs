@@ -22,10 +22,21 @@ pub(super) struct Hetzner {
 }
 
 impl Hetzner {
+    fn relative_name<'a>(&self, name: &'a str) -> &'a str {
+        let suffix = format!(".{}", self.zone);
+        name.strip_suffix(&suffix).unwrap_or(name)
+    }
+
+    async fn has_records(&self, name: &str) -> Result<bool, DnsProviderError> {
+        let (zone, relative) = (&self.zone, self.relative_name(name));
+        let path = format!("/zones/{zone}/rrsets?name={relative}&type=TXT");
+        let listed = self.api.call(Method::GET, &path, None).await?;
+        Ok(listed["rrsets"][0].is_object())
+    }
+
     /// Starts an action on the TXT records of a name, and waits until it has finished.
     async fn act(&self, name: &str, action: &str, body: Value) -> Result<(), DnsProviderError> {
-        let zone = &self.zone;
-        let relative = name.strip_suffix(&format!(".{zone}")).unwrap_or(name);
+        let (zone, relative) = (&self.zone, self.relative_name(name));
         let path = format!("/zones/{zone}/rrsets/{relative}/TXT/actions/{action}");
         let started = self.api.call(Method::POST, &path, Some(body)).await?;
         let finished = tokio::time::timeout(ACTION_TIMEOUT, self.follow(started)).await;
@@ -53,7 +64,12 @@ impl Hetzner {
 #[async_trait]
 impl DnsProvider for Hetzner {
     async fn add(&self, name: &str, value: &str) -> Result<(), DnsProviderError> {
-        let body = json!({"records": records(value), "ttl": RECORD_TTL});
+        let mut body = json!({"records": records(value)});
+        // The API rejects a TTL that differs from that of existing records, such as stale ones of
+        // another ACME client.
+        if !self.has_records(name).await? {
+            body["ttl"] = RECORD_TTL.into();
+        }
         self.act(name, "add_records", body).await
     }
 

@@ -21,7 +21,7 @@ use super::cloudflare::Cloudflare;
 use super::hetzner::Hetzner;
 use super::hook::DnsHook;
 use super::rest::JsonApi;
-use super::route53::{Route53, basic_format};
+use super::route53::{API, Route53, basic_format};
 
 const NAME: &str = "_acme-challenge.shop.example.com";
 
@@ -82,7 +82,7 @@ async fn failure(provider: &dyn DnsProvider) -> String {
 async fn cloudflare_changes_only_its_own_record() {
     let zones = "GET /zones?name=example.com";
     let zone = (zones, 200, r#"{"result":[{"id":"z"}]}"#);
-    let list = format!("GET /zones/z/dns_records?type=TXT&name={NAME}");
+    let list = format!("GET /zones/z/dns_records?type=TXT&name.exact={NAME}");
     let both = r#"{"result":[{"id":"1","content":"other"},{"id":"2","content":"\"v\""}]}"#;
     let mock = MockApi::start(&[
         zone,
@@ -114,12 +114,19 @@ async fn hetzner_waits_for_its_action() {
     let [add, remove] = ["add", "remove"].map(|verb| format!("{actions}/{verb}_records"));
     let done = r#"{"action":{"id":7,"status":"success"}}"#;
     let failed = r#"{"action":{"status":"error","error":{"message":"locked"}}}"#;
+    let list = "GET /zones/example.com/rrsets?name=_acme-challenge.shop&type=TXT";
+    let none = (list, 200, r#"{"rrsets":[]}"#);
     let mock = MockApi::start(&[
+        none,
         (&add, 201, r#"{"action":{"id":7,"status":"running"}}"#),
         ("GET /actions/7", 200, done),
         (&remove, 201, done),
+        (list, 200, r#"{"rrsets":[{"ttl":120}]}"#),
+        (&add, 201, done),
+        none,
         (&add, 201, failed),
-        (&add, 404, r#"{"error":{"message":"zone not found"}}"#),
+        (list, 404, r#"{"error":{"message":"zone not found"}}"#),
+        none,
         (&add, 502, "<html>"),
     ])
     .await;
@@ -128,8 +135,11 @@ async fn hetzner_waits_for_its_action() {
     provider.add(NAME, "v").await.unwrap();
     provider.remove(NAME, "v").await.unwrap();
     let records = json!([{"value": "\"v\""}]);
-    assert_eq!(mock.json(0), json!({"records": records, "ttl": 60}));
-    assert_eq!(mock.json(2), json!({"records": records}));
+    assert_eq!(mock.json(1), json!({"records": records, "ttl": 60}));
+    assert_eq!(mock.json(3), json!({"records": records}));
+    // Existing records keep their TTL.
+    provider.add(NAME, "v").await.unwrap();
+    assert_eq!(mock.json(5), json!({"records": records}));
     assert_eq!(failure(&provider).await, "add_records failed: locked");
     assert_eq!(failure(&provider).await, "404 Not Found: zone not found");
     assert_eq!(failure(&provider).await, "502 Bad Gateway");
@@ -174,6 +184,19 @@ async fn route53_upserts_and_deletes_the_record() {
             "{body}"
         );
     }
+}
+
+#[tokio::test]
+async fn route53_request_matches_that_of_botocore() {
+    let path = "/2013-04-01/hostedzone/Z1/rrset/";
+    let mock = MockApi::start(&[(&format!("POST {path}"), 200, "")]).await;
+    route53(&mock.url).add(NAME, "v").await.unwrap();
+    let (_, body) = &mock.seen.lock()[0];
+    // botocore 1.45.8 computes this for the same change. The signature covers the host, the path
+    // and the body. Nothing is sent to this host.
+    let signature = "51bf292d551321eebeb974e72384ea93fb7eaca3db2a6424f41f6162cfb2b61a";
+    let signed = route53(API).authorization("route53", path, "20150830T123600Z", body);
+    assert!(signed.ends_with(signature), "{signed} {body}");
 }
 
 #[tokio::test]
