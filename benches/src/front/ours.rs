@@ -41,8 +41,6 @@ pub struct Ours {
     pub logged: bool,
     /// Enables metrics per route.
     pub metered: bool,
-    /// Enables the route rules that admit local clients, on the route without TLS.
-    pub with_rules: bool,
 }
 
 impl Ours {
@@ -61,7 +59,6 @@ impl Ours {
             others: 0,
             logged: false,
             metered: false,
-            with_rules: false,
         })
     }
 
@@ -128,10 +125,7 @@ impl Ours {
                 .insert(domain.clone(), Arc::new(issued(&domain)?));
             table.domains.insert(domain, vec![route(true, &upstreams)]);
         }
-        let mut plain = route(false, &upstreams);
-        if self.with_rules {
-            plain = jaco_testkit::routes::with_open_rules(plain);
-        }
+        let plain = route(false, &upstreams);
         let port = PortRoute {
             deployment: plain.deployment.clone(),
             service: plain.service.clone(),
