@@ -33,11 +33,12 @@ pub(super) struct RequestHead {
 }
 
 impl RequestHead {
-    pub(super) fn new(head: Parts) -> Self {
+    /// Takes the method, target and headers out of `head`.
+    pub(super) fn take(head: &mut Parts) -> Self {
         Self {
-            method: head.method,
-            uri: head.uri,
-            headers: head.headers,
+            method: std::mem::take(&mut head.method),
+            uri: std::mem::take(&mut head.uri),
+            headers: std::mem::take(&mut head.headers),
         }
     }
 
@@ -154,7 +155,7 @@ impl RequestAttempts<'_> {
     /// Returns the first response. If all attempts fail, records the last failure in the log
     /// `entry`.
     pub(super) async fn run(
-        mut self,
+        &mut self,
         entry: Option<&mut AccessLogEntry>,
     ) -> Result<UpstreamResponse, ProxyError> {
         let mut tried = Vec::new();
@@ -188,7 +189,10 @@ impl RequestAttempts<'_> {
         if let Some(entry) = entry {
             entry.error = Some(format!("{address}: {error}").into());
         }
-        let is_too_large = self.upload.is_some_and(|upload| upload.is_too_large());
+        let is_too_large = self
+            .upload
+            .as_ref()
+            .is_some_and(|upload| upload.is_too_large());
         Err(match error {
             _ if is_too_large => ProxyError::TooLarge,
             AttemptError::Connect(_) | AttemptError::Exchange(_) => ProxyError::Unreachable,

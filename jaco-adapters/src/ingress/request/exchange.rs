@@ -52,7 +52,7 @@ impl Exchange<'_> {
             return Ok(None);
         };
         let question = forward_auth::question(auth, &policy.auth_path, head, target);
-        let attempts = RequestAttempts {
+        let mut attempts = RequestAttempts {
             context: self.context,
             client: self.client,
             table: self.table,
@@ -90,7 +90,7 @@ impl Exchange<'_> {
     /// Returns the response of a replica. Records the replica or the failure in `entry`.
     pub(super) async fn run(
         self,
-        head: Parts,
+        head: &mut Parts,
         upload: Option<Rc<Upload>>,
         kind: RequestKind,
         (mut entry, rules): (Option<&mut AccessLogEntry>, Option<&mut ResponseRules>),
@@ -102,7 +102,7 @@ impl Exchange<'_> {
             ..
         } = self;
         let request_body = upload.as_ref().map(Rc::downgrade).unwrap_or_default();
-        let attempts = RequestAttempts {
+        let mut attempts = RequestAttempts {
             context,
             client,
             table: self.table,
@@ -116,7 +116,7 @@ impl Exchange<'_> {
             may_reuse: !self.is_upgrade,
             kind,
             upload,
-            message: RequestHead::new(head),
+            message: RequestHead::take(head),
         };
         context.pacing.admit().await;
         let answered = attempts.run(entry.as_deref_mut()).await?;

@@ -53,7 +53,7 @@ pub(super) fn question(
         HeaderValue::from_bytes(target.as_bytes()).ok()?,
     );
     question.headers = headers;
-    Some(RequestHead::new(question))
+    Some(RequestHead::take(&mut question))
 }
 
 /// Copies the user's identity from an approval to the request. Returns the cookies that the server

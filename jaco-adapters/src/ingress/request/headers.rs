@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 use bytes::{Bytes, BytesMut};
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue,
-    PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue, TE,
+    TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::{Response, StatusCode};
 
@@ -19,25 +19,25 @@ const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-pref
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(super) const X_FORWARDED_USER: HeaderName = HeaderName::from_static("x-forwarded-user");
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+
+const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 const UNKNOWN_CODING: ProxyError =
     ProxyError::BadRequest("only the chunked transfer coding is supported\n");
 
 /// Hop-by-hop headers. `Trailer` is not included: it belongs to the message, and hyper sends no
 /// trailers without it.
-const HOP_BY_HOP: [HeaderName; 6] = [
-    KEEP_ALIVE,
-    PROXY_CONNECTION,
-    PROXY_AUTHENTICATE,
-    PROXY_AUTHORIZATION,
-    TE,
-    UPGRADE,
+const HOP_BY_HOP: [&str; 6] = [
+    "keep-alive",
+    "proxy-connection",
+    "proxy-authenticate",
+    "proxy-authorization",
+    "te",
+    "upgrade",
 ];
 
 /// Headers that a client cannot remove by listing them in `Connection`.
-const END_TO_END: [HeaderName; 3] = [HOST, CONTENT_LENGTH, TRANSFER_ENCODING];
+const END_TO_END: [&str; 3] = ["host", "content-length", "transfer-encoding"];
 
 /// Information about the client that is passed to the upstream.
 pub(super) struct Forwarded<'a> {
@@ -69,16 +69,18 @@ pub(super) fn to_upstream(
     headers: &mut HeaderMap,
     forwarded: Forwarded<'_>,
 ) -> Result<(), ProxyError> {
-    let chunked = match headers.get(TRANSFER_ENCODING) {
+    let present = HopHeaders::of(headers);
+    let coding = present
+        .transfer_encoding
+        .then(|| headers.get(TRANSFER_ENCODING));
+    let chunked = match coding.flatten() {
         None => false,
         Some(coding) if coding.as_bytes().eq_ignore_ascii_case(b"chunked") => true,
         Some(_) => return Err(UNKNOWN_CODING),
     };
-    let trailers = headers
-        .get_all(TE)
-        .iter()
-        .any(|line| has_token(line, "trailers"));
-    remove_hop_by_hop(headers);
+    let trailers =
+        present.other && (headers.get_all(TE).iter()).any(|it| has_token(it, "trailers"));
+    present.remove_from(headers);
     if trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONNECTION, HeaderValue::from_static("te"));
@@ -195,8 +197,9 @@ pub(super) fn from_http2(headers: &mut HeaderMap, has_body: bool) {
 
 /// Rewrites an upstream's headers for the client.
 pub(super) fn to_client(headers: &mut HeaderMap) {
-    remove_hop_by_hop(headers);
-    if headers.remove(TRANSFER_ENCODING).is_some() {
+    let present = HopHeaders::of(headers);
+    present.remove_from(headers);
+    if present.transfer_encoding && headers.remove(TRANSFER_ENCODING).is_some() {
         // The transfer coding overrides the length (RFC 9112, 6.3), so the client must not see it.
         headers.remove(CONTENT_LENGTH);
     }
@@ -216,23 +219,51 @@ pub(super) fn end_connection<B>(response: &mut Response<B>) {
     }
 }
 
-fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    if let Entry::Occupied(entry) = headers.entry(CONNECTION) {
-        let (_, lines) = entry.remove_entry_mult();
-        let lines: Vec<HeaderValue> = lines.collect();
-        for name in lines.iter().flat_map(tokens) {
-            if !END_TO_END
-                .iter()
-                .any(|kept| kept.as_str().eq_ignore_ascii_case(name))
-            {
-                headers.remove(name);
+/// The headers of a message that concern only its connection. One pass over the names is cheaper
+/// than a lookup for each.
+#[derive(Clone, Copy, Default)]
+struct HopHeaders {
+    connection: bool,
+    transfer_encoding: bool,
+    /// True if the message has one of [`HOP_BY_HOP`].
+    other: bool,
+}
+
+impl HopHeaders {
+    fn of(headers: &HeaderMap) -> Self {
+        let mut present = Self::default();
+        for name in headers.keys() {
+            match name.as_str() {
+                "connection" => present.connection = true,
+                "transfer-encoding" => present.transfer_encoding = true,
+                name => present.other |= HOP_BY_HOP.contains(&name),
             }
         }
+        present
     }
-    // One pass over the few headers is cheaper than six lookups.
-    if headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
-        for name in &HOP_BY_HOP {
-            headers.remove(name);
+
+    /// Removes the hop-by-hop headers, including those that `Connection` names.
+    fn remove_from(self, headers: &mut HeaderMap) {
+        if self.connection
+            && let Entry::Occupied(entry) = headers.entry(CONNECTION)
+        {
+            let (_, lines) = entry.remove_entry_mult();
+            // `keep-alive` is by far the most common line, and names a header that is removed
+            // below.
+            let lines: Vec<HeaderValue> = lines.filter(|line| line != "keep-alive").collect();
+            for name in lines.iter().flat_map(tokens) {
+                if !END_TO_END
+                    .iter()
+                    .any(|kept| kept.eq_ignore_ascii_case(name))
+                {
+                    headers.remove(name);
+                }
+            }
+        }
+        if self.other {
+            for name in HOP_BY_HOP {
+                headers.remove(name);
+            }
         }
     }
 }
@@ -251,7 +282,14 @@ fn tokens(line: &HeaderValue) -> impl Iterator<Item = &str> {
 
 /// Formats a request ID of 32 hexadecimal digits.
 pub(super) fn request_id(high: u64, low: u64) -> HeaderValue {
-    value(format_args!("{high:016x}{low:016x}"), 32)
+    // Every request needs an ID, and `format_args!` is slow.
+    let mut digits = [0; 32];
+    let bytes = high.to_be_bytes().into_iter().chain(low.to_be_bytes());
+    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+        pair[0] = HEX_DIGITS[usize::from(byte >> 4)];
+        pair[1] = HEX_DIGITS[usize::from(byte & 0xf)];
+    }
+    HeaderValue::from_bytes(&digits).unwrap_or(HeaderValue::from_static("unknown"))
 }
 
 /// Formats a header value. `length` is the expected maximum number of characters.

@@ -47,7 +47,7 @@ pub(super) async fn handle(
     client: Rc<ClientConnection>,
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let kind = kind(&head);
     let upload = upload(&head, body);
     let mut record = context.telemetry.record(&head, &client.address);
@@ -55,7 +55,8 @@ pub(super) async fn handle(
     let coding = compression::accepted(&head);
     let mut rules = None;
     let outputs = (record.as_deref_mut(), &mut rules);
-    let forwarded = forward(&context, &client, head, body, kind, outputs).await;
+    // The steps borrow the head, because an async function stores each of its arguments twice.
+    let forwarded = forward(&context, &client, &mut head, body, kind, outputs).await;
     if let Err(error @ (ProxyError::NoUpstream | ProxyError::AuthUnavailable)) = &forwarded
         && let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut())
     {
@@ -113,7 +114,7 @@ fn upload(head: &Parts, body: Incoming) -> Option<Rc<Upload>> {
 async fn forward(
     context: &Rc<WorkerContext>,
     client: &Rc<ClientConnection>,
-    mut head: Parts,
+    head: &mut Parts,
     upload: Option<Rc<Upload>>,
     kind: RequestKind,
     (mut record, rules): (Option<&mut RequestRecord>, &mut Option<Box<ResponseRules>>),
@@ -121,7 +122,7 @@ async fn forward(
     let in_progress = RequestInProgress::new(client);
     let (table, later_table) = (context.table(), &mut None);
     let mut table = &table;
-    let host = target::host(&head)?;
+    let host = target::host(head)?;
     if let Some(answer) = challenge(table, head.uri.path()) {
         return Ok(responses::challenge(answer));
     }
@@ -146,8 +147,8 @@ async fn forward(
         own_response = tls_redirect(context, table, route, host, &head.uri);
     }
     if let Some(policy) = &route.policy {
-        let rules = rules.insert(Box::new(ResponseRules::new(policy, &head, was_tls)));
-        let (head, upload, path) = (&head, upload.as_deref(), &*path);
+        let rules = rules.insert(Box::new(ResponseRules::new(policy, head, was_tls)));
+        let (head, upload, path) = (&*head, upload.as_deref(), &*path);
         let request = RoutedRequest {
             context,
             client,
@@ -163,13 +164,13 @@ async fn forward(
     if let Some(response) = own_response {
         return Ok(response);
     }
-    let forwarded = describe_client(context, client, &head, was_tls);
+    let forwarded = describe_client(context, client, head, was_tls);
     let target = target::for_upstream(&head.uri, path, route)?;
     let target = std::mem::replace(&mut head.uri, target);
     if let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut()) {
         entry.request_id = Some(forwarded.request_id.clone());
     }
-    let upgrade = convert_headers(&mut head, forwarded, upload.is_some())?;
+    let upgrade = convert_headers(head, forwarded, upload.is_some())?;
     if route.strip_path {
         headers::set_stripped_prefix(&mut head.headers, &route.path);
     }
@@ -189,7 +190,7 @@ async fn forward(
         in_progress,
     };
     if let Some(rules) = rules
-        && let Some(denial) = Box::pin(exchange.authenticate(rules, &mut head, &target)).await?
+        && let Some(denial) = Box::pin(exchange.authenticate(rules, head, &target)).await?
     {
         return Ok(denial);
     }

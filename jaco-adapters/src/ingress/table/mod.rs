@@ -3,7 +3,7 @@
 mod certificate;
 mod upstream;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(super) use upstream::{UpstreamUse, UseKind};
 pub(super) struct Table {
     pub(super) routes: Arc<RouteTable>,
     certificates: HashMap<Domain, Arc<ServedCertificate>>,
-    upstreams: HashMap<SocketAddrV4, Arc<UpstreamState>>,
+    upstreams: BTreeMap<SocketAddrV4, Arc<UpstreamState>>,
     /// Upstreams of earlier tables that may still be in use.
     withdrawn: Vec<Arc<UpstreamState>>,
     /// Counters keyed by the route's memory address, which is stable for the life of the table.
@@ -98,7 +98,7 @@ impl Table {
     /// are still in use.
     fn withdrawn(
         &self,
-        next: &HashMap<SocketAddrV4, Arc<UpstreamState>>,
+        next: &BTreeMap<SocketAddrV4, Arc<UpstreamState>>,
     ) -> Vec<Arc<UpstreamState>> {
         // Active uses and older tables both hold a reference to the state.
         let in_use = |state: &&Arc<UpstreamState>| Arc::strong_count(state) > 1;

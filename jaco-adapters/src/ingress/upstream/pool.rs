@@ -3,7 +3,7 @@
 //! Idle connections are not driven, so a close by the upstream is detected only on the next use.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -23,7 +23,7 @@ const MAX_IDLE_PER_UPSTREAM: usize = 1024;
 /// Idle connections by upstream, with the most recently used last.
 #[derive(Default)]
 pub(crate) struct ConnectionPool {
-    idle: RefCell<HashMap<SocketAddrV4, Vec<Idle>>>,
+    idle: RefCell<BTreeMap<SocketAddrV4, Vec<Idle>>>,
 }
 
 struct Idle {
