@@ -10,7 +10,8 @@ set -eu
 
 bed="docker.io nftables iproute2 iptables busybox-static docker-registry
     pebble knot openssl curl python3 postgresql minisign"
-bench="wrk nghttp2-client jq nginx-light libnginx-mod-stream haproxy caddy dnsmasq-base dnsperf etcd-server"
+bench="wrk nghttp2-client jq nginx-light libnginx-mod-stream libnginx-mod-http-brotli-filter
+    haproxy caddy dnsmasq-base dnsperf etcd-server"
 parity="docker-compose"
 browser="chromium"
 machine="debootstrap systemd-container openssh-client rpm"
