@@ -456,7 +456,7 @@ printf 'Content-Type: text/plain\r\n\r\n'
 "#;
 
 #[test]
-fn first_client_of_an_approved_host_gets_a_certificate() {
+fn approved_hosts_get_certificates_on_demand() {
     let bed = cluster("ondemand", &[]);
     let addresses: Vec<Ipv4Addr> = bed.hosts().iter().map(Host::address).collect();
     let [first, second, third, unknown] = ["shop1.test", "shop2.test", "shop3.test", "other.test"];
@@ -488,14 +488,19 @@ fn first_client_of_an_approved_host_gets_a_certificate() {
     assert_eq!(plain(host, addresses[0], first), 308);
     assert_eq!(shown(host, addresses[0], unknown), "");
 
-    // The handshakes wait for one order, on whichever node they arrive.
+    // On a slow machine, an order can outlast the wait of a handshake.
+    let is_served = |address, name| {
+        let page = || fetched(&bed, host, address, name) == "2 200";
+        assert!(poll_until(SOON, name, page).is_ok(), "{}", row(host, name));
+    };
+    // Handshakes on all nodes cause only one order.
     std::thread::scope(|scope| {
         for &address in &addresses {
             let serial = move || shown(host, address, first);
-            scope.spawn(move || assert_ne!(serial(), "", "{}", row(host, first)));
+            scope.spawn(move || poll_until(SOON, first, || !serial().is_empty()).unwrap());
         }
     });
-    assert_eq!(fetched(&bed, host, addresses[2], second), "2 200");
+    is_served(addresses[2], second);
     assert_eq!(shown(host, addresses[2], third), "", "the limit is reached");
     assert_eq!(
         wait_for(host, second, "issued")["details"]["on_demand"],
@@ -505,7 +510,7 @@ fn first_client_of_an_approved_host_gets_a_certificate() {
     assert_eq!(row(host, unknown), Value::Null);
 
     host.jaco_text(&["cert", "remove", first]).unwrap();
-    assert_eq!(fetched(&bed, host, addresses[1], third), "2 200");
+    is_served(addresses[1], third);
     host.jaco_text(&["cert", "renew", second]).unwrap();
     poll_until(SOON, "the renewal", || {
         row(host, second)["last_renewal_at"].is_string()

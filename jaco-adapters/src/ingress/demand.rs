@@ -1,4 +1,4 @@
-//! Lets TLS handshakes wait while the daemon obtains a certificate on demand.
+//! Holds TLS handshakes while the daemon obtains a certificate on demand.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -8,6 +8,9 @@ use std::time::Duration;
 use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::Domain;
+use jaco_core::manifest::route_rules::OnDemand;
+use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::ports::IngressProxy;
 use rustls::version::{TLS12, TLS13};
 
 use super::support::{
@@ -241,4 +244,37 @@ fn large_bodies_pass_both_ways() {
     let head = format!("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: {SIZE}\r\n\r\n");
     let response = ask(&rig, &authority, &(head + &body));
     assert_eq!(response.body.len(), SIZE);
+}
+
+#[test]
+fn handshake_waits_for_a_certificate_on_demand() {
+    let (authority, upstream, rig) = (Authority::new(), Upstream::text("one"), Rig::new());
+    let mut policy = RoutePolicy::default();
+    policy.rules.on_demand = Some(OnDemand {
+        service: "web".into(),
+        port: 80,
+        path: "/".to_owned(),
+        limit: 1,
+    });
+    let mut route = secure(&upstream);
+    route.policy = Some(Arc::new(policy));
+    rig.add("*", route);
+    let address = rig.ingress.https_address().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    for (host, serial) in [("a.test", Some(1)), ("declined.test", None)] {
+        let config = authority.client(&[]);
+        let client = std::thread::spawn(move || {
+            let connected = TlsClient::connect(address, host, config);
+            connected.ok().map(|client| client.serial())
+        });
+        let demanded = runtime.block_on(rig.ingress.demanded_host());
+        assert_eq!(demanded.as_str(), host);
+        if let Some(serial) = serial {
+            show(&rig, host, authority.issue(host, serial));
+        }
+        rig.ingress.resume_handshakes(&demanded);
+        assert_eq!(client.join().unwrap(), serial.map(|it| format!("{it:02}")));
+    }
 }

@@ -1,4 +1,4 @@
-//! What a node does when a client asks for a host that may get a certificate on demand.
+//! Decides how a node answers a client that asks for a certificate on demand.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub struct ApprovalRequest {
     pub target: String,
 }
 
-/// What a node does for a client that asks for a host without a certificate.
+/// A node's next step for a client that asks for a host without a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DemandStep {
     /// Ask the service, and request the certificate if it approves.
