@@ -132,6 +132,11 @@ as_text!(MeshKey, "not 64 hex digits");
 /// The raft id of a member. Never reused within a cluster.
 pub type MemberId = u64;
 
+/// Shortens a container ID to 12 characters, as `docker ps` does.
+pub fn short_id(container: &str) -> &str {
+    &container[..container.floor_char_boundary(12)]
+}
+
 /// The network of services that do not declare one.
 pub const DEFAULT_NETWORK: &str = "_default";
 

@@ -17,6 +17,7 @@ mod cluster_files;
 mod cluster_props;
 mod contents_props;
 mod contexts;
+mod crashes;
 mod digests_props;
 mod dns_props;
 mod doctor;

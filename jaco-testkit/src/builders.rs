@@ -218,6 +218,7 @@ pub fn seen(replica: &Replica, state: ReplicaState) -> Observed {
             ..Observation::default()
         },
         last_lines: Vec::new(),
+        is_crash: false,
     }
 }
 

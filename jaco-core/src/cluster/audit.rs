@@ -61,6 +61,7 @@ pub enum EventType {
     // `Newer` must come last for serde, but keeps the number that it was released with.
     ImagePush = 48,
     ImagePrune,
+    ReplicaCrashed,
     Maintenance,
     CertificateImported,
     CertificateRemoved,
@@ -121,6 +122,7 @@ impl EventType {
         EventType::UpgradeFailed,
         EventType::ImagePush,
         EventType::ImagePrune,
+        EventType::ReplicaCrashed,
         EventType::Maintenance,
         EventType::CertificateImported,
         EventType::CertificateRemoved,
@@ -180,6 +182,7 @@ impl EventType {
             EventType::UpgradeFailed => "upgrade_failed",
             EventType::ImagePush => "image_push",
             EventType::ImagePrune => "image_prune",
+            EventType::ReplicaCrashed => "replica_crashed",
             EventType::Maintenance => "maintenance",
             EventType::Newer => "newer",
         }

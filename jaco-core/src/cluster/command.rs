@@ -441,4 +441,8 @@ pub struct Observed {
     /// The last log lines of a container that has just failed, or is removed before it served.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_lines: Vec<LastLine>,
+    /// True if the container has crashed. Older versions never set it, so their log entries still
+    /// give the same state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_crash: bool,
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::failed_run::FailedRun;
 use super::one_off::OneOff;
-pub(crate) use super::replica::{AWAITED_VOLUME, SILENT_PORTS};
+pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
 pub use super::replica::{
     Cause, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState, Restarts,
 };

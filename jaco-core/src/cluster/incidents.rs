@@ -116,16 +116,54 @@ pub use NotifiedState as Told;
 
 /// The identity of a problem, which stays the same when its description changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "StoredTopic", into = "StoredTopic")]
 pub struct Topic {
     pub kind: ProblemKind,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
     /// The affected deployment, service, domain, address, disk or receiver, if the kind needs one.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub subject: String,
     /// The start time of the failed rollout, so that each failed rollout is a separate incident.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Timestamp>,
+}
+
+/// A [`Topic`] in the log and in snapshots. A member that cannot decode an entry stops following
+/// the cluster, so `kind` holds only variants of the first release.
+#[derive(Serialize, Deserialize)]
+struct StoredTopic {
+    kind: ProblemKind,
+    /// The real kind, if it differs. Older versions ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    exact_kind: Option<ProblemKind>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    node: Option<NodeName>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    subject: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rollout: Option<Timestamp>,
+}
+
+impl From<Topic> for StoredTopic {
+    fn from(topic: Topic) -> Self {
+        let kind = topic.kind.in_older_versions();
+        Self {
+            kind,
+            exact_kind: Some(topic.kind).filter(|exact| *exact != kind),
+            node: topic.node,
+            subject: topic.subject,
+            rollout: topic.rollout,
+        }
+    }
+}
+
+impl From<StoredTopic> for Topic {
+    fn from(stored: StoredTopic) -> Self {
+        Self {
+            kind: stored.exact_kind.unwrap_or(stored.kind),
+            node: stored.node,
+            subject: stored.subject,
+            rollout: stored.rollout,
+        }
+    }
 }
 
 /// The kinds of problem that JACO detects.
@@ -149,6 +187,8 @@ pub enum ProblemKind {
     SlowMesh,
     DiskFull,
     HostLimit,
+    CrashLoop,
+    JobFailing,
 }
 
 impl ProblemKind {
@@ -159,6 +199,14 @@ impl ProblemKind {
             self,
             Self::NoLeader | Self::MixedVersions | Self::SlowMesh | Self::HostLimit
         )
+    }
+
+    /// Returns the closest kind that every released version can decode.
+    fn in_older_versions(self) -> Self {
+        match self {
+            Self::CrashLoop | Self::JobFailing => Self::ReplicaGivenUp,
+            known => known,
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::crash::ReplicaCrash;
 use crate::error::ErrorCode;
 use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::manifest::spec::{Resources, ServiceSpec};
@@ -52,6 +53,9 @@ pub struct Replica {
     pub placed_at: Timestamp,
     /// Counters of in-place restarts.
     pub restarts: Restarts,
+    /// Its latest crashes, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<ReplicaCrash>,
     /// The latest observation from its node.
     pub observed: Observation,
     /// The time of the last observed state change. Uses the leader's clock, since node clocks
@@ -143,6 +147,9 @@ impl Observation {
 
 /// The key of the detail that names a volume being restored.
 pub(crate) const AWAITED_VOLUME: &str = "awaited_volume";
+
+/// The key of the `container_exited` detail that holds the exit code.
+pub(crate) const EXIT_CODE: &str = "exit_code";
 
 /// The key of the `port_not_listening` detail that lists the ports.
 pub(crate) const SILENT_PORTS: &str = "ports";

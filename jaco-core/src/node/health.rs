@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::deployment::{Cause, Observation, Replica, ReplicaState, SILENT_PORTS};
+use crate::cluster::deployment::{
+    Cause, EXIT_CODE, Observation, Replica, ReplicaState, SILENT_PORTS,
+};
 use crate::error::ErrorCode;
 use crate::manifest::spec::{DeploymentSpec, Protocol, RouteSpec, ServiceSpec};
 use crate::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
@@ -197,7 +199,7 @@ fn exited(service: &ServiceSpec, container: &ObservedContainer) -> (ReplicaState
             (false, code) => format!("the container exited with code {code}"),
         },
         details: BTreeMap::from([
-            ("exit_code".to_owned(), container.exit_code.to_string()),
+            (EXIT_CODE.to_owned(), container.exit_code.to_string()),
             ("oom_killed".to_owned(), container.oom_killed.to_string()),
         ]),
     };

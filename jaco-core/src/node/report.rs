@@ -117,11 +117,22 @@ pub fn changes(
         (observation != wanted.replica.observed).then(|| Observed {
             deployment: wanted.replica.deployment.clone(),
             replica: wanted.replica.id.clone(),
+            is_crash: is_crash(wanted, &observation),
             observation,
             last_lines: Vec::new(),
         })
     });
     changed.collect()
+}
+
+/// Returns true if a container that should run has exited or become unhealthy. The exit code of
+/// `jaco run` is a result for its client, not a crash.
+fn is_crash(wanted: &DesiredReplica, seen: &Observation) -> bool {
+    let one_off = wanted.deployment.one_offs.get(&wanted.replica.service);
+    matches!(seen.state, ReplicaState::Failed | ReplicaState::Degraded)
+        && seen.container_id.is_some()
+        && wanted.replica.phase == Phase::Active
+        && one_off.is_none_or(|it| it.attendant.is_none())
 }
 
 /// Returns the current observations of replicas with anonymous volumes. A new leader needs them
@@ -135,6 +146,7 @@ pub fn repeated(desired: &BTreeMap<ReplicaId, DesiredReplica>) -> Vec<Observed> 
         replica: wanted.replica.id.clone(),
         observation: wanted.replica.observed.clone(),
         last_lines: Vec::new(),
+        is_crash: false,
     });
     repeated.collect()
 }
@@ -185,6 +197,7 @@ pub fn never_healthy(wanted: &DesiredReplica) -> Option<Observed> {
         replica: replica.id.clone(),
         observation: replica.observed.clone(),
         last_lines: Vec::new(),
+        is_crash: false,
     })
 }
 

@@ -291,5 +291,6 @@ fn expected_observation(deployment: &Deployment, replica: &Replica) -> Option<Ob
             ..before
         },
         last_lines: Vec::new(),
+        is_crash: false,
     })
 }

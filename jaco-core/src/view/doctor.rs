@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::check::{CheckKind, CheckRow, NetworkCheck};
-use super::{cert, replica};
+use super::{cert, failing, replica};
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
@@ -135,6 +135,10 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     for deployment in state.deployments.values().filter(|it| !it.deleting) {
         problems.extend(rollout(deployment));
         problems.extend(exhausted_replicas(state, deployment));
+        let failing = failing::services(state, deployment).into_iter();
+        problems.extend(
+            failing.map(|it| Problem::new(Topic::of(it.kind, &it.target), it.problem, it.advice)),
+        );
     }
     for node in state.nodes.values() {
         problems.extend(of_node(node));

@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod deployment;
 pub mod doctor;
 pub mod engine_features;
+mod failing;
 pub mod file;
 pub mod image;
 pub mod keys;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::service_not_found;
+use crate::cluster::crash::ReplicaCrash;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::NodeCondition;
@@ -127,6 +128,9 @@ pub struct ReplicaDetail {
     pub revision: u64,
     pub spec_hash: SpecHash,
     pub restart_count: u32,
+    /// The latest crashes, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<ReplicaCrash>,
     pub placed_at: Timestamp,
     /// The node that this replica was relocated from because it failed only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -255,6 +259,7 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
         revision: replica.revision,
         spec_hash: replica.spec_hash.clone(),
         restart_count: replica.restarts.total,
+        crashes: replica.crashes.clone(),
         placed_at: replica.placed_at,
         fled_from: replica.fled_from.clone(),
         depends_on: gates.collect(),

@@ -14,6 +14,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::Placement;
 use crate::scheduler::explain;
+use crate::time::Timestamp;
 
 /// The output of `jaco status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,20 @@ pub struct Status {
     pub replicas: Vec<ReplicaRow>,
     pub routes: Vec<RouteRow>,
     pub certs: Vec<CertRow>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<ScheduledJobRow>,
+}
+
+/// A scheduled service in the output of `jaco status`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduledJobRow {
+    pub deployment: DeploymentName,
+    pub service: ServiceName,
+    pub cron: String,
+    pub timezone: String,
+    /// The time at which the next run is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_run_at: Option<Timestamp>,
 }
 
 /// The output of `jaco get deployments`.
@@ -144,6 +159,8 @@ pub fn status(
             .into_iter()
             .filter(|r| shown(&r.service));
         status.routes.extend(routes);
+        let schedules = schedules(deployment).filter(|row| shown(&row.service));
+        status.schedules.extend(schedules);
         if service.is_none() {
             status.certs.extend(cert::rows(state, &deployment.name));
         }
@@ -157,6 +174,20 @@ pub fn status(
         ))
     });
     Ok(status)
+}
+
+fn schedules(deployment: &Deployment) -> impl Iterator<Item = ScheduledJobRow> {
+    let scheduled = deployment.scheduled.iter().filter(|_| !deployment.deleting);
+    scheduled.filter_map(|(service, begun)| {
+        let schedule = deployment.spec().services.get(service)?.schedule.as_ref()?;
+        Some(ScheduledJobRow {
+            deployment: deployment.name.clone(),
+            service: service.clone(),
+            cron: schedule.cron.clone(),
+            timezone: schedule.timezone.clone(),
+            next_run_at: schedule.next(*begun),
+        })
+    })
 }
 
 fn row(state: &ClusterState, deployment: &Deployment) -> DeploymentRow {

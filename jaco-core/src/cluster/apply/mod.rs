@@ -6,6 +6,7 @@
 mod addresses;
 mod backups;
 mod certs;
+mod crashes;
 mod deploy;
 mod events;
 mod failed_runs;
@@ -345,6 +346,9 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .deployments
             .insert(seen.deployment.clone(), deployment);
         volumes::record_unnamed(state, &replica);
+        if seen.is_crash {
+            crashes::record(state, &replica);
+        }
     }
     Ok(Outcome::Done)
 }

@@ -221,6 +221,7 @@ fn place(
         skips: BTreeMap::new(),
         placed_at: state.clock,
         restarts: Restarts::default(),
+        crashes: Vec::new(),
         observed: Observation::default(),
         seen_at: state.clock,
     };

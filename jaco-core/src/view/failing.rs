@@ -1,0 +1,88 @@
+//! Detects services that keep failing although their deployment looks healthy: crash loops, and
+//! scheduled jobs whose last run failed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::cluster::crash::crash_loop;
+use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
+use crate::cluster::incidents::ProblemKind;
+use crate::cluster::state::ClusterState;
+use crate::error::ErrorCode;
+use crate::id::ServiceName;
+use crate::time::format_duration;
+
+/// A problem of one service.
+pub(super) struct FailingService {
+    pub(super) kind: ProblemKind,
+    /// The service, as `<deployment>/<service>`.
+    pub(super) target: String,
+    pub(super) problem: String,
+    pub(super) advice: String,
+}
+
+/// Returns the crash loops and failing jobs of a deployment, at most one of each per service.
+pub(super) fn services(state: &ClusterState, deployment: &Deployment) -> Vec<FailingService> {
+    let mut failing = crash_loops(state, deployment);
+    let scheduled = deployment.scheduled.keys();
+    failing.extend(scheduled.filter_map(|service| failing_job(deployment, service)));
+    failing
+}
+
+fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<FailingService> {
+    let mut services: BTreeMap<&ServiceName, Vec<String>> = BTreeMap::new();
+    for replica in deployment.replicas.values() {
+        let Some(crashes @ [first, .., last]) = crash_loop(&replica.crashes, state.clock) else {
+            continue;
+        };
+        // A replica that is no longer restarted is a different problem.
+        let code = super::replica::row(state, deployment, replica).code;
+        let has_ended = replica.has_completed() || code == Some(ErrorCode::RestartExhausted);
+        if replica.phase == Phase::Active && !has_ended {
+            let (count, span) = (crashes.len(), format_duration(last.at.since(first.at)));
+            let (id, reason) = (&replica.id, &last.reason);
+            let text = format!("{id} crashed {count} times in {span}: {reason}");
+            services.entry(&replica.service).or_default().push(text);
+        }
+    }
+    let failing = services.into_iter().map(|(service, replicas)| {
+        let target = format!("{}/{service}", deployment.name);
+        FailingService {
+            kind: ProblemKind::CrashLoop,
+            problem: match replicas.as_slice() {
+                [one] => one.clone(),
+                all => format!("{} replicas of {target} crash; {}", all.len(), all[0]),
+            },
+            advice: format!("see `jaco logs {target} --previous --tail 50`"),
+            target,
+        }
+    });
+    failing.collect()
+}
+
+fn failing_job(deployment: &Deployment, service: &ServiceName) -> Option<FailingService> {
+    let runs = deployment.runs_of(service);
+    let runs = runs.filter_map(|run| deployment.replicas.get(&run.replica));
+    let mut ended: Vec<_> = runs.filter(|replica| replica.has_ended()).collect();
+    ended.sort_by_key(|replica| Reverse(replica.number));
+    let failed = ended.iter();
+    let failed = failed.take_while(|replica| replica.state() == ReplicaState::Failed);
+    let target = format!("{}/{service}", deployment.name);
+    let runs = match failed.count() {
+        0 => return None,
+        1 => "the last run".to_owned(),
+        count => format!("the last {count} runs"),
+    };
+    let last = ended[0];
+    let cause = last.observed.cause.as_ref();
+    let reason = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
+    Some(FailingService {
+        kind: ProblemKind::JobFailing,
+        problem: format!("{runs} of {target} failed{reason}"),
+        advice: format!(
+            "see `jaco logs {}`, fix the cause, then run `jaco run --now {target}`",
+            last.id
+        ),
+        target,
+    })
+}
