@@ -26,6 +26,7 @@ pub mod secret;
 mod serde_text;
 pub mod time;
 pub mod trace;
+pub mod typed_time;
 pub mod use_cases;
 pub mod view;
 pub mod volumes;

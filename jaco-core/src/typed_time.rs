@@ -1,0 +1,186 @@
+//! Parses times as people type them, such as `yesterday 14:30`, `3 March` or `2 hours ago`. See
+//! `docs/guides/logs.md`.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveTime, TimeZone, Weekday};
+use chrono_tz::Tz;
+
+use crate::time::Timestamp;
+
+/// The formats of a date. `03/04/2026` is absent, since it is ambiguous.
+const DATES: [&str; 5] = ["%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d %B %Y", "%B %d %Y"];
+
+/// The first and the last instant that a text refers to. They differ for a day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TypedTime {
+    pub first: Timestamp,
+    pub last: Timestamp,
+}
+
+impl TypedTime {
+    /// Parses an RFC 3339 time, an age, a day, a time of day, or a day and a time. The zone is UTC
+    /// unless the text ends with an IANA name. An incomplete date is the latest one up to `now`.
+    pub fn parse(text: &str, now: Timestamp) -> Option<Self> {
+        let text = text.trim();
+        if let Some(at) = Timestamp::parse(text).or_else(|| Some(now - age(text)?)) {
+            return Some(Self::instant(at));
+        }
+        let zoned = text.rsplit_once(' ');
+        let zoned = zoned.and_then(|(rest, zone)| Some((rest, zone.parse().ok()?)));
+        let (text, zone) = zoned.unwrap_or((text, Tz::UTC));
+        let utc = DateTime::from_timestamp_millis(i64::try_from(now.0).ok()?)?;
+        let local = utc.with_timezone(&zone).naive_local();
+        let at = |date: NaiveDate, time: NaiveTime| {
+            // If daylight saving time skips this hour, use the next one.
+            let typed = date.and_time(time);
+            let later = typed.checked_add_signed(chrono::Duration::hours(1))?;
+            let resolve = |time| zone.from_local_datetime(&time).earliest();
+            let millis = resolve(typed).or(resolve(later))?.timestamp_millis();
+            u64::try_from(millis).ok().map(Timestamp)
+        };
+        let text = text.to_lowercase().replace(',', " ");
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        if let Some(date) = day(&text, local.date()) {
+            return Some(Self {
+                first: at(date, NaiveTime::MIN)?,
+                last: at(date.succ_opt()?, NaiveTime::MIN)? - Duration::from_millis(1),
+            });
+        }
+        let (date, time) = text.rsplit_once([' ', 't']).unwrap_or(("", &text));
+        let time = time_of_day(time.trim_end_matches('z'))?;
+        let date = match date {
+            "" if time > local.time() => local.date().pred_opt()?,
+            "" => local.date(),
+            date => day(date, local.date())?,
+        };
+        at(date, time).map(Self::instant)
+    }
+
+    fn instant(at: Timestamp) -> Self {
+        Self {
+            first: at,
+            last: at,
+        }
+    }
+}
+
+/// Parses `now`, `90s`, `1h30m` or `2 hours ago`.
+fn age(text: &str) -> Option<Duration> {
+    let text = text.to_lowercase();
+    if text == "now" {
+        return Some(Duration::ZERO);
+    }
+    let mut rest = text.strip_suffix(" ago").unwrap_or(&text);
+    let mut seconds: u64 = 0;
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
+        let end = after.find(|c: char| c.is_ascii_digit());
+        let (unit, after) = after.split_at(end.unwrap_or(after.len()));
+        let unit = match unit.trim() {
+            "s" | "sec" | "secs" | "second" | "seconds" => 1,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60,
+            "h" | "hour" | "hours" => 3_600,
+            "d" | "day" | "days" => 86_400,
+            "w" | "week" | "weeks" => 7 * 86_400,
+            _ => return None,
+        };
+        seconds = seconds.checked_add(number.parse::<u64>().ok()?.checked_mul(unit)?)?;
+        if after.is_empty() {
+            return Some(Duration::from_secs(seconds));
+        }
+        rest = after;
+    }
+}
+
+fn day(text: &str, today: NaiveDate) -> Option<NaiveDate> {
+    if let Ok(weekday) = text.parse::<Weekday>() {
+        let days = today.weekday().days_since(weekday);
+        return today.checked_sub_days(Days::new(days.into()));
+    }
+    let date = |text: &str| {
+        let parse = |format: &&str| NaiveDate::parse_from_str(text, format).ok();
+        // `%Y` also accepts two digits, which would turn `march 13` into a day of the year 3.
+        let mut dates = DATES.iter().filter_map(parse);
+        dates.find(|date| date.year() >= 1970)
+    };
+    let in_year = |year: i32| date(&format!("{text} {year}")).filter(|date| *date <= today);
+    match text {
+        "today" => Some(today),
+        "yesterday" => today.pred_opt(),
+        _ => date(text)
+            .or_else(|| in_year(today.year()))
+            .or_else(|| in_year(today.year() - 1)),
+    }
+}
+
+fn time_of_day(text: &str) -> Option<NaiveTime> {
+    let parse = |format| NaiveTime::parse_from_str(text, format).ok();
+    ["%H:%M", "%H:%M:%S%.f"].into_iter().find_map(parse)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// A Wednesday.
+    const NOW: &str = "2026-03-18T12:00:00Z";
+
+    fn parse(text: &str) -> Option<TypedTime> {
+        TypedTime::parse(text, Timestamp::parse(NOW).unwrap())
+    }
+
+    #[test]
+    fn common_spellings_are_accepted() {
+        for (text, expected) in [
+            ("2026-03-01T10:00:00+02:00", "2026-03-01T08:00"),
+            ("now", "2026-03-18T12:00"),
+            ("10m", "2026-03-18T11:50"),
+            ("1h30m", "2026-03-18T10:30"),
+            ("2 Hours ago", "2026-03-18T10:00"),
+            ("1w", "2026-03-11T12:00"),
+            ("2026-03-01", "2026-03-01T00:00"),
+            (" 2026/3/1  9:05 ", "2026-03-01T09:05"),
+            ("2026-03-01T14:30", "2026-03-01T14:30"),
+            ("2026-03-01 14:30:00 UTC", "2026-03-01T14:30"),
+            ("1.3.2026", "2026-03-01T00:00"),
+            ("March 1, 2025", "2025-03-01T00:00"),
+            ("march 13", "2026-03-13T00:00"),
+            ("24 Dec 18:00", "2025-12-24T18:00"),
+            ("today", "2026-03-18T00:00"),
+            ("Yesterday 14:30", "2026-03-17T14:30"),
+            ("saturday", "2026-03-14T00:00"),
+            ("09:15", "2026-03-18T09:15"),
+            ("23:00", "2026-03-17T23:00"),
+            ("09:15 Europe/Berlin", "2026-03-18T08:15"),
+            ("2025-03-30 02:30 Europe/Berlin", "2025-03-30T01:30"),
+        ] {
+            let first = parse(text).map(|it| it.first.to_string());
+            assert_eq!(first, Some(format!("{expected}:00Z")), "{text}");
+        }
+    }
+
+    #[test]
+    fn day_lasts_until_its_last_millisecond() {
+        let last = |text| parse(text).unwrap().last.to_string();
+        assert_eq!(last("yesterday"), "2026-03-17T23:59:59.999Z");
+        assert_eq!(last("yesterday 14:30"), "2026-03-17T14:30:00Z");
+    }
+
+    #[test]
+    fn ambiguous_or_impossible_time_is_rejected() {
+        let huge = "99999999999999999999d";
+        for text in ["", "10", "03/04/2026", "2026-02-30", "25:00", "soon", huge] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_accepted_text_is_an_ordered_range(text in "[0-9a-zé:./ +-]{0,20}") {
+            prop_assert!(parse(&text).is_none_or(|it| it.first <= it.last));
+        }
+    }
+}
