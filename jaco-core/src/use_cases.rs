@@ -19,6 +19,7 @@ use crate::view::changes::AppliedRevision;
 use crate::view::deployment::DeploymentDetail;
 use crate::view::receipt::MaintenanceSet;
 use crate::view::receipt::RunStarted;
+use crate::view::revision_diff::{self, RevisionDiff, RevisionRange};
 
 /// An executor for long computations, which would otherwise delay consensus.
 #[async_trait]
@@ -175,16 +176,44 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         show_secrets: bool,
     ) -> Result<DeploymentDetail, Error> {
         if show_secrets {
-            caller.require(&*self.state(false).await?, Role::Deploy, Some(name))?;
-            let deployment = name.clone();
-            self.write(caller, Command::ShowSecrets { deployment })
-                .await?;
+            allow_secrets(self, caller, name).await?;
         }
         let bundle = &visible.deployment(name)?.revision().bundle;
         let hashes = bundle.contents.keys().cloned().collect();
         let contents = self.contents(hashes).await;
         view::deployment::detail(visible, name, show_secrets, &contents)
     }
+
+    /// Compares two revisions of a deployment of the `visible` state. Showing secrets has the same
+    /// conditions as in [`Self::describe`].
+    async fn diff(
+        &self,
+        caller: &Caller,
+        visible: &ClusterState,
+        (name, range): (&DeploymentName, RevisionRange),
+        show_secrets: bool,
+    ) -> Result<RevisionDiff, Error> {
+        let revisions = range.resolve(visible.deployment(name)?)?;
+        if show_secrets {
+            allow_secrets(self, caller, name).await?;
+        }
+        let [old, new] = revisions.map(|revision| revision.bundle.contents.keys());
+        let hashes = old.chain(new).cloned().collect();
+        let blobs = self.contents(hashes).await;
+        Ok(revision_diff::diff(revisions, show_secrets, &blobs))
+    }
+}
+
+/// Checks that the caller may see the secrets of a deployment, and commits the audit event.
+async fn allow_secrets(
+    plane: &(impl StateCalls + DeploymentCalls + ?Sized),
+    caller: &Caller,
+    name: &DeploymentName,
+) -> Result<(), Error> {
+    caller.require(&*plane.state(false).await?, Role::Deploy, Some(name))?;
+    let deployment = name.clone();
+    let command = Command::ShowSecrets { deployment };
+    plane.write(caller, command).await.map(drop)
 }
 
 impl<T: StateCalls + DeploymentCalls + ?Sized> UseCases for T {}

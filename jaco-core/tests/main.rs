@@ -76,6 +76,7 @@ mod release;
 mod relocate_props;
 mod replacement_props;
 mod restart_conditions;
+mod revision_diff;
 mod rollback_props;
 mod rollout_props;
 mod route_rules_props;

@@ -23,6 +23,7 @@ pub mod receipt;
 pub mod receiver;
 pub mod registry;
 pub mod replica;
+pub mod revision_diff;
 pub mod route;
 mod route_rules;
 pub mod status;
