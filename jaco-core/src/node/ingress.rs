@@ -10,6 +10,7 @@ pub mod htpasswd;
 pub mod policy;
 pub mod rate_limit;
 pub mod redirect;
+pub mod slow_requests;
 mod spellings;
 mod upstreams;
 

@@ -23,6 +23,8 @@ pub const HOST_INTERVAL: Duration = Duration::from_secs(60);
 pub const CONTAINERS_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval at which a node checks for images to prune.
 pub const IMAGES_INTERVAL: Duration = Duration::from_secs(600);
+/// Interval at which a node archives the new lines of its containers, and copies another node's.
+pub const LOG_ARCHIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which the leader checks for problems and pending notifications.
 pub const NOTIFY_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval at which a node checks whether a backup is due.

@@ -24,6 +24,7 @@ pub mod ingress;
 pub mod intervals;
 pub mod labels;
 pub mod listeners;
+pub mod log_archive;
 pub mod mesh;
 pub mod protocol;
 pub mod pulls;

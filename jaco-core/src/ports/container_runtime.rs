@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::pin::Pin;
 
 use async_trait::async_trait;
 
@@ -90,9 +91,23 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// volumes. Succeeds if the container does not exist.
     async fn remove(&self, container_id: &str) -> Result<(), RuntimeError>;
 
+    /// Works like [`Self::remove`], and awaits `last_read` while the container's log still exists.
+    /// An engine that can stop a container without removing it does that first.
+    async fn remove_after(
+        &self,
+        container_id: &str,
+        last_read: LastRead<'_>,
+    ) -> Result<(), RuntimeError> {
+        last_read.await;
+        self.remove(container_id).await
+    }
+
     /// Subscribes to changes of the cluster's containers. The subscription is active on return.
     async fn watch(&self, cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError>;
 }
+
+/// Work that reads a container's log just before the container is removed.
+pub type LastRead<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
 /// The credentials for a registry.
 #[derive(Clone, Debug)]

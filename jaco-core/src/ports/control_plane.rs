@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::RuntimeError;
 use super::consensus::ConsensusStatus;
 use super::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use super::container_logs::{LogLines, LogOptions};
 use super::container_runtime::Archive;
+use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
 use crate::cluster::backup::schedule::BackupPlan;
 use crate::cluster::incidents::ReceiverKind;
@@ -84,6 +84,11 @@ pub trait StateCalls: Send + Sync + 'static {
         replica: &ReplicaId,
         options: &LogOptions,
     ) -> Result<Box<dyn LogLines>, RuntimeError>;
+
+    /// Returns the API of a node, which may be this one. It checks no rights.
+    fn node_api(&self, _node: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError> {
+        Err(NodeError::NotFound)
+    }
 }
 
 /// Creates the cluster and manages its nodes.

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use crate::cluster::traffic::Responses;
 use crate::id::{Domain, ReplicaId};
 use crate::node::ingress::rate_limit::RateUsage;
+use crate::node::ingress::slow_requests::SlowRequest;
 use crate::node::ingress::{InFlight, RouteTable};
 
 /// Serves HTTP routes and published TCP and UDP ports from a table. Opens the listeners that the
@@ -29,6 +30,11 @@ pub trait IngressProxy: Send + Sync + 'static {
     /// Returns the responses of each route since startup, by domain and path. A route's counters
     /// may reset if it leaves the table and returns.
     fn responses(&self) -> BTreeMap<String, Responses>;
+
+    /// Returns the latest slow requests, oldest first.
+    fn slow_requests(&self) -> Vec<SlowRequest> {
+        Vec::new()
+    }
 
     /// Returns what clients have used of their rate limits here since the last call.
     fn take_rate_usage(&self) -> Vec<RateUsage> {

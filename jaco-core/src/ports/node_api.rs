@@ -8,12 +8,14 @@ use async_trait::async_trait;
 use zeroize::Zeroizing;
 
 use super::container_exec::ContainerExec;
-use super::container_logs::ContainerLogs;
+use super::container_logs::{ContainerLogs, LogLine};
 use super::container_runtime::{Archive, RuntimeError};
 use super::volume_store::NodeVolumes;
 use crate::certs::Probed;
 use crate::id::Domain;
 use crate::node::ingress::rate_limit::RateUsage;
+use crate::node::ingress::slow_requests::SlowRequest;
+use crate::node::log_archive::{LogSegment, SegmentFilter};
 use crate::view::check::CheckRow;
 use crate::view::image::ImageRow;
 
@@ -22,6 +24,21 @@ use crate::view::image::ImageRow;
 pub trait NodeApi: Send + Sync + 'static {
     /// Returns access to the logs of the node's containers.
     fn logs(&self) -> &dyn ContainerLogs;
+
+    /// Lists the segments in the node's log archive that match a filter.
+    async fn log_segments(&self, _filter: &SegmentFilter) -> Result<Vec<LogSegment>, NodeError> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the lines of an archived segment, without the first `skip`.
+    async fn segment_lines(&self, _id: &str, _skip: usize) -> Result<Vec<LogLine>, NodeError> {
+        Err(NodeError::NotFound)
+    }
+
+    /// Returns the latest slow requests that the node's ingress has served.
+    async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
+        Ok(Vec::new())
+    }
 
     /// Returns access to the processes in the node's containers.
     fn containers(&self) -> &dyn ContainerExec;
@@ -69,7 +86,7 @@ pub type Dial<T> = Arc<dyn Fn(&str) -> Result<Arc<T>, NodeError> + Send + Sync>;
 pub enum NodeError {
     #[error("no response")]
     Timeout,
-    /// The node lacks the requested blob or key.
+    /// The node lacks the requested blob, key or log segment.
     #[error("not found on this node")]
     NotFound,
     #[error("malformed response: {0}")]

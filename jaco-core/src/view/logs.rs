@@ -8,6 +8,7 @@ use crate::cluster::failed_run::FailedRun;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
+use crate::node::log_archive::LogOrigin;
 
 /// The logs of a deployment, of one of its services, or of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +64,35 @@ pub fn select(
     Ok(selection)
 }
 
+/// Returns a selection for each deployment in which a removed replica could have had this id. Only
+/// the log archives show whether it existed.
+pub fn select_removed(state: &ClusterState, id: &str) -> Vec<Selection> {
+    let names = state.deployments.keys();
+    let owners = names.filter(|name| id.starts_with(&format!("{name}-")));
+    let selection = |name: &DeploymentName| Selection {
+        deployment: name.clone(),
+        service: None,
+        replica: Some(ReplicaId::new(id)),
+        failed_revision: None,
+    };
+    owners.map(selection).collect()
+}
+
 impl Selection {
+    /// Returns true if the selection is a replica that no longer exists.
+    pub fn is_removed(&self, deployment: &Deployment) -> bool {
+        let id = self.replica.as_ref();
+        id.is_some_and(|id| !deployment.replicas.contains_key(id))
+    }
+
+    /// Returns true if the selection includes the archived log of a container.
+    pub fn has_origin(&self, origin: &LogOrigin) -> bool {
+        self.deployment == origin.deployment
+            && self.replica.iter().all(|id| *id == origin.replica)
+            && self.service.iter().all(|it| *it == origin.service)
+            && self.failed_revision.is_none()
+    }
+
     /// Returns true if the selection includes the log of `replica`.
     pub fn has(&self, deployment: &Deployment, replica: &Replica) -> bool {
         let revision = self.failed_revision;
