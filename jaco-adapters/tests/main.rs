@@ -14,6 +14,7 @@ mod engine_settings;
 mod host_network;
 mod host_usage;
 mod ingress;
+mod log_archive;
 mod mail;
 mod member_tls;
 mod otlp;

@@ -11,6 +11,8 @@ use jaco_core::certs::Probed;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::bounds::MAX_CONTENTS;
 use jaco_core::node::ingress::rate_limit::RateUsage;
+use jaco_core::node::ingress::slow_requests::SlowRequest;
+use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::NodeVolumes;
@@ -35,8 +37,8 @@ use super::volumes::RemoteVolumes;
 use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::internal::node_server::{Node, NodeServer};
-use crate::transport::proto::v1::ExecInput;
-use crate::transport::{CHUNK_BYTES, Reply};
+use crate::transport::proto::v1::{Empty, ExecInput};
+use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply};
 
 type NodeLogStream = ReceiverStream<Result<proto::LogLine, Status>>;
 type BlobChunks = Pin<Box<dyn Stream<Item = Result<proto::ContentPiece, Status>> + Send>>;
@@ -46,6 +48,8 @@ const BUFFERED_MESSAGES: usize = 64;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for listing a member's images. It is short because an apply may be waiting.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for reading from a member's log archive, or its slow requests.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for pruning a member's images.
 const PRUNE_TIMEOUT: Duration = Duration::from_secs(100);
 /// Timeout for reporting the usage of rate limits. The next report waits for it.
@@ -95,11 +99,7 @@ impl Node for NodeService {
                 };
                 let Some(line) = next else { return };
                 let line = line
-                    .map(|line| proto::LogLine {
-                        at_ms: line.at.map(|at| at.0),
-                        stderr: line.stderr,
-                        text: line.text,
-                    })
+                    .map(proto::LogLine::from)
                     .map_err(|error| Status::unavailable(error.to_string()));
                 if sender.send(line).await.is_err() {
                     return;
@@ -107,6 +107,30 @@ impl Node for NodeService {
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn log_segments(&self, request: Request<proto::Frame>) -> Reply<proto::Frame> {
+        let filter: SegmentFilter = parse(request.get_ref()).map_err(to_status)?;
+        frame(&self.node.log_segments(&filter).await.map_err(to_status)?)
+    }
+
+    async fn segment_lines(
+        &self,
+        request: Request<proto::SegmentRequest>,
+    ) -> Reply<proto::ArchivedLines> {
+        let proto::SegmentRequest { id, skip } = request.into_inner();
+        let skip = usize::try_from(skip).unwrap_or(usize::MAX);
+        let lines = self
+            .node
+            .segment_lines(&id, skip)
+            .await
+            .map_err(to_status)?;
+        let lines = lines.into_iter().map(Into::into).collect();
+        Ok(Response::new(proto::ArchivedLines { lines }))
+    }
+
+    async fn slow_requests(&self, _: Request<Empty>) -> Reply<proto::Frame> {
+        frame(&self.node.slow_requests().await.map_err(to_status)?)
     }
 
     async fn exec(&self, call: Request<Streaming<ExecInput>>) -> Reply<Outputs> {
@@ -211,20 +235,26 @@ fn from_status(status: &Status) -> NodeError {
 /// A gRPC client for another member.
 pub struct RemoteNode {
     channel: Channel,
+    log_channel: Channel,
     containers: RemoteExec,
 }
 
 impl RemoteNode {
-    /// Creates a client from a channel to the member's raft listener.
-    pub fn new(channel: Channel) -> Self {
+    /// Creates a client from two channels to the member's raft listener. The second carries logs.
+    pub fn new(channel: Channel, log_channel: Channel) -> Self {
         Self {
             containers: RemoteExec(channel.clone()),
             channel,
+            log_channel,
         }
     }
 
     fn client(&self) -> NodeClient<Channel> {
         NodeClient::new(self.channel.clone())
+    }
+
+    fn log_client(&self) -> NodeClient<Channel> {
+        NodeClient::new(self.log_channel.clone()).max_decoding_message_size(MAX_MESSAGE)
     }
 }
 
@@ -232,6 +262,25 @@ impl RemoteNode {
 impl NodeApi for RemoteNode {
     fn logs(&self) -> &dyn ContainerLogs {
         self
+    }
+
+    async fn log_segments(&self, filter: &SegmentFilter) -> Result<Vec<LogSegment>, NodeError> {
+        let filter = frame(filter).map_err(|status| from_status(&status))?;
+        let mut client = self.log_client();
+        parse(&within(READ_TIMEOUT, client.log_segments(filter.into_inner())).await?)
+    }
+
+    async fn segment_lines(&self, id: &str, skip: usize) -> Result<Vec<LogLine>, NodeError> {
+        let request = proto::SegmentRequest {
+            id: id.to_owned(),
+            skip: skip as u64,
+        };
+        let answer = within(READ_TIMEOUT, self.log_client().segment_lines(request)).await?;
+        Ok(answer.lines.into_iter().map(Into::into).collect())
+    }
+
+    async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
+        parse(&within(READ_TIMEOUT, self.log_client().slow_requests(Empty {})).await?)
     }
 
     fn containers(&self) -> &dyn ContainerExec {
@@ -352,7 +401,7 @@ impl ContainerLogs for RemoteNode {
             since_ms: options.since.map(|since| since.0),
             tail: options.tail,
         };
-        let lines = self.client().logs(request).await;
+        let lines = self.log_client().logs(request).await;
         let lines =
             lines.map_err(|status| RuntimeError::Unreachable(status.message().to_owned()))?;
         Ok(Box::new(RemoteLines(lines.into_inner())))
@@ -366,12 +415,8 @@ impl LogLines for RemoteLines {
     async fn next(&mut self) -> Option<Result<LogLine, RuntimeError>> {
         let line = self.0.next().await?;
         Some(
-            line.map(|line| LogLine {
-                at: line.at_ms.map(Timestamp),
-                stderr: line.stderr,
-                text: line.text,
-            })
-            .map_err(|status| RuntimeError::Unreachable(status.message().to_owned())),
+            line.map(LogLine::from)
+                .map_err(|status| RuntimeError::Unreachable(status.message().to_owned())),
         )
     }
 }

@@ -43,11 +43,17 @@ impl ContentStore {
                 fs::remove_file(path)?;
             }
         }
-        Ok(Self {
+        Ok(Self::at(directory, sealer))
+    }
+
+    /// Refers to the store in `directory` without touching the disk. Every call fails until the
+    /// store has been [opened](Self::open).
+    pub fn at(directory: &Path, sealer: Arc<dyn Sealer>) -> Self {
+        Self {
             directory: directory.to_owned(),
             sealer,
             is_durable: true,
-        })
+        }
     }
 
     /// Disables syncing to disk, for blobs that are safe to lose.

@@ -15,7 +15,7 @@ use jaco_core::node::labels::{
 };
 use jaco_core::node::stop_timing::StopTiming;
 use jaco_core::ports::RuntimeError;
-use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest};
+use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, LastRead};
 
 use super::attached::{AttachTarget, Attached};
 use super::convert::{create_body, endpoint};
@@ -72,8 +72,12 @@ impl Lifecycle {
     }
 
     /// Stops a container with its configured signal and grace period, then removes it with its
-    /// files and anonymous volumes.
-    pub(super) async fn remove(&self, id: &str) -> Result<(), RuntimeError> {
+    /// files and anonymous volumes. Awaits `last_read` in between.
+    pub(super) async fn remove(
+        &self,
+        id: &str,
+        last_read: LastRead<'_>,
+    ) -> Result<(), RuntimeError> {
         let Some(container) = self.inspect(id).await? else {
             return Ok(());
         };
@@ -92,6 +96,7 @@ impl Lifecycle {
             self.before_stop(id, replica, timing.grace).await;
             self.stop(id, timing).await?;
         }
+        last_read.await;
         self.delete(id, &labels).await?;
         if !replica.is_empty() {
             drop(self.attached.take(&ReplicaId::new(replica)));

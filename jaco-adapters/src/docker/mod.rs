@@ -40,8 +40,8 @@ use jaco_core::node::bridges::{Bridge, ObservedBridge};
 use jaco_core::node::usage::Counters;
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerRequest, Disk, EngineVolume, ObservedContainer, PullProgress, RegistryLogin,
-    RuntimeEvents,
+    Archive, ContainerRequest, Disk, EngineVolume, LastRead, ObservedContainer, PullProgress,
+    RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 
@@ -148,7 +148,15 @@ impl ContainerRuntime for DockerRuntime {
     }
 
     async fn remove(&self, container_id: &str) -> Result<(), RuntimeError> {
-        self.lifecycle.remove(container_id).await
+        self.remove_after(container_id, Box::pin(async {})).await
+    }
+
+    async fn remove_after(
+        &self,
+        container_id: &str,
+        last_read: LastRead<'_>,
+    ) -> Result<(), RuntimeError> {
+        self.lifecycle.remove(container_id, last_read).await
     }
 
     async fn watch(&self, cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError> {

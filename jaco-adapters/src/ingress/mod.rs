@@ -42,6 +42,7 @@ use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::node::ingress::rate_limit::RateUsage;
+use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::node::listeners::ConnectionLimits;
 use jaco_core::node::trust::TrustedPeers;
@@ -221,6 +222,10 @@ impl IngressProxy for HyperIngress {
 
     fn responses(&self) -> BTreeMap<String, Responses> {
         self.control.counts.responses()
+    }
+
+    fn slow_requests(&self) -> Vec<SlowRequest> {
+        self.control.counts.slow.lock().list()
     }
 
     fn take_rate_usage(&self) -> Vec<RateUsage> {

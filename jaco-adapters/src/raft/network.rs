@@ -32,6 +32,7 @@ const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 pub struct Peers {
     tls: Arc<ArcSwap<ClientConfig>>,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
+    log_channels: Arc<Mutex<BTreeMap<String, Channel>>>,
 }
 
 impl Peers {
@@ -41,6 +42,7 @@ impl Peers {
         Self {
             tls,
             channels: Arc::default(),
+            log_channels: Arc::default(),
         }
     }
 
@@ -55,6 +57,22 @@ impl Peers {
             return Ok(channel.clone());
         }
         let channel = connect::tls(address, &[], Arc::clone(&self.tls))?;
+        channels.insert(address.to_owned(), channel.clone());
+        Ok(channel)
+    }
+
+    /// Returns a second channel to a member, for logs. Their readers can be arbitrarily slow, which
+    /// must not delay consensus.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the address is not `host:port`.
+    pub fn log_channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+        let mut channels = self.log_channels.lock();
+        if let Some(channel) = channels.get(address) {
+            return Ok(channel.clone());
+        }
+        let channel = connect::tls_for_streams(address, Arc::clone(&self.tls))?;
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }

@@ -26,6 +26,10 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Ping timeout for a channel through `ssh`, which can buffer a lot of data ahead of a ping on a
 /// slow link.
 const PROGRAM_PING_TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of bytes buffered for each stream of [`tls_for_streams`].
+const STREAM_WINDOW: u32 = 128 << 10;
+/// The largest flow control window of HTTP/2.
+const MAX_WINDOW: u32 = (1 << 31) - 1;
 
 /// A failure to connect, which guarantees that no request was sent.
 #[derive(Debug, thiserror::Error)]
@@ -75,8 +79,35 @@ pub fn tls(
     others: &[String],
     client: Arc<ArcSwap<ClientConfig>>,
 ) -> Result<Channel, tonic::transport::Error> {
-    let endpoint = |address: &str| Endpoint::from_shared(format!("http://{address}"));
-    let first = kept_alive(endpoint(address)?, PING_TIMEOUT).tcp_nodelay(true);
+    tls_to(endpoint(address)?, others, client)
+}
+
+/// Creates a channel like [`tls`], on which streams that are not being read block no others. With
+/// the default windows, three of them would use up the window of the whole connection.
+///
+/// # Errors
+///
+/// Fails if the address is not a valid authority.
+pub fn tls_for_streams(
+    address: &str,
+    client: Arc<ArcSwap<ClientConfig>>,
+) -> Result<Channel, tonic::transport::Error> {
+    let endpoint = endpoint(address)?
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(MAX_WINDOW);
+    tls_to(endpoint, &[], client)
+}
+
+fn endpoint(address: &str) -> Result<Endpoint, tonic::transport::Error> {
+    Endpoint::from_shared(format!("http://{address}"))
+}
+
+fn tls_to(
+    first: Endpoint,
+    others: &[String],
+    client: Arc<ArcSwap<ClientConfig>>,
+) -> Result<Channel, tonic::transport::Error> {
+    let first = kept_alive(first, PING_TIMEOUT).tcp_nodelay(true);
     let mut uris = vec![first.uri().clone()];
     for other in others {
         uris.push(endpoint(other)?.uri().clone());

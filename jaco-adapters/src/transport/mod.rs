@@ -15,6 +15,7 @@ pub mod json;
 pub(crate) mod links;
 #[cfg(target_os = "linux")]
 pub(crate) mod listeners;
+mod log_lines;
 mod node_pki;
 pub mod otlp;
 pub mod pki;

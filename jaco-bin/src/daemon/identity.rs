@@ -29,6 +29,8 @@ const CA_FILE: &str = "node/ca.crt";
 pub(super) const LOG_DIR: &str = "raft";
 /// Directory of the blobs that deployments use.
 pub(super) const CONTENTS_DIR: &str = "contents";
+/// Directory of the archived logs of containers.
+pub(super) const CONTAINER_LOGS_DIR: &str = "logs";
 /// Directory of the image parts that operators have uploaded.
 pub(super) const UPLOADS_DIR: &str = "uploads";
 
@@ -178,7 +180,7 @@ pub(super) fn forget(config: &Config) -> io::Result<()> {
 /// Deletes data from an interrupted attempt to become a member, so that it is not loaded as the log
 /// of another cluster.
 pub(super) fn clear(config: &Config) -> io::Result<()> {
-    for directory in [LOG_DIR, CONTENTS_DIR, UPLOADS_DIR] {
+    for directory in [LOG_DIR, CONTENTS_DIR, CONTAINER_LOGS_DIR, UPLOADS_DIR] {
         match fs::remove_dir_all(config.data_dir.join(directory)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

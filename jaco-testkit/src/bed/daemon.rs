@@ -48,7 +48,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 23] = [
+    pub const LOOPS: [&str; 24] = [
         "audit",
         "backups",
         "blobs",
@@ -62,6 +62,7 @@ impl Daemon {
         "images",
         "ingress",
         "keys",
+        "logs",
         "membership",
         "mesh",
         "network",

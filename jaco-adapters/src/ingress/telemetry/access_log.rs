@@ -75,6 +75,14 @@ impl AccessLogEntry {
             error: None,
         }
     }
+
+    pub(super) fn method(&self) -> &str {
+        self.method.as_str()
+    }
+
+    pub(super) fn path(&self) -> &str {
+        self.uri.path()
+    }
 }
 
 impl Buffer {

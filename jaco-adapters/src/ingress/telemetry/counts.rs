@@ -13,6 +13,7 @@ use hyper::StatusCode;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::Domain;
 use jaco_core::node::ingress::Route;
+use jaco_core::node::ingress::slow_requests::SlowRequests;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
@@ -26,6 +27,8 @@ type StatusClassCounts = [AtomicU64; 100];
 /// The counters of one route.
 #[derive(Debug, Default)]
 pub(crate) struct RouteCounts {
+    /// The domain and path of the route, or empty for requests that match none.
+    pub(super) name: String,
     /// Classes 1xx to 5xx, each allocated on first use.
     classes: [OnceLock<Box<StatusClassCounts>>; 5],
     durations: Histogram,
@@ -74,6 +77,7 @@ pub(crate) struct IngressCounts {
     pub(super) dropped_log_lines: AtomicU64,
     /// Number of retried attempts.
     pub(crate) retries: AtomicU64,
+    pub(crate) slow: Mutex<SlowRequests>,
 }
 
 impl IngressCounts {
@@ -84,7 +88,10 @@ impl IngressCounts {
         if let Some(known) = routes.get(&name).and_then(Weak::upgrade) {
             return known;
         }
-        let counts = Arc::default();
+        let counts = Arc::new(RouteCounts {
+            name: name.clone(),
+            ..RouteCounts::default()
+        });
         routes.insert(name, Arc::downgrade(&counts));
         counts
     }

@@ -1,4 +1,4 @@
-//! Request telemetry: counts and durations per route, and the access log. See
+//! Request telemetry: counts and durations per route, slow requests and the access log. See
 //! `docs/operations/monitoring.md`.
 
 pub(super) mod access_log;
@@ -7,12 +7,15 @@ pub(super) mod counts;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
+use jaco_core::node::ingress::slow_requests::{SLOW_AFTER, SlowRequest};
+use jaco_core::ports::Clock;
 
+use crate::system::SystemClock;
 use access_log::{AccessLogEntry, Buffer};
 use counts::{IngressCounts, RouteCounts};
 
@@ -63,12 +66,32 @@ pub(super) struct RequestRecord {
     pub(super) entry: Option<AccessLogEntry>,
 }
 
+impl RequestRecord {
+    #[cold]
+    fn record_slow(&self, duration: Duration) {
+        let Some(route) = &self.route else { return };
+        let entry = self.entry.as_ref();
+        let request = SlowRequest {
+            at: SystemClock.now(),
+            route: route.name.clone(),
+            method: entry.map_or("", AccessLogEntry::method).to_owned(),
+            path: entry.map_or("", AccessLogEntry::path).to_owned(),
+            status: self.status.as_u16(),
+            millis: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+        };
+        self.telemetry.counts.slow.lock().add(request);
+    }
+}
+
 impl Drop for RequestRecord {
     fn drop(&mut self) {
         let duration = self.began.elapsed();
         let counts = &self.telemetry.counts;
         let route = self.route.as_ref().unwrap_or(&counts.unrouted);
         route.add(self.status, duration);
+        if duration >= SLOW_AFTER {
+            self.record_slow(duration);
+        }
         if let Some(entry) = &self.entry {
             let buffer = &self.telemetry.log;
             if !buffer.add(entry, self.status, self.bytes, duration) {

@@ -13,7 +13,7 @@ use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::control_plane::StateCalls;
-use jaco_core::ports::{NodeApi, RuntimeError};
+use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
 use tokio::net::TcpStream;
 
 use super::Daemon;
@@ -87,6 +87,12 @@ impl StateCalls for Daemon {
         options: &LogOptions,
     ) -> Result<Box<dyn LogLines>, RuntimeError> {
         self.node_of(replica)?.logs().open(replica, options).await
+    }
+
+    fn node_api(&self, node: &NodeName) -> Result<Arc<dyn NodeApi>, NodeError> {
+        let membership = self.require_member();
+        let membership = membership.map_err(|error| NodeError::Failed(error.to_string()))?;
+        membership.node(node)
     }
 }
 

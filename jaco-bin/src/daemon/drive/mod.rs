@@ -13,6 +13,7 @@ mod firewall;
 mod heartbeat;
 mod ingress;
 mod keys;
+mod logs;
 mod membership;
 mod mesh;
 mod network;
@@ -143,6 +144,7 @@ fn start_container_loops(
             signals: Arc::clone(&node.signals),
             runtime: Arc::clone(&node.runtime),
             logs: Arc::clone(&node.logs),
+            archiver: Arc::clone(&node.archiver),
             system: Arc::clone(&node.system),
             meter: Arc::clone(&node.meter),
             images: Arc::clone(&node.images),
@@ -154,6 +156,10 @@ fn start_container_loops(
         reported_term: 0,
     };
     supervisor.spawn_loop(member, runtime);
+    let log = logs::LogLoop {
+        archiver: Arc::clone(&node.archiver),
+    };
+    supervisor.spawn_loop(member, log);
     let network = network::NetworkLoop {
         member: member.clone(),
         bridges: Arc::clone(&node.bridges),

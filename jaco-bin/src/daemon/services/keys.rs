@@ -51,6 +51,8 @@ pub(crate) struct KeyService {
     pub(crate) dial: Dial<dyn NodeStorage>,
     pub(crate) log: Arc<dyn MemberLog>,
     pub(crate) blobs: Arc<dyn BlobStore>,
+    /// The store of the log archive.
+    pub(crate) container_logs: Arc<dyn BlobStore>,
     pub(crate) uploads: Uploads,
     pub(crate) stored: Mutex<StoredKeys>,
 }
@@ -235,6 +237,10 @@ impl KeyService {
         // Uploads are only a cache, so delete them instead of re-encrypting them.
         self.uploads.clear().await;
         self.blobs.reseal().await?;
+        // A rotation matters more than old logs, which are deleted once no key can decrypt them.
+        if let Err(error) = self.container_logs.reseal().await {
+            tracing::warn!(subsystem = "cluster", %error, "failed to re-encrypt archived logs");
+        }
         self.stored.lock().sealed_with = Some(name.to_owned());
         Ok(())
     }

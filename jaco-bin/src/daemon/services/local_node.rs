@@ -7,11 +7,14 @@ use async_trait::async_trait;
 use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
 use jaco_core::node::ingress::rate_limit::RateUsage;
+use jaco_core::node::ingress::slow_requests::SlowRequest;
+use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
+use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
-    ContainerExec, ContainerLogs, IngressProxy, NodeApi, NodeError, NodeStorage, SelfCheck,
-    WebProbe,
+    ContainerExec, ContainerLogs, IngressProxy, LogArchive, NodeApi, NodeError, NodeStorage,
+    SelfCheck, WebProbe,
 };
 use jaco_core::view::check::CheckRow;
 use jaco_core::view::image::ImageRow;
@@ -24,6 +27,7 @@ use super::keys::KeyService;
 /// The containers, images, volumes and network of this node.
 pub(crate) struct LocalNode {
     pub(crate) logs: Arc<dyn ContainerLogs>,
+    pub(crate) log_archive: Arc<dyn LogArchive>,
     pub(crate) containers: Arc<dyn ContainerExec>,
     pub(crate) volumes: Arc<dyn NodeVolumes>,
     pub(crate) images: Arc<ImageService>,
@@ -36,6 +40,22 @@ pub(crate) struct LocalNode {
 impl NodeApi for LocalNode {
     fn logs(&self) -> &dyn ContainerLogs {
         &*self.logs
+    }
+
+    async fn log_segments(&self, filter: &SegmentFilter) -> Result<Vec<LogSegment>, NodeError> {
+        let segments = self.log_archive.segments(filter).await;
+        segments.map_err(|error| NodeError::Failed(error.to_string()))
+    }
+
+    async fn segment_lines(&self, id: &str, skip: usize) -> Result<Vec<LogLine>, NodeError> {
+        let lines = self.log_archive.lines(id).await;
+        let lines = lines.map_err(|error| NodeError::Failed(error.to_string()))?;
+        let lines = lines.ok_or(NodeError::NotFound)?;
+        Ok(lines.into_iter().skip(skip).collect())
+    }
+
+    async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
+        Ok(self.ingress.slow_requests())
     }
 
     fn containers(&self) -> &dyn ContainerExec {

@@ -8,6 +8,7 @@ pub(super) mod hosts;
 pub(super) mod images;
 pub(super) mod keys;
 pub(super) mod local_node;
+pub(super) mod log_archiver;
 pub(super) mod notifier;
 mod pauses;
 #[cfg(test)]

@@ -134,6 +134,7 @@ impl Members {
             dial,
             log: self.consensus.clone(),
             blobs: store.clone(),
+            container_logs: Arc::new(FakeBlobStore::default()),
             uploads: Uploads::new(
                 disk.clone(),
                 self.clock.clone(),

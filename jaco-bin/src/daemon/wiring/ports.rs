@@ -8,14 +8,16 @@ use std::sync::Arc;
 use anyhow::Context;
 use async_trait::async_trait;
 use jaco_adapters::acme::AcmeAuthority;
+use jaco_adapters::contents::ContentStore;
 use jaco_adapters::dns::{self, HickoryDns, UpstreamLookup};
 use jaco_adapters::docker::DockerRuntime;
 use jaco_adapters::ingress::{self, HyperIngress};
+use jaco_adapters::log_archive::ZstdLogArchive;
 use jaco_adapters::mail::SmtpMailer;
 use jaco_adapters::netlink::LinuxNetwork;
 use jaco_adapters::nftables::Nftables;
 use jaco_adapters::probe::HostProbe;
-use jaco_adapters::system::{HostUsage, SystemClock, SystemIds};
+use jaco_adapters::system::{DataDirectory, HostUsage, SystemClock, SystemIds};
 use jaco_adapters::webhook::HttpWebhook;
 use jaco_adapters::wireguard::WireGuardMesh;
 use jaco_core::certs::Probed;
@@ -24,8 +26,8 @@ use jaco_core::node::forward;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{
     CertificateAuthority, ContainerLogs, ContainerRuntime, DnsProvider, DnsResponder, Firewall,
-    HostLookup, HostNetwork, Ids, IngressProxy, Mesh, Meter, NodeApi, Sealer, SystemProbe,
-    WebProbe,
+    HostLookup, HostNetwork, Ids, IngressProxy, LogArchive, Mesh, Meter, NodeApi, Sealer,
+    SystemProbe, WebProbe,
 };
 
 use super::certificates::key_hash;
@@ -39,6 +41,7 @@ use crate::daemon::services::bridges::BridgeService;
 use crate::daemon::services::hosts::Hosts;
 use crate::daemon::services::images::ImageService;
 use crate::daemon::services::local_node::LocalNode;
+use crate::daemon::services::log_archiver::LogArchiver;
 use crate::daemon::services::notifier::Notifier;
 use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
 use crate::daemon::services::volumes::VolumeService;
@@ -61,6 +64,7 @@ pub(in crate::daemon) struct NodeComponents {
     pub(crate) system: Arc<dyn SystemProbe>,
     pub(crate) runtime: Arc<dyn ContainerRuntime>,
     pub(crate) logs: Arc<dyn ContainerLogs>,
+    pub(crate) archiver: Arc<LogArchiver>,
     pub(crate) ingress: Arc<dyn IngressProxy>,
     pub(crate) dns: Arc<dyn DnsResponder>,
     pub(crate) mesh: Arc<dyn Mesh>,
@@ -129,6 +133,7 @@ pub(in crate::daemon) fn node_components(
         signals: Arc::default(),
     });
     let ingress: Arc<dyn IngressProxy> = Arc::new(ingress(config, link)?);
+    let log_archive = log_archive(config, link);
     Ok(NodeComponents {
         member: link.member.clone(),
         config: Arc::clone(config),
@@ -136,6 +141,7 @@ pub(in crate::daemon) fn node_components(
         signals: Arc::clone(&checks.signals),
         api: Arc::new(LocalNode {
             logs: Arc::clone(&runtime) as _,
+            log_archive: Arc::clone(&log_archive),
             containers: Arc::clone(&runtime) as _,
             volumes: Arc::clone(&volumes) as _,
             images: Arc::clone(&images),
@@ -159,6 +165,12 @@ pub(in crate::daemon) fn node_components(
         hosts: Arc::clone(&checks.hosts),
         system: Arc::new(HostUsage::new("/")),
         runtime: Arc::clone(&runtime) as _,
+        archiver: Arc::new(LogArchiver::new(
+            link.member.clone(),
+            Arc::clone(&runtime) as _,
+            log_archive,
+            Arc::clone(&link.dial),
+        )),
         logs: runtime,
         ingress,
         dns: Arc::new(responder(config, link)?),
@@ -172,6 +184,14 @@ pub(in crate::daemon) fn node_components(
         sealer: Arc::clone(&link.sealer),
         meter: Arc::clone(&link.metrics) as _,
     })
+}
+
+/// Refers to the log archive without writing to the disk, which may be full.
+fn log_archive(config: &Config, link: &ClusterLink) -> Arc<dyn LogArchive> {
+    let directory = config.data_dir.join(identity::CONTAINER_LOGS_DIR);
+    let store = ContentStore::at(&directory, Arc::clone(&link.sealer)).volatile();
+    let disk = DataDirectory(config.data_dir.clone());
+    Arc::new(ZstdLogArchive::new(Arc::new(store), Arc::new(disk)))
 }
 
 fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> {

@@ -92,6 +92,7 @@ pub(in crate::daemon) async fn open(
     let disk: Arc<dyn DataDisk> = Arc::new(DataDirectory(config.data_dir.clone()));
     let parts = Arc::new(store(identity::UPLOADS_DIR)?.volatile());
     let uploads = Uploads::new(Arc::clone(&disk), Arc::new(SystemClock), parts);
+    let container_logs = Arc::new(store(identity::CONTAINER_LOGS_DIR)?.volatile());
     let store: Arc<dyn BlobStore> = Arc::new(store(identity::CONTENTS_DIR)?);
     let blobs = Arc::new(BlobService::new(
         link.member.clone(),
@@ -108,6 +109,7 @@ pub(in crate::daemon) async fn open(
         dial,
         log: Arc::clone(&consensus) as _,
         blobs: Arc::clone(&store),
+        container_logs,
         uploads: uploads.clone(),
         stored: StoredKeys::new(identity.clone(), state_keys.clone()).into(),
     });
@@ -133,10 +135,10 @@ pub(in crate::daemon) async fn open(
 }
 
 fn remote_node(peers: &Peers, address: &str) -> Result<Arc<RemoteNode>, NodeError> {
-    let channel = peers
-        .channel(address)
-        .map_err(|error| NodeError::Failed(error.to_string()))?;
-    Ok(Arc::new(RemoteNode::new(channel)))
+    let node = (peers.channel(address))
+        .and_then(|channel| Ok(RemoteNode::new(channel, peers.log_channel(address)?)));
+    node.map(Arc::new)
+        .map_err(|error| NodeError::Failed(error.to_string()))
 }
 
 fn tls_identity(identity: &Identity) -> pki::TlsIdentity {

@@ -29,6 +29,7 @@ use crate::daemon::member::LocalMember;
 use crate::daemon::services::blobs::BlobService;
 use crate::daemon::services::bridges::BridgeService;
 use crate::daemon::services::images::ImageService;
+use crate::daemon::services::log_archiver::LogArchiver;
 use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
 use crate::daemon::services::volumes::VolumeService;
 use crate::daemon::signals::Signals;
@@ -73,6 +74,7 @@ pub(in crate::daemon) struct ReplicaTasks {
     pub(crate) signals: Arc<Signals>,
     pub(crate) runtime: Arc<dyn ContainerRuntime>,
     pub(crate) logs: Arc<dyn ContainerLogs>,
+    pub(crate) archiver: Arc<LogArchiver>,
     pub(crate) system: Arc<dyn SystemProbe>,
     pub(crate) meter: Arc<dyn Meter>,
     pub(crate) images: Arc<ImageService>,
@@ -83,7 +85,8 @@ pub(in crate::daemon) struct ReplicaTasks {
 }
 
 impl ReplicaTasks {
-    /// Removes a container. If it never became healthy, reports the end of its log first.
+    /// Removes a container and archives its log. If it never became healthy, also reports the end
+    /// of its log.
     pub(super) async fn remove(
         self: Arc<Self>,
         replica: ReplicaId,
@@ -94,8 +97,10 @@ impl ReplicaTasks {
             last_lines::save(&self.member, &*self.logs, seen).await;
         }
         tracing::info!(subsystem = "runtime", %replica, "removing container");
+        let archive = Box::pin(self.archiver.save_last_lines(&replica, &container_id));
+        let removal = self.runtime.remove_after(&container_id, archive);
         // No deadline: the service sets its own grace period, and the adapter enforces it.
-        if let Err(error) = without_deadline(self.runtime.remove(&container_id)).await {
+        if let Err(error) = without_deadline(removal).await {
             tracing::warn!(subsystem = "runtime", %replica, %error, "failed to remove container");
             tokio::time::sleep(ENGINE_RETRY_AFTER).await;
         }
