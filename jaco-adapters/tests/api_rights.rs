@@ -122,6 +122,12 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             consistent: false,
         }
         .encode_to_vec(),
+        "Deploy/Diff" => proto::DiffRequest {
+            deployment: name(),
+            from: Some(1),
+            ..proto::DiffRequest::default()
+        }
+        .encode_to_vec(),
         "Deploy/Rollback" => proto::RollbackRequest {
             deployment: name(),
             to: None,

@@ -244,7 +244,7 @@ fn rejected_commands_report_their_code_and_change_nothing() {
             "validation_failed",
         ),
         (&["audit", "--type", "nonsense"], "validation_failed"),
-        (&["audit", "--since", "yesterday"], "validation_failed"),
+        (&["audit", "--since", "03/04/2026"], "validation_failed"),
         (&["logs", "nothing/web"], "deployment_not_found"),
         (&["explain", "nonsense"], "validation_failed"),
     ];

@@ -26,6 +26,7 @@ mod bed_isolation;
 mod bed_json;
 mod bed_keys;
 mod bed_leader;
+mod bed_logs;
 mod bed_mesh;
 mod bed_network;
 mod bed_notify;

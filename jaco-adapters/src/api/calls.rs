@@ -30,6 +30,8 @@ calls! {
         diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
         /// Returns the resource usage of nodes and replicas.
         top = ClusterClient::top(ReadRequest) -> view::top::Top;
+        /// Returns the slow requests of all nodes by path.
+        slow_paths = ClusterClient::slow_paths(ReadRequest) -> view::slow_paths::SlowPaths;
         /// Lists the registries that the cluster has credentials for.
         registries = ClusterClient::registries(ReadRequest) -> view::registry::RegistryList;
         /// Stores the credential of a registry.
@@ -90,6 +92,8 @@ calls! {
         status = DeployClient::status(StatusRequest) -> view::status::Status;
         /// Lists the retained revisions of a deployment.
         history = DeployClient::history(NameRequest) -> view::deployment::History;
+        /// Compares two revisions of a deployment.
+        diff = DeployClient::diff(DiffRequest) -> view::revision_diff::RevisionDiff;
         /// Lists the secrets or configs of the cluster.
         files = FileClient::list(FileRequest) -> view::file::FileList;
         /// Sets a secret or config.

@@ -4,6 +4,7 @@ mod backup;
 mod cluster;
 mod exec;
 mod global;
+mod past;
 mod up;
 mod upgrade;
 mod values;
@@ -20,10 +21,11 @@ pub(super) use backup::{
 pub(super) use cluster::{ClusterCommand, NodeCommand, StateCommand};
 pub(super) use exec::{Exec, Forward, RunArgs};
 pub(super) use global::{Format, Global};
+pub(super) use past::{Audit, HistoryArgs, Logs};
 pub(super) use up::{Down, Up};
 pub(super) use upgrade::{ClusterUpgrade, SelfUpgrade};
-use values::scaling;
-pub(super) use values::{LabelChange, Scaling, domain, seconds};
+pub(super) use values::{LabelChange, Scaling, domain};
+use values::{scaling, seconds};
 pub(super) use volume::{VolumeCommand, VolumeName};
 
 /// JACO runs compose files on a cluster of Docker hosts.
@@ -65,7 +67,11 @@ pub(super) enum CliCommand {
     #[command(subcommand)]
     Get(GetCommand),
     /// Show CPU and memory usage of nodes and replicas, route traffic and changes in progress
-    Top,
+    Top {
+        /// Show the paths of requests that took a second or more in the last hour
+        #[arg(long)]
+        slow: bool,
+    },
     /// Open a web console on this machine, using your own rights
     Console {
         /// Port to serve the console on (default: any free port)
@@ -102,7 +108,7 @@ pub(super) enum CliCommand {
     Backup(BackupArgs),
     /// Restore a cluster from a backup, with this host as its first member
     Restore(RestoreArgs),
-    /// Show the logs of a service
+    /// Show the logs of a deployment, a service or a replica in order of time
     Logs(Logs),
     /// Run a command in a container
     Exec(Exec),
@@ -114,6 +120,9 @@ pub(super) enum CliCommand {
     Delete {
         /// Deployment name
         deployment: String,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Roll back to an earlier revision
     Rollback {
@@ -123,20 +132,20 @@ pub(super) enum CliCommand {
         #[arg(long)]
         to: Option<u64>,
     },
-    /// List the revisions of a deployment
-    History {
-        /// Deployment name
-        deployment: String,
-    },
+    /// List the revisions of a deployment, or compare two
+    History(HistoryArgs),
     /// Set the number of replicas of a service
     Scale {
         /// <deployment>/<service>=<replicas>
         #[arg(value_parser = scaling)]
         target: Scaling,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Preview the effect of an apply or of losing a node
     Plan(PlanArgs),
-    /// Explain a replica's placement, or why it is not running
+    /// Explain a replica's placement and crashes, or why it is not running
     Why {
         /// Replica ID, such as shop-web-1
         replica: String,
@@ -396,37 +405,6 @@ pub(super) enum GetCommand {
     },
 }
 
-#[derive(Debug, Args)]
-pub(super) struct Logs {
-    /// <deployment>, <deployment>/<service> or a replica ID
-    pub(super) target: String,
-    /// Keep printing new lines
-    #[arg(short, long)]
-    pub(super) follow: bool,
-    /// Show only lines newer than this time (RFC 3339), date or age (such as 10m)
-    #[arg(long)]
-    pub(super) since: Option<String>,
-    /// Number of lines to show from the end of each replica's log
-    #[arg(long)]
-    pub(super) tail: Option<u32>,
-    /// Show timestamps
-    #[arg(short, long)]
-    pub(super) timestamps: bool,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct Audit {
-    /// Show only events newer than this time (RFC 3339), date or age (such as 10m)
-    #[arg(long)]
-    pub(super) since: Option<String>,
-    /// Show only these event types, comma-separated
-    #[arg(long = "type", value_delimiter = ',')]
-    pub(super) types: Vec<String>,
-    /// Keep printing new events
-    #[arg(short, long)]
-    pub(super) follow: bool,
-}
-
 #[derive(Debug, Subcommand)]
 pub(super) enum ContextCommand {
     /// Create a token and print a line for `context add` or $JACO_CONTEXT_LINE on another machine
@@ -475,6 +453,9 @@ pub(super) enum FileCommand {
     Remove {
         /// Name of the secret or config
         name: String,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 

@@ -115,7 +115,8 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Get(command) => commands::get::run(context, command).await,
         CliCommand::Net(command) => commands::net::run(context, command).await,
         CliCommand::Network(command) => commands::network::run(context, command).await,
-        CliCommand::Top => commands::top::run(context).await,
+        CliCommand::Top { slow: false } => commands::top::run(context).await,
+        CliCommand::Top { slow: true } => commands::top::slow(context).await,
         CliCommand::Console { port } => commands::console::run(context, port).await,
         CliCommand::Doctor => commands::doctor::run(context).await,
         CliCommand::Registry(command) => commands::registry::run(context, command).await,
@@ -135,14 +136,14 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Run(args) => commands::exec::run(context, args).await,
         CliCommand::Forward(args) => commands::forward::run(context, args).await,
         CliCommand::Logs(args) => commands::logs::run(context, &args).await,
-        CliCommand::Delete { deployment } => commands::revisions::delete(context, deployment).await,
+        CliCommand::Delete { deployment, yes } => {
+            commands::revisions::delete(context, deployment, yes).await
+        }
         CliCommand::Rollback { deployment, to } => {
             commands::revisions::rollback(context, deployment, to).await
         }
-        CliCommand::History { deployment } => {
-            commands::revisions::history(context, deployment).await
-        }
-        CliCommand::Scale { target } => commands::revisions::scale(context, target).await,
+        CliCommand::History(args) => commands::history::run(context, args).await,
+        CliCommand::Scale { target, yes } => commands::revisions::scale(context, target, yes).await,
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,

@@ -74,6 +74,7 @@ pub const RPCS: &[Rpc] = &[
     rpc("Cluster/CheckNetwork", ADMIN, false, "net check"),
     rpc("Cluster/Diagnose", READ, true, "doctor"),
     rpc("Cluster/Top", READ, true, "top"),
+    rpc("Cluster/SlowPaths", READ, true, "top --slow"),
     rpc("Cluster/Backup", ADMIN, false, "backup"),
     rpc("Cluster/BackupSchedule", ADMIN, false, "backup schedule"),
     rpc(
@@ -112,6 +113,7 @@ pub const RPCS: &[Rpc] = &[
     rpc("Deploy/Status", READ, true, "status"),
     rpc("Deploy/Get", READ, true, "get, why"),
     rpc("Deploy/History", READ, true, "history"),
+    rpc("Deploy/Diff", READ, true, "history --diff"),
     rpc("Deploy/RenewCertificate", ADMIN, false, "cert renew"),
     rpc("Deploy/ImportCertificate", ADMIN, false, "cert import"),
     rpc("Deploy/RemoveCertificate", ADMIN, false, "cert remove"),

@@ -10,6 +10,7 @@ use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::NodeName;
 use jaco_core::images::registries::RegistryName;
+use jaco_core::ports::Clock;
 use jaco_core::ports::control_plane::{AdmissionRequest, JoinRequest, JoinTokenRequest};
 use jaco_core::view;
 use jaco_core::view::backup::ScheduledBackups;
@@ -24,13 +25,16 @@ use jaco_core::view::receipt::{
     NodeJoined, NodeLabels, NodeRemoved, RegistryLoggedIn, RegistryLoggedOut, RotationsStarted,
 };
 use jaco_core::view::registry::RegistryList;
+use jaco_core::view::slow_paths::{SlowPaths, slow_paths};
 use jaco_core::view::top::Top;
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
+use super::nodes::NodeAnswers;
 use super::permits::STATUS_PERMITS;
 use super::{Api, refuse};
 use crate::api::convert::{JsonReply, answer, invalid};
+use crate::system::SystemClock;
 use crate::transport::Reply;
 use crate::transport::incoming;
 use crate::transport::proto::v1 as proto;
@@ -266,6 +270,16 @@ impl Cluster for Api {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
         answer(&view::top::top(&state))
+    }
+
+    async fn slow_paths(&self, request: Request<proto::ReadRequest>) -> JsonReply<SlowPaths> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+        let asked = self.ask_nodes(&state, |node| async move { node.slow_requests().await });
+        let NodeAnswers { answers, silent } = asked.await;
+        let requests: Vec<_> = answers.into_values().flatten().collect();
+        let paths = slow_paths(&state, &requests, SystemClock.now());
+        answer(&SlowPaths { paths, silent })
     }
 
     async fn registries(&self, request: Request<proto::ReadRequest>) -> JsonReply<RegistryList> {

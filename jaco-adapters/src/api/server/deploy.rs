@@ -25,6 +25,7 @@ use jaco_core::view::receipt::{
     CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting, RunStarted,
 };
 use jaco_core::view::replica::ReplicaDetail;
+use jaco_core::view::revision_diff::{RevisionDiff, RevisionRange};
 use jaco_core::view::route::DomainDetail;
 use jaco_core::view::status::{DeploymentList, ReplicaList, RouteList};
 use tokio::sync::mpsc;
@@ -281,6 +282,20 @@ impl Deploy for Api {
         let state = self.visible_state(&caller, request.consistent).await?;
         let history = view::deployment::history(&state, &DeploymentName::new(request.name));
         answer(&history.map_err(refuse)?)
+    }
+
+    async fn diff(&self, request: Request<proto::DiffRequest>) -> JsonReply<RevisionDiff> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+        let name = DeploymentName::new(request.deployment);
+        let range = RevisionRange {
+            from: request.from,
+            to: request.to,
+        };
+        let diff = self
+            .control_plane
+            .diff(&caller, &state, (&name, range), request.show_secrets);
+        answer(&diff.await.map_err(refuse)?)
     }
 }
 

@@ -8,6 +8,7 @@ mod exec;
 mod files;
 mod gate;
 mod logs;
+mod nodes;
 mod notify;
 mod permits;
 mod streams;

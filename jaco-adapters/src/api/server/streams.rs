@@ -99,14 +99,14 @@ fn status_of(
 }
 
 /// Parses an RFC 3339 time. Returns `None` for an empty string.
-pub(super) fn since(text: &str) -> Result<Option<Timestamp>, Status> {
-    let wrong = || invalid("since", format!("\"{text}\" is not an RFC 3339 time"));
+pub(super) fn time(field: &str, text: &str) -> Result<Option<Timestamp>, Status> {
+    let wrong = || invalid(field, format!("\"{text}\" is not an RFC 3339 time"));
     let read = || Timestamp::parse(text).ok_or_else(wrong);
     (!text.is_empty()).then(read).transpose()
 }
 
 fn filter(request: &proto::AuditRequest) -> Result<(Option<Timestamp>, Vec<EventType>), Status> {
-    let since = since(&request.since)?;
+    let since = time("since", &request.since)?;
     let find = |name: &String| EventType::ALL.iter().copied().find(|t| t.as_str() == name);
     let unknown = |name: &String| {
         let known: Vec<&str> = EventType::ALL.iter().map(|kind| kind.as_str()).collect();

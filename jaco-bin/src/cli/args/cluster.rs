@@ -97,6 +97,9 @@ pub(in crate::cli) enum NodeCommand {
         /// Treat the node as compromised: skip the drain and replace every key that it held
         #[arg(long)]
         compromised: bool,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 

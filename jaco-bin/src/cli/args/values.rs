@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
+use jaco_core::view::revision_diff::RevisionRange;
+
 /// An argument that does not have the expected form.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::cli) enum InvalidArgument {
@@ -14,6 +16,8 @@ pub(in crate::cli) enum InvalidArgument {
     Duration(String),
     #[error("\"{0}\" is not a domain name like shop.example.com")]
     Domain(String),
+    #[error("\"{0}\" is not a revision like 3, or two like 2..5")]
+    Revisions(String),
     #[error("expected a port such as 5432, or 15432:5432")]
     Ports,
     #[error("expected [user@]host or ssh://[user@]host[:port]")]
@@ -58,6 +62,19 @@ pub(super) fn scaling(text: &str) -> Result<Scaling, InvalidArgument> {
         deployment: deployment.to_owned(),
         service: service.to_owned(),
         replicas,
+    })
+}
+
+/// Parses `3`, `2..5`, or `2..` for everything since revision 2.
+pub(super) fn revisions(text: &str) -> Result<RevisionRange, InvalidArgument> {
+    let number = |part: &str| {
+        let number = (!part.is_empty()).then(|| part.parse()).transpose();
+        number.map_err(|_| InvalidArgument::Revisions(text.to_owned()))
+    };
+    let (from, to) = text.split_once("..").unwrap_or(("", text));
+    Ok(RevisionRange {
+        from: number(from)?,
+        to: number(to)?,
     })
 }
 

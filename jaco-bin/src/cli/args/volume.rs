@@ -47,6 +47,9 @@ pub(in crate::cli) enum VolumeCommand {
     Remove {
         #[command(flatten)]
         volume: VolumeName,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 

@@ -12,17 +12,20 @@ use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
-use super::target::since_argument;
+use super::target::{TimeFlags, time_field};
 
 pub(in crate::cli) async fn run(context: &Context, args: &Audit) -> Result<(), Failure> {
+    let range = TimeFlags::parse(args.since.as_deref(), args.until.as_deref())?;
     let client = client(&context.global)?;
     let mut request = messages::AuditRequest {
-        since: since_argument(args.since.as_deref())?,
+        since: time_field(range.since),
         types: args.types.clone(),
         consistent: context.global.consistent,
     };
     if !args.follow {
-        let log: AuditLog = with_retries(|| client.audit(request.clone())).await?;
+        let mut log: AuditLog = with_retries(|| client.audit(request.clone())).await?;
+        log.events
+            .retain(|event| range.until.is_none_or(|until| event.at <= until));
         return context.printer.document(&log, render);
     }
     loop {

@@ -9,6 +9,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::view::file::{FileList, FileRow};
 
+use super::confirm::confirm;
 use crate::cli::args::FileCommand;
 use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, messages, with_retries};
@@ -56,7 +57,8 @@ pub(in crate::cli) async fn run(
             };
             context.printer.document(&file, history)
         }
-        FileCommand::Remove { name } => {
+        FileCommand::Remove { name, yes } => {
+            confirm(context, &format!("This deletes the {word} {name}."), yes)?;
             let removed = with_retries(|| client.remove_file(request(&name))).await?;
             let line = format!("Removed {word} {name}\n");
             context.printer.document(&removed, |_| line)

@@ -13,7 +13,7 @@ use crate::cli::printer::plain;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
 
-use super::target::{since_argument, target};
+use super::target::{TimeFlags, target, time_field};
 
 /// Maximum time that `apply` spends reading the logs of failed replicas.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,19 +25,27 @@ const SHOWN_REPLICAS: usize = 3;
 pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
     let (deployment, service) = target(Some(&args.target));
     let default_since = go_output::is_enabled().then_some(go_output::LOGS_SINCE);
+    let default_since = default_since.filter(|_| !args.previous && args.until.is_none());
+    let since = args.since.as_deref().or(default_since);
+    let range = TimeFlags::parse(since, args.until.as_deref())?;
     let request = messages::LogsRequest {
         deployment,
         service,
         follow: args.follow,
-        since: since_argument(args.since.as_deref().or(default_since))?,
+        previous: args.previous,
+        since: time_field(range.since),
+        until: time_field(range.until),
+        pattern: args.grep.clone().unwrap_or_default(),
         tail: args.tail,
         failed_revision: None,
     };
     let on_terminal = std::io::stdout().is_terminal();
     let client = client(&context.global)?;
     let mut lines = Box::pin(with_retries(|| client.logs(request.clone())).await?);
+    let mut is_empty = true;
     while let Some(line) = lines.next().await {
         let line = line?;
+        is_empty &= line.is_missing;
         if line.is_missing {
             let (replica, host) = (&line.replica, &line.host);
             let text = format!(
@@ -63,17 +71,25 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
             format!("[{}] {at}{text}\n", origin(&line))
         })?;
     }
+    if is_empty && args.previous {
+        let note = format!(
+            "notice: found no lines of removed containers of {}",
+            args.target
+        );
+        context.printer.note(&note);
+    }
     Ok(())
 }
 
-/// Formats the replica and node of a log line, plus the revision if the container failed and was
-/// removed.
+/// Formats the replica and node of a log line, plus its container or revision if the line is not
+/// read from the engine.
 fn origin(line: &messages::LogsLine) -> String {
-    let failed = match line.failed_revision {
-        0 => String::new(),
-        revision => format!(" failed in revision {revision}"),
+    let note = match (line.failed_revision, line.archived_container.as_str()) {
+        (0, "") => String::new(),
+        (0, container) => format!(" archived {container}"),
+        (revision, _) => format!(" failed in revision {revision}"),
     };
-    format!("{}@{}{failed}", line.replica, line.host)
+    format!("{}@{}{note}", line.replica, line.host)
 }
 
 /// Converts a log line to JSON.
@@ -88,6 +104,9 @@ pub(super) fn document(line: &messages::LogsLine) -> Value {
     });
     if line.failed_revision > 0 {
         document["failed_revision"] = line.failed_revision.into();
+    }
+    if !line.archived_container.is_empty() {
+        document["archived_container"] = line.archived_container.as_str().into();
     }
     document
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use jaco_core::view::cluster::{ClusterStatus, NodeList, NodeRow, Usage};
 use serde_json::json;
 
+use super::confirm::confirm;
 use crate::cli::args::{LabelChange, NodeCommand};
 use crate::cli::printer::{row, table, upper};
 use crate::cli::wiring::{client, messages, with_retries};
@@ -52,7 +53,18 @@ pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Resu
             hostname,
             force,
             compromised,
-        } => remove::run(context, hostname, force, compromised).await,
+            yes,
+        } => {
+            // After a drain, no replica with data is left on the node.
+            if force || compromised {
+                let consequence = format!(
+                    "This removes {hostname} without a drain. The cluster loses the data of its \
+                     volumes."
+                );
+                confirm(context, &consequence, yes)?;
+            }
+            remove::run(context, hostname, force, compromised).await
+        }
     }
 }
 

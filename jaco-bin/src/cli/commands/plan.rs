@@ -1,12 +1,14 @@
-//! `jaco plan` previews an apply or the loss of a node. `jaco why` explains the state and placement
-//! of a replica.
+//! `jaco plan` previews an apply or the loss of a node. `jaco why` explains the state, crashes and
+//! placement of a replica.
 
 use std::path::Path;
+use std::time::Duration;
 
 use jaco_core::error::Error;
 use jaco_core::manifest::Builds;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::scheduler::forecast::Forecast;
+use jaco_core::time::format_duration;
 use jaco_core::view::replica::ReplicaDetail;
 
 use crate::cli::args::PlanArgs;
@@ -84,6 +86,14 @@ fn reasons(detail: &ReplicaDetail) -> String {
     let message = row.message.iter();
     lines.extend(message.map(|message| format!("  because: {code}{message}")));
     lines.push(format!("  restarts: {}", detail.restart_count));
+    lines.extend(detail.crashes.iter().map(|crash| {
+        let ran = format_duration(Duration::from_secs(crash.ran_seconds));
+        let (at, container, reason) = (crash.at, &crash.container, &crash.reason);
+        format!("  crashed at {at} after {ran} (container {container}): {reason}")
+    }));
+    if detail.restart_count > 0 && !detail.crashes.is_empty() {
+        lines.push(format!("  their logs: jaco logs {} --previous", row.id));
+    }
     let fled = detail.fled_from.iter();
     lines.extend(fled.map(|node| format!("  replaces a replica that failed only on {node}")));
     let gates = detail.depends_on.iter();

@@ -1,21 +1,23 @@
-//! Commands that manage existing deployments: `delete`, `rollback`, `history`, `scale` and
-//! `restart`.
-
-use std::io::{self, IsTerminal};
-use std::path::Path;
+//! Commands that manage existing deployments: `delete`, `rollback`, `scale` and `restart`.
 
 use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::deployment::{DeploymentDetail, History};
+use jaco_core::view::deployment::DeploymentDetail;
 
+use super::confirm::confirm;
 use crate::cli::args::Scaling;
-use crate::cli::printer::{row, table};
 use crate::cli::wiring::{GetQuery, client, messages, with_retries};
-use crate::cli::{Context, Failure, exit, go_output};
+use crate::cli::{Context, Failure, go_output};
 
-/// Exit code when the user declines a confirmation.
-const NOT_CONFIRMED: u8 = 1;
-
-pub(in crate::cli) async fn delete(context: &Context, deployment: String) -> Result<(), Failure> {
+pub(in crate::cli) async fn delete(
+    context: &Context,
+    deployment: String,
+    yes: bool,
+) -> Result<(), Failure> {
+    let consequence = format!(
+        "This stops {deployment} and deletes its revisions, logs and unnamed volumes. Named \
+         volumes are kept."
+    );
+    confirm(context, &consequence, yes)?;
     let client = client(&context.global)?;
     let request = messages::NameRequest {
         name: deployment.clone(),
@@ -44,7 +46,11 @@ pub(in crate::cli) async fn rollback(
     })
 }
 
-pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<(), Failure> {
+pub(in crate::cli) async fn scale(
+    context: &Context,
+    target: Scaling,
+    yes: bool,
+) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let query = GetQuery::named(&target.deployment);
     // Ignore errors: the scale request below reports an invalid target.
@@ -62,7 +68,7 @@ pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<
         && service.data_per_replica
         && target.replicas as usize > service.wanted.max(1)
     {
-        confirm_data_split(context, &target)?;
+        confirm_data_split(context, &target, yes)?;
     }
     let request = messages::ScaleRequest {
         deployment: target.deployment,
@@ -74,7 +80,7 @@ pub(in crate::cli) async fn scale(context: &Context, target: Scaling) -> Result<
 }
 
 /// Warns that new replicas start without data, and asks for confirmation on a terminal.
-fn confirm_data_split(context: &Context, target: &Scaling) -> Result<(), Failure> {
+fn confirm_data_split(context: &Context, target: &Scaling, yes: bool) -> Result<(), Failure> {
     let Scaling {
         deployment,
         service,
@@ -84,20 +90,7 @@ fn confirm_data_split(context: &Context, target: &Scaling) -> Result<(), Failure
         "notice: each replica of {deployment}/{service} has its own volume, and new replicas \
          start with an empty one; clients reach all replicas under the same name"
     ));
-    if !io::stdin().is_terminal() {
-        return Ok(());
-    }
-    eprint!("Continue? [y/N] ");
-    let mut answer = String::new();
-    let read = io::stdin().read_line(&mut answer);
-    read.map_err(|error| exit::file("read", Path::new("-"), &error))?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => {
-            context.printer.note("Nothing was changed.");
-            Err(Failure::Silent(NOT_CONFIRMED))
-        }
-    }
+    confirm(context, "This splits the data between the replicas.", yes)
 }
 
 pub(in crate::cli) async fn restart(context: &Context, target: &str) -> Result<(), Failure> {
@@ -113,29 +106,4 @@ pub(in crate::cli) async fn restart(context: &Context, target: &str) -> Result<(
 
 fn revision(applied: &AppliedRevision) -> String {
     format!("Applied revision: {}\n", applied.revision)
-}
-
-pub(in crate::cli) async fn history(context: &Context, deployment: String) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let consistent = context.global.consistent;
-    let request = messages::NameRequest {
-        name: deployment,
-        consistent,
-    };
-    let history: History = with_retries(|| client.history(request.clone())).await?;
-    context.printer.document(&history, |history| {
-        let rows = history.revisions.iter().map(|row| {
-            let current = if row.current { "*" } else { "" };
-            let images = row.images.iter();
-            let images = images.map(|(service, image)| format!("{service}={image}"));
-            row![
-                format!("{}{current}", row.revision),
-                row.at,
-                row.identity,
-                row.cause,
-                images.collect::<Vec<_>>().join(", ")
-            ]
-        });
-        table(&["REVISION", "APPLIED", "BY", "CAUSE", "IMAGES"], rows)
-    })
 }

@@ -1,4 +1,4 @@
-//! `jaco status`: shows or watches deployments, replicas, routes and certificates.
+//! `jaco status`: shows or watches deployments, replicas, schedules, routes and certificates.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -9,7 +9,7 @@ use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::view::brief::brief;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
-use jaco_core::view::status::{DeploymentRow, Status as StatusView};
+use jaco_core::view::status::{DeploymentRow, ScheduledJobRow, Status as StatusView};
 
 use crate::cli::args::StatusArgs;
 use crate::cli::printer::{out, row, table, upper};
@@ -53,6 +53,9 @@ pub(super) fn render(status: &StatusView) -> String {
     let mut parts = vec![deployments(&status.deployments)];
     if !status.replicas.is_empty() {
         parts.push(replicas(&status.replicas));
+    }
+    if !status.schedules.is_empty() {
+        parts.push(schedules(&status.schedules));
     }
     if !status.routes.is_empty() {
         parts.push(routes(&status.routes));
@@ -103,6 +106,21 @@ pub(super) fn replicas(rows: &[ReplicaRow]) -> String {
     });
     let header = ["REPLICA", "STATE", "NODE", "IMAGE", "ADDRESS", "UP", "WHY"];
     table(&header, rows)
+}
+
+fn schedules(rows: &[ScheduledJobRow]) -> String {
+    let now = now();
+    let rows = rows.iter().map(|row| {
+        let next = row.next_run_at;
+        let next = next.map(|at| format!("{at} (in {})", age(at.since(now))));
+        row![
+            format!("{}/{}", row.deployment, row.service),
+            row.cron,
+            row.timezone,
+            next.unwrap_or_default()
+        ]
+    });
+    table(&["JOB", "SCHEDULE", "TIME ZONE", "NEXT RUN"], rows)
 }
 
 /// Formats where a route leads: a service and its port, or the target of its redirect.

@@ -1,9 +1,10 @@
-//! `jaco top`: shows resource usage. On a terminal, it refreshes until interrupted.
+//! `jaco top`: shows resource usage, which a terminal refreshes, or slow requests.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use jaco_core::view::cluster::{NodeRow, Usage};
+use jaco_core::view::slow_paths::{SlowPath, SlowPaths};
 use jaco_core::view::top::{ReplicaUsage, RouteUsage, Top};
 
 use super::status::deployments;
@@ -30,6 +31,39 @@ pub(in crate::cli) async fn run(context: &Context) -> Result<(), Failure> {
         out(&format!("\x1b[H\x1b[2J{}\n", lines.join("\n")))?;
         tokio::time::sleep(REDRAW_INTERVAL).await;
     }
+}
+
+pub(in crate::cli) async fn slow(context: &Context) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let consistent = context.global.consistent;
+    let read = || client.slow_paths(messages::ReadRequest { consistent });
+    let slow: SlowPaths = with_retries(read).await?;
+    for (node, reason) in &slow.silent {
+        context.printer.note(&format!("notice: {node}: {reason}"));
+    }
+    context.printer.document(&slow, |slow| {
+        if slow.paths.is_empty() {
+            return "no request took a second or more in the last hour\n".to_owned();
+        }
+        let header = [
+            "METHOD", "PATH", "TO", "SLOW", "ERRORS", "MEDIAN", "LONGEST", "LAST",
+        ];
+        table(&header, slow.paths.iter().map(slow_path))
+    })
+}
+
+fn slow_path(path: &SlowPath) -> Vec<String> {
+    let seconds = |millis| format!("{:.1} s", Duration::from_millis(millis).as_secs_f64());
+    row![
+        path.method,
+        format!("{}{}", path.domain, path.path),
+        format!("{}/{}", path.deployment, path.service),
+        path.requests,
+        path.errors,
+        seconds(path.median_millis),
+        seconds(path.max_millis),
+        path.last_at
+    ]
 }
 
 fn render(top: &Top) -> String {

@@ -7,6 +7,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::view::volume::{VolumeList, VolumeRow};
 use serde_json::json;
 
+use super::confirm::confirm;
 use crate::cli::args::{VolumeCommand, VolumeName};
 use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, is_sealed, messages, open_archive, with_retries};
@@ -45,7 +46,9 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
         VolumeCommand::Import { volume, directory } => {
             fill(context, &volume, archive::from_directory(&directory)?).await
         }
-        VolumeCommand::Remove { volume } => {
+        VolumeCommand::Remove { volume, yes } => {
+            let consequence = format!("This deletes {} and its data.", full_name(&volume));
+            confirm(context, &consequence, yes)?;
             let client = client(&context.global)?;
             let request = request(&volume);
             let removed = with_retries(|| client.remove_volume(request.clone())).await?;

@@ -75,7 +75,7 @@ impl Console {
             follow: true,
             tail: since.is_empty().then_some(TAIL),
             since,
-            failed_revision: None,
+            ..messages::LogsRequest::default()
         };
         let lines = match poll(|| self.client.logs(request.clone())).await {
             Ok(lines) => lines,

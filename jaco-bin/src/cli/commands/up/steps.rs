@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
-use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -12,8 +11,9 @@ use jaco_core::provision::InspectedHost;
 use jaco_core::view::doctor::{Diagnosis, Finding};
 use tokio::time::timeout;
 
+use crate::cli::commands::confirm::ask;
 use crate::cli::commands::doctor;
-use crate::cli::exit::{self, INTERRUPTED};
+use crate::cli::exit::INTERRUPTED;
 use crate::cli::ssh::Host;
 use crate::cli::{Context, Failure};
 
@@ -106,15 +106,9 @@ pub(super) fn confirm(
         let error = Error::new(ErrorCode::ValidationFailed, message);
         return Err(error.with("field", "--yes").into());
     }
-    eprint!("Continue? [y/N] ");
-    let mut answer = String::new();
-    let read = io::stdin().read_line(&mut answer);
-    read.map_err(|error| exit::file("read", Path::new("-"), &error))?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => {
-            context.printer.note("No host was changed.");
-            Err(Failure::Silent(doctor::EXIT_PROBLEMS_FOUND))
-        }
+    if ask()? {
+        return Ok(());
     }
+    context.printer.note("No host was changed.");
+    Err(Failure::Silent(doctor::EXIT_PROBLEMS_FOUND))
 }
