@@ -122,8 +122,8 @@ test-benches: deps ## Run each benchmark briefly
 	@packaging/install-deps.sh bench parity
 	@$(CARGO) build -p jaco-bin -p jaco-benches --bins
 	@$(CARGO) bench -p jaco-core --bench core -- --test
-	@for bench in apply dns failover ingress mesh scale; do \
-		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 \
+	@for bench in apply backup dns failover ingress mesh scale; do \
+		JACO_BENCH_ROUNDS=1 JACO_BENCH_SECONDS=1 JACO_BENCH_REPLICAS=10 JACO_BENCH_GIGABYTES=1 \
 			JACO_BIN_DIR=$(CURDIR)/$(BIN) $(BIN)/jaco-bench $$bench; \
 	done
 
@@ -192,6 +192,16 @@ drill-restore: deps build ## Lose a cluster of three and restore it from a backu
 .PHONY: bench-apply
 bench-apply: deps release ## Time from apply to running containers, compared with Docker Swarm
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) apply
+
+.PHONY: bench-backup
+bench-backup: deps release ## Backups of a 20 GB volume, compared with restic (needs 45 GB of disk)
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) backup
+
+.PHONY: soak-cuts
+soak-cuts: deps release ## Faults during copies, restores and promotions of a volume (ROUNDS=100)
+	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),100,$(ROUNDS)) \
+		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) \
+		$(CARGO) test -p jaco-bin --test integration bed_cuts -- --nocapture
 
 .PHONY: bench-scale
 bench-scale: deps release ## Commands, memory and a restart with 1,000 replicas (20 min)

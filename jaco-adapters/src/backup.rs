@@ -4,6 +4,7 @@
 //! Each record is encrypted under a name that includes the hash of `meta.json`, so a record that
 //! was modified or taken from another backup fails to decrypt.
 
+pub mod repositories;
 pub mod s3;
 pub mod store;
 

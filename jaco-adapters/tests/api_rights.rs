@@ -164,13 +164,22 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             consistent: false,
         }
         .encode_to_vec(),
-        "Volume/Backup" | "Volume/Remove" => volume().encode_to_vec(),
+        "Volume/Backup"
+        | "Volume/Remove"
+        | "Volume/Snapshot"
+        | "Volume/Snapshots"
+        | "Volume/RestoreSnapshot"
+        | "Volume/MoveTo"
+        | "Volume/Promote"
+        | "Volume/Cancel" => volume().encode_to_vec(),
         "Volume/Restore" => proto::VolumePiece {
             volume: Some(volume()),
             data: Vec::new(),
         }
         .encode_to_vec(),
-        "Deploy/Status" | "Watch/Status" => proto::StatusRequest::default().encode_to_vec(),
+        "Deploy/Status" | "Watch/Status" | "Volume/Status" => {
+            proto::StatusRequest::default().encode_to_vec()
+        }
         "Deploy/Get" => document("deployment").encode_to_vec(),
         "Logs/Stream" => proto::LogsRequest {
             deployment: name(),

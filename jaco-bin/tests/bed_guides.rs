@@ -1,44 +1,14 @@
 //! Runs the commands of the guides as a reader would type them.
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 
-use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
+use jaco_testkit::bed::{Bed, SOON, poll_ok};
 use jaco_testkit::project::Project;
 
-use crate::support::guides::{blocks, text};
+use crate::support::guides::{Reader, blocks, text};
 use crate::support::laptop::Laptop;
 use crate::support::{bed, replicas};
-
-/// A shell in the project folder that runs the guides' commands.
-struct Reader {
-    folder: PathBuf,
-}
-
-impl Reader {
-    /// Runs a code block on a host; every command must succeed.
-    fn types(&self, host: &Host, block: &str) -> anyhow::Result<String> {
-        let mut command = Command::new("bash");
-        command.args(["-ec", block]).current_dir(&self.folder);
-        command.envs(host.environment()).stdin(Stdio::piped());
-        command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = host.enter(|| command.spawn())??;
-        // Input for the only command that prompts.
-        child.stdin.take().unwrap().write_all(b"hunter2").ok();
-        let done = child.wait_with_output()?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (message, errors) = (text(&done.stdout), text(&done.stderr));
-        anyhow::ensure!(done.status.success(), "{block}{message}{errors}");
-        Ok(message)
-    }
-
-    fn follows(&self, host: &Host, guide: &str) {
-        for block in blocks(guide, "sh") {
-            self.types(host, &block).unwrap();
-        }
-    }
-}
 
 /// Writes the project that the guides refer to.
 fn project(bed: &Bed, folder: &Path) {

@@ -73,6 +73,13 @@ const SUCCEED: &[&str] = &[
     "cert renew shop.example.com",
     "cert import own.pem own.key",
     "cert remove shop.example.com",
+    "volume store {backups}",
+    "volume snapshot shop",
+    "volume snapshots shop",
+    "volume status",
+    "volume restore-deployment shop",
+    "volume move shop/data --no-wait",
+    "volume cancel shop/data",
     "scale shop/web=2",
     "restart shop/web",
     "maintenance on shop",
@@ -119,6 +126,7 @@ const FAIL: &[&str] = &[
     "down ssh://root@127.0.0.1:9 --yes",
     "cluster upgrade ssh://root@127.0.0.1:9 --yes --url {release}",
     "self-upgrade --url {release}",
+    "volume promote shop/data",
     "cluster recover --force-new-cluster --config {config}",
     "restore --input state.backup --config {config}",
 ];
@@ -224,10 +232,11 @@ impl User<'_> {
 fn write_shop(bed: &Bed, home: &Project) {
     let jaco = "deployment: shop\n\
         routes: [{domain: shop.example.com, service: web, port: 80}]\n\
+        backup: '0 0 1 1 *'\n\
         services: [{name: web}, {name: nightly, schedule: '0 0 1 1 *'}]\n";
     let compose = format!(
         "services:\n  web:\n    image: '{}'\n    command: sh -c 'echo open; exec sh /start'\n  \
-         nightly: {{image: '{}'}}\n",
+         nightly: {{image: '{}', volumes: ['data:/data']}}\nvolumes: {{data: {{}}}}\n",
         bed.image("web:1"),
         bed.image("job:1")
     );

@@ -1,6 +1,11 @@
 //! Resolves the volume that a `jaco volume` command refers to, and picks the node for a new one.
 
+pub mod group;
 pub mod ownership;
+pub mod snapshots;
+pub mod standby;
+pub mod tasks;
+pub mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -134,9 +139,7 @@ pub fn destination(
         state.node(node)?;
         return Ok((node.clone(), key, volume));
     }
-    let holders = state.volumes.get(&wanted.deployment);
-    let holders = holders.and_then(|volumes| volumes.get(&volume.engine_name));
-    let mut holders = holders.into_iter().flat_map(|nodes| nodes.keys());
+    let mut holders = state.holders(&wanted.deployment, &volume.engine_name);
     if let Some(first) = holders.next() {
         return match holders.next() {
             None => Ok((first.clone(), key, volume)),

@@ -25,7 +25,8 @@ fn jaco_yaml_page_lists_every_key() {
     let [jaco] = blocks(page)[..] else {
         panic!("the page has another example");
     };
-    let compose = "networks: {front: {}}\nservices:\n  report: {image: r}\n  next: {image: n}\n  \
+    let compose = "networks: {front: {}}\nvolumes: {data: {}}\nservices:\n  \
+        report: {image: r, volumes: ['data:/data']}\n  next: {image: n}\n  \
         login: {image: l}\n  web: {image: w, \
                    privileged: true, volumes: ['./site:/site'], ports: ['80:80']}\n";
     let project = Project::default()
@@ -38,6 +39,7 @@ fn jaco_yaml_page_lists_every_key() {
     let decoders = [
         include_str!("../src/manifest/jaco.rs"),
         include_str!("../src/manifest/route_keys.rs"),
+        include_str!("../src/manifest/volume_policy.rs"),
         include_str!("../src/manifest/read/schedule.rs"),
     ];
     let calls = decoders

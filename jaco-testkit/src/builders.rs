@@ -287,6 +287,7 @@ pub fn deployment(
         .values()
         .flat_map(|service| service.networks.keys().cloned());
     DeploymentSpec {
+        policies: BTreeMap::new(),
         name: DeploymentName::new(name),
         acme: true,
         acme_email: None,

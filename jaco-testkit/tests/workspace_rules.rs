@@ -73,7 +73,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("jaco-core", &[]),
     ("jaco-adapters", &["jaco-core"]),
     ("jaco-testkit", &["jaco-core"]),
-    ("jaco-bin", &["jaco-core", "jaco-adapters"]),
+    ("jaco-restic", &["jaco-core"]),
+    ("jaco-bin", &["jaco-core", "jaco-adapters", "jaco-restic"]),
     ("embed-scheduler", &["jaco-core"]),
 ];
 

@@ -112,6 +112,27 @@ calls! {
         volumes = VolumeClient::list(ReadRequest) -> view::volume::VolumeList;
         /// Removes an unused volume.
         remove_volume = VolumeClient::remove(VolumeRequest) -> view::receipt::VolumeRemoved;
+        /// Returns the backups, standby copies and transfers of volumes.
+        volume_status = VolumeClient::status(StatusRequest) -> view::volume_copies::CopyStatus;
+        /// Sets the store for backups of volumes.
+        set_volume_store = VolumeClient::set_store(VolumeStoreRequest)
+            -> view::volume_copies::VolumeStoreSet;
+        /// Lists the snapshots of a deployment.
+        snapshots = VolumeClient::snapshots(SnapshotRequest) -> view::volume_copies::SnapshotList;
+        /// Begins a backup of volumes.
+        snapshot = VolumeClient::snapshot(VolumeRequest) -> view::volume_copies::CopyStatus;
+        /// Begins to restore a volume from the store.
+        restore_snapshot = VolumeClient::restore_snapshot(SnapshotRequest)
+            -> view::volume_copies::CopyStatus;
+        /// Begins to restore a deployment from the store.
+        restore_deployment = VolumeClient::restore_deployment(SnapshotRequest)
+            -> view::volume_copies::CopyStatus;
+        /// Begins to move a volume.
+        move_volume = VolumeClient::move_to(VolumeRequest) -> view::volume_copies::CopyStatus;
+        /// Begins to promote a standby copy.
+        promote_volume = VolumeClient::promote(VolumeRequest) -> view::volume_copies::CopyStatus;
+        /// Abandons the transfer of a volume.
+        cancel_transfer = VolumeClient::cancel(VolumeRequest) -> view::volume_copies::CopyStatus;
         /// Revokes an operator token.
         revoke_token = TokenClient::revoke(RevokeTokenRequest) -> view::receipt::TokenRevoked;
         /// Lists the operator tokens.

@@ -15,6 +15,7 @@ use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
     ContainerExec, ContainerLogs, NodeApi, NodeError, NodeStorage, RuntimeError,
@@ -235,17 +236,18 @@ fn from_status(status: &Status) -> NodeError {
 /// A gRPC client for another member.
 pub struct RemoteNode {
     channel: Channel,
-    log_channel: Channel,
+    bulk_channel: Channel,
     containers: RemoteExec,
 }
 
 impl RemoteNode {
-    /// Creates a client from two channels to the member's raft listener. The second carries logs.
-    pub fn new(channel: Channel, log_channel: Channel) -> Self {
+    /// Creates a client from two channels to the member's raft listener. The second carries logs
+    /// and copies of volumes.
+    pub fn new(channel: Channel, bulk_channel: Channel) -> Self {
         Self {
             containers: RemoteExec(channel.clone()),
             channel,
-            log_channel,
+            bulk_channel,
         }
     }
 
@@ -254,7 +256,7 @@ impl RemoteNode {
     }
 
     fn log_client(&self) -> NodeClient<Channel> {
-        NodeClient::new(self.log_channel.clone()).max_decoding_message_size(MAX_MESSAGE)
+        NodeClient::new(self.bulk_channel.clone()).max_decoding_message_size(MAX_MESSAGE)
     }
 }
 
@@ -289,6 +291,10 @@ impl NodeApi for RemoteNode {
 
     fn volumes(&self) -> Arc<dyn NodeVolumes> {
         Arc::new(RemoteVolumes(self.channel.clone()))
+    }
+
+    fn repositories(&self) -> Arc<dyn RepositoryFiles> {
+        Arc::new(RemoteVolumes(self.bulk_channel.clone()))
     }
 
     async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError> {

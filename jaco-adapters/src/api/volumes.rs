@@ -8,7 +8,9 @@ use futures::StreamExt;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::{FileCall, MAX_FILE_BYTES, RepositoryFiles};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
+use jaco_core::ports::{BackupStoreError, NodeApi};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -28,12 +30,16 @@ type VolumeChunks = ReceiverStream<Result<proto::VolumePiece, Status>>;
 /// Timeout for listing a member's volumes.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Timeout for a file of a repository.
+const FILE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Creates the service for the raft listener.
-pub fn service(volumes: Arc<dyn NodeVolumes>) -> VolumesServer<impl Volumes> {
-    VolumesServer::new(VolumesService(volumes))
+pub fn service(node: &dyn NodeApi) -> VolumesServer<impl Volumes + use<>> {
+    VolumesServer::new(VolumesService(node.volumes(), node.repositories()))
+        .max_decoding_message_size(MAX_FILE_BYTES)
 }
 
-struct VolumesService(Arc<dyn NodeVolumes>);
+struct VolumesService(Arc<dyn NodeVolumes>, Arc<dyn RepositoryFiles>);
 
 fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, Status> {
     serde_json::from_slice(json).map_err(|error| Status::invalid_argument(error.to_string()))
@@ -97,6 +103,13 @@ impl Volumes for VolumesService {
         removed.map_err(Status::unavailable)?;
         Ok(Response::new(proto::KeepReply {}))
     }
+
+    async fn repository(&self, call: Request<proto::RepositoryCall>) -> Reply<proto::ContentPiece> {
+        let proto::RepositoryCall { call, data } = call.into_inner();
+        let answer = self.1.call(&read(&call)?, data).await;
+        let data = answer.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(Response::new(proto::ContentPiece { data }))
+    }
 }
 
 /// A client for the volumes of another member.
@@ -154,5 +167,18 @@ impl NodeVolumes for RemoteVolumes {
             .remove(proto::VolumeRequest { id, live })
             .await;
         removed.map(drop).map_err(|status| root_cause(&status))
+    }
+}
+
+#[async_trait]
+impl RepositoryFiles for RemoteVolumes {
+    async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        let mut client = self.client().max_decoding_message_size(MAX_FILE_BYTES);
+        let call = written(call);
+        let answer = client.repository(proto::RepositoryCall { call, data });
+        let answer = tokio::time::timeout(FILE_TIMEOUT, answer).await;
+        let answer = answer.map_err(|_| BackupStoreError::Connection("no response".to_owned()))?;
+        let answer = answer.map_err(|status| BackupStoreError::Connection(root_cause(&status)))?;
+        Ok(answer.into_inner().data)
     }
 }

@@ -12,11 +12,12 @@ use bytes::Bytes;
 use futures::stream;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::combinators::BoxBody;
-use http_body_util::{BodyExt, Empty, StreamBody};
+use http_body_util::{BodyExt, Empty, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use jaco_core::cluster::backup::destination::Bucket as Settings;
 use jaco_core::ports::backup_store::{BackupFile, BackupStore, BackupStoreError};
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::{FileCall, FileListing, MAX_FILE_BYTES, RepositoryFiles};
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
@@ -43,6 +44,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Header with the MD5 checksum of the body. The name is in lower case because the header is
 /// signed.
 const CONTENT_MD5: &str = "content-md5";
+
+const RANGE: &str = "range";
 
 type Body = BoxBody<Bytes, io::Error>;
 
@@ -111,8 +114,10 @@ impl ObjectStore {
         let url = action.sign(URL_VALIDITY);
         let request = Request::builder().method(A::METHOD.to_str());
         let mut request = request.uri(url.as_str());
-        if let Some(checksum) = action.headers_mut().get(CONTENT_MD5) {
-            request = request.header(CONTENT_MD5, checksum);
+        for name in [CONTENT_MD5, RANGE] {
+            if let Some(value) = action.headers_mut().get(name) {
+                request = request.header(name, value);
+            }
         }
         let request = request.header(header::CONTENT_LENGTH, size).body(body);
         let request = request.map_err(|_| BackupStoreError::InvalidUrl)?;
@@ -136,6 +141,58 @@ impl ObjectStore {
             status: status.as_u16(),
             code,
         })
+    }
+
+    /// Returns the keys that start with `prefix`. With `is_shallow`, those in folders below it are
+    /// left out, and the folders are returned instead.
+    async fn list(
+        &self,
+        prefix: &str,
+        is_shallow: bool,
+    ) -> Result<(FileListing, Vec<String>), BackupStoreError> {
+        let (mut files, mut folders) = (Vec::new(), Vec::new());
+        let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
+        list.with_prefix(prefix);
+        if is_shallow {
+            list.with_delimiter("/");
+        }
+        let mut bytes = 0;
+        for _ in 0..MAX_LIST_PAGES {
+            let answer = self.send(list.clone(), empty_body()).await?;
+            let text = text(answer).await?;
+            bytes += text.len();
+            if bytes > MAX_LIST_BYTES {
+                break;
+            }
+            let page = parse_list(&text)?;
+            files.extend(
+                page.contents
+                    .into_iter()
+                    .map(|it| (it.key, it.size.unwrap_or_default())),
+            );
+            folders.extend(page.common_prefixes.into_iter().map(|it| it.prefix));
+            match page.next_continuation_token {
+                Some(token) => list.with_continuation_token(token),
+                None => return Ok((files, folders)),
+            }
+        }
+        Err(BackupStoreError::ListTooLong {
+            pages: MAX_LIST_PAGES,
+            mebibytes: MAX_LIST_BYTES >> 20,
+        })
+    }
+
+    async fn read(&self, key: &str, range: Option<(u64, u32)>) -> Result<Bytes, BackupStoreError> {
+        let mut get = self.bucket.get_object(Some(&self.credentials), key);
+        if let Some((offset, length)) = range {
+            let last = (offset + u64::from(length)).saturating_sub(1);
+            get.headers_mut()
+                .insert(RANGE, format!("bytes={offset}-{last}"));
+        }
+        let limit = range.map_or(MAX_FILE_BYTES, |(_, length)| length as usize);
+        let timeout = TIMEOUT + Duration::from_secs(limit as u64 / MIN_RATE);
+        let body = self.send(get, empty_body()).await?.into_body();
+        (web::read_body(body, timeout, limit).await).map_err(connection_failed)
     }
 
     /// Creates an unlinked temporary file, which is deleted when it is closed.
@@ -217,30 +274,11 @@ impl BackupStore for ObjectStore {
     }
 
     async fn names(&self) -> Result<Vec<String>, BackupStoreError> {
-        let mut names = Vec::new();
-        let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
-        list.with_prefix(self.folder.clone());
-        list.with_delimiter("/");
-        let mut bytes = 0;
-        for _ in 0..MAX_LIST_PAGES {
-            let answer = self.send(list.clone(), empty_body()).await?;
-            let text = text(answer).await?;
-            bytes += text.len();
-            if bytes > MAX_LIST_BYTES {
-                break;
-            }
-            let page = parse_list(&text)?;
-            let keys = page.contents.iter();
-            names.extend(keys.filter_map(|it| Some(it.key.strip_prefix(&self.folder)?.to_owned())));
-            match page.next_continuation_token {
-                Some(token) => list.with_continuation_token(token),
-                None => return Ok(names),
-            }
-        }
-        Err(BackupStoreError::ListTooLong {
-            pages: MAX_LIST_PAGES,
-            mebibytes: MAX_LIST_BYTES >> 20,
-        })
+        let (files, _) = self.list(&self.folder, true).await?;
+        let names = files
+            .iter()
+            .filter_map(|(key, _)| key.strip_prefix(&self.folder));
+        Ok(names.map(str::to_owned).collect())
     }
 
     async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
@@ -250,6 +288,33 @@ impl BackupStore for ObjectStore {
             Ok(_) | Err(BackupStoreError::NotFound) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+}
+
+#[async_trait]
+impl RepositoryFiles for ObjectStore {
+    async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        let path = call.path().ok_or(BackupStoreError::InvalidUrl)?;
+        let key = self.key(path);
+        let listing: FileListing = match call {
+            FileCall::Read(_, range) => return Ok(self.read(&key, *range).await?.into()),
+            FileCall::Remove(_) => return self.remove(path).await.map(|()| Vec::new()),
+            FileCall::Write(_) => {
+                let mut put = self.bucket.put_object(Some(&self.credentials), &key);
+                let checksum = BASE64_STANDARD.encode(Md5::digest(&data));
+                put.headers_mut().insert(CONTENT_MD5, checksum);
+                let size = data.len() as u64;
+                let body = Full::from(data).map_err(|never| match never {}).boxed();
+                return self.send(put, (body, size)).await.map(|_| Vec::new());
+            }
+            FileCall::List(_) => self.list(&key, false).await?.0,
+            FileCall::Folders(_) => {
+                let (_, folders) = self.list(&format!("{key}/"), true).await?;
+                let names = folders.iter().filter_map(|it| it.rsplit('/').nth(1));
+                names.map(|name| (name.to_owned(), 0)).collect()
+            }
+        };
+        Ok(serde_json::to_vec(&listing).map_err(io::Error::from)?)
     }
 }
 

@@ -2,6 +2,7 @@
 //! starts, so that no output is lost, and held until the caller arrives.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bollard::container::AttachContainerResults;
 use bollard::errors::Error;
@@ -107,6 +108,15 @@ impl AttachTarget {
 
 /// Waits for the exit code of a container whose output has ended.
 async fn exit_code(engine: &DockerEngine, name: &str) -> Result<i64, DockerFailure> {
+    exit_code_within(engine, name, SHORT_TIMEOUT).await
+}
+
+/// Waits up to `timeout` for a container to exit, and returns its exit code.
+pub(super) async fn exit_code_within(
+    engine: &DockerEngine,
+    name: &str,
+    timeout: Duration,
+) -> Result<i64, DockerFailure> {
     let docker = engine.client().await?.docker;
     let mut ended = Box::pin(docker.wait_container(name, None::<WaitContainerOptions>));
     let ended = async {
@@ -117,5 +127,5 @@ async fn exit_code(engine: &DockerEngine, name: &str) -> Result<i64, DockerFailu
             None => Ok(0),
         }
     };
-    engine.within(SHORT_TIMEOUT, ended).await
+    engine.within(timeout, ended).await
 }

@@ -14,8 +14,11 @@ mod error;
 mod exec;
 mod files;
 mod forward;
+mod guard;
+mod helpers;
 mod hooks;
 mod images;
+mod launch;
 mod lifecycle;
 mod logs;
 mod mounts;
@@ -28,6 +31,7 @@ mod usage;
 mod volume_store;
 mod volumes;
 mod watch;
+mod worker;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,6 +48,10 @@ use jaco_core::ports::container_runtime::{
     RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
+
+pub use guard::{GUARD_COMMAND, run_guard};
+pub use helpers::WORKER_COMMAND;
+pub use launch::DockerHelpers;
 
 use attached::Attached;
 use engine::DockerEngine;

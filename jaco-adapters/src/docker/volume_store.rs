@@ -33,9 +33,11 @@ use super::tar_end::TarEnd;
 use super::{DockerRuntime, images, volumes};
 
 /// Name and tag of the empty image for helper containers.
-const IMAGE: (&str, &str) = ("jaco-volume", "1");
+pub(super) const IMAGE: (&str, &str) = ("jaco-volume", "1");
 /// Label that identifies helper containers.
-const LABEL: &str = "jaco.volume";
+pub(super) const LABEL: &str = "jaco.volume";
+/// Label that identifies the volumes of test restores.
+pub(super) const SCRATCH_LABEL: &str = "jaco.scratch";
 /// Path at which helper containers mount the volume.
 const MOUNT_POINT: &str = "/volume";
 /// Number of archive bytes that cover the volume's root directory and the next entry.
@@ -55,16 +57,7 @@ impl Mounted {
     async fn new(engine: &Arc<DockerEngine>, volume: &str) -> Result<Self, RuntimeError> {
         check_plain(engine, volume).await?;
         ensure_image(engine).await?;
-        let mount = Mount {
-            target: Some(MOUNT_POINT.to_owned()),
-            source: Some(volume.to_owned()),
-            typ: Some(MountType::VOLUME),
-            volume_options: Some(MountVolumeOptions {
-                no_copy: Some(true),
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
+        let mount = mount(volume, MOUNT_POINT);
         let body = ContainerCreateBody {
             image: Some(format!("{}:{}", IMAGE.0, IMAGE.1)),
             cmd: Some(vec!["-".to_owned()]),
@@ -130,9 +123,23 @@ impl Mounted {
     }
 }
 
+/// Returns a mount that does not copy the image's files into the volume.
+pub(super) fn mount(volume: &str, target: &str) -> Mount {
+    Mount {
+        target: Some(target.to_owned()),
+        source: Some(volume.to_owned()),
+        typ: Some(MountType::VOLUME),
+        volume_options: Some(MountVolumeOptions {
+            no_copy: Some(true),
+            ..Default::default()
+        }),
+        ..Default::default()
+    }
+}
+
 /// Rejects volumes with a custom driver or options, which could map to any directory on this or
 /// another host.
-async fn check_plain(engine: &DockerEngine, name: &str) -> Result<(), RuntimeError> {
+pub(super) async fn check_plain(engine: &DockerEngine, name: &str) -> Result<(), RuntimeError> {
     volumes::check_name(name)?;
     let docker = engine.client().await?.docker;
     let volume = engine
@@ -155,14 +162,17 @@ fn incomplete_read() -> DockerFailure {
     }
 }
 
-async fn remove(engine: &DockerEngine, container: &str) -> Result<(), DockerFailure> {
+pub(super) async fn remove(engine: &DockerEngine, container: &str) -> Result<(), DockerFailure> {
     let docker = engine.client().await?.docker;
-    let options = RemoveContainerOptionsBuilder::new().force(true).build();
+    let options = RemoveContainerOptionsBuilder::new()
+        .force(true)
+        .v(true)
+        .build();
     let removed = docker.remove_container(container, Some(options));
     ignore_not_found(engine.within(LONG_TIMEOUT, removed).await)
 }
 
-async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
+pub(super) async fn ensure_image(engine: &DockerEngine) -> Result<(), RuntimeError> {
     let (name, tag) = IMAGE;
     if images::has(engine, &format!("{name}:{tag}")).await? {
         return Ok(());
@@ -294,6 +304,13 @@ impl VolumeStore for DockerRuntime {
         let left = docker.list_containers(Some(options));
         for container in self.engine().within(SHORT_TIMEOUT, left).await? {
             remove(self.engine(), &container.id.unwrap_or_default()).await?;
+        }
+        let scratch = HashMap::from([("label", vec![SCRATCH_LABEL.to_owned()])]);
+        for volume in self.listed(scratch).await? {
+            // The labels of a deployment's volumes are its author's choice, but not their absence.
+            if !volume.labels.contains_key(CLUSTER_LABEL) {
+                self.remove_volume(&volume.name).await?;
+            }
         }
         Ok(())
     }

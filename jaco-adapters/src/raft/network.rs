@@ -32,7 +32,7 @@ const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 pub struct Peers {
     tls: Arc<ArcSwap<ClientConfig>>,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
-    log_channels: Arc<Mutex<BTreeMap<String, Channel>>>,
+    bulk_channels: Arc<Mutex<BTreeMap<String, Channel>>>,
 }
 
 impl Peers {
@@ -42,7 +42,7 @@ impl Peers {
         Self {
             tls,
             channels: Arc::default(),
-            log_channels: Arc::default(),
+            bulk_channels: Arc::default(),
         }
     }
 
@@ -61,14 +61,14 @@ impl Peers {
         Ok(channel)
     }
 
-    /// Returns a second channel to a member, for logs. Their readers can be arbitrarily slow, which
-    /// must not delay consensus.
+    /// Returns a second channel to a member, for logs and copies of volumes. Neither their size nor
+    /// their slow readers may delay consensus.
     ///
     /// # Errors
     ///
     /// Fails if the address is not `host:port`.
-    pub fn log_channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut channels = self.log_channels.lock();
+    pub fn bulk_channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+        let mut channels = self.bulk_channels.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }

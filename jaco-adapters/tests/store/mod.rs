@@ -28,9 +28,9 @@ impl S3Access for ObjectLock {
     }
 }
 
-/// Serves a new bucket `kept`, whose objects are files under `root/kept`.
+/// Serves a bucket `kept`, whose objects are files under `root/kept`.
 pub fn serve(listener: TcpListener, root: &Path) {
-    fs::create_dir(root.join("kept")).unwrap();
+    fs::create_dir_all(root.join("kept")).unwrap();
     let mut service = S3ServiceBuilder::new(FileSystem::new(root).unwrap());
     service.set_auth(SimpleAuth::from_single(USER.0, USER.1));
     service.set_access(ObjectLock);

@@ -219,9 +219,10 @@ impl Drop for ArchiveWriter {
     }
 }
 
-/// Formats a byte count in kB or MB.
+/// Formats a byte count in kB, MB or GB.
 pub(super) fn size(bytes: usize) -> String {
     match bytes {
+        1_000_000_000.. => format!("{:.1} GB", bytes as f64 / 1e9),
         1_000_000.. => format!("{:.1} MB", bytes as f64 / 1e6),
         _ => format!("{:.1} kB", bytes as f64 / 1e3),
     }

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 
+pub(super) use backup::BucketArgs;
 pub(super) use backup::{
     BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
 };
@@ -26,7 +27,7 @@ pub(super) use up::{Down, Up};
 pub(super) use upgrade::{ClusterUpgrade, SelfUpgrade};
 pub(super) use values::{LabelChange, Scaling, domain};
 use values::{scaling, seconds};
-pub(super) use volume::{VolumeCommand, VolumeName};
+pub(super) use volume::{NoWait, VolumeCommand, VolumeName, VolumeStoreArgs};
 
 /// JACO runs compose files on a cluster of Docker hosts.
 #[derive(Debug, Parser)]
@@ -101,7 +102,7 @@ pub(super) enum CliCommand {
     /// Set, list and remove configs that compose files use as `external: true`
     #[command(subcommand)]
     Config(FileCommand),
-    /// List, back up, restore and remove the volumes of deployments
+    /// List, back up, restore, move and remove the volumes of deployments
     #[command(subcommand)]
     Volume(VolumeCommand),
     /// Back up the cluster state: deployments, secrets, certificates and tokens, but not volumes

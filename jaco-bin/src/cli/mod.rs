@@ -41,6 +41,11 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 /// Runs one command, and prints the reason if it fails. Returns the exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    #[cfg(target_os = "linux")]
+    if let Some(code) = wiring::helper::run(&arguments) {
+        return code;
+    }
     let matches = Cli::command().get_matches_from(spellings::translated(arguments));
     let name = matches.subcommand_name().unwrap_or_default();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

@@ -1,6 +1,8 @@
 //! Connects the CLI to a daemon. This is the only CLI module that refers to adapters.
 
 pub(super) mod ca_file;
+#[cfg(target_os = "linux")]
+pub(super) mod helper;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

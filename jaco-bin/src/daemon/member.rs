@@ -43,10 +43,13 @@ impl LocalMember {
         matches!(written, Ok(Ok(_)))
     }
 
-    /// Commits a system command, retrying indefinitely.
-    pub(super) async fn write_with_retry(&self, command: Command) {
-        while let Err(error) = self.consensus.write(&self.author(), command.clone()).await {
-            tracing::debug!(%error, "command not committed; retrying");
+    /// Commits a system command, retrying indefinitely. Returns false if it was rejected.
+    pub(super) async fn write_with_retry(&self, command: Command) -> bool {
+        loop {
+            match self.consensus.write(&self.author(), command.clone()).await {
+                Ok(applied) => return applied.is_ok(),
+                Err(error) => tracing::debug!(%error, "command not committed; retrying"),
+            }
             without_deadline(tokio::time::sleep(WRITE_RETRY_AFTER)).await;
         }
     }

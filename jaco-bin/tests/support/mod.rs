@@ -3,6 +3,7 @@
 pub mod balancer;
 pub mod browser;
 pub mod console;
+pub mod debian_image;
 pub mod guides;
 pub mod laptop;
 pub mod lets_encrypt;

@@ -7,6 +7,7 @@ use super::{Author, Rights, Role, denied};
 use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::CopyStep;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::manifest::host_access::Granted;
@@ -50,6 +51,13 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Observe { node, .. }
         | Command::LoginFailed { node, .. }
         | Command::Backups(BackupStep::Done { node, .. }) => EntryRequirement::Own(node),
+        Command::VolumeCopies(step) => match step {
+            CopyStep::SetStore(_) => EntryRequirement::Role(Role::Admin, None),
+            CopyStep::Request { deployment, .. }
+            | CopyStep::Begin { deployment, .. }
+            | CopyStep::Cancel { deployment, .. } => deploy(deployment),
+            CopyStep::Report { node, .. } => EntryRequirement::Own(node),
+        },
         Command::NodeJoin { .. } => EntryRequirement::JoinToken,
         Command::Lead { .. }
         | Command::NodeCondition { .. }

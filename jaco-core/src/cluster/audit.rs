@@ -65,6 +65,8 @@ pub enum EventType {
     Maintenance,
     CertificateImported,
     CertificateRemoved,
+    VolumeStoreSet,
+    VolumeTransfer,
     /// An unknown type, recorded while this node ran a newer version.
     #[serde(other)]
     Newer = 47,
@@ -126,6 +128,8 @@ impl EventType {
         EventType::Maintenance,
         EventType::CertificateImported,
         EventType::CertificateRemoved,
+        EventType::VolumeStoreSet,
+        EventType::VolumeTransfer,
     ];
 
     /// Returns the name in snake_case.
@@ -170,6 +174,8 @@ impl EventType {
             EventType::CertificateIssued => "certificate_issued",
             EventType::CertificateImported => "certificate_imported",
             EventType::CertificateRemoved => "certificate_removed",
+            EventType::VolumeStoreSet => "volume_store_set",
+            EventType::VolumeTransfer => "volume_transfer",
             EventType::CertificateRenewed => "certificate_renewed",
             EventType::CertificateFailed => "certificate_failed",
             EventType::CaRotated => "ca_rotated",

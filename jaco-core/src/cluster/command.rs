@@ -318,6 +318,8 @@ pub enum Command {
     CertificateRemove { name: Domain },
     /// Requests a certificate for a host that the service of `on_demand` has approved.
     CertificateDemand { host: Domain },
+    /// Changes the backups, standby copies or transfers of volumes.
+    VolumeCopies(super::volume_copies::CopyStep),
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
@@ -344,9 +346,11 @@ impl Command {
     /// Such a member would, for example, serve a route without asking for its password.
     pub fn needs_upgraded_members(&self) -> bool {
         match self.plain() {
+            Self::Apply { spec, .. } if !spec.policies.is_empty() => true,
             Self::Apply { spec, .. } => (spec.routes.iter())
                 .any(|it| !it.rules.is_empty() || it.domain.as_str().starts_with('*')),
             Self::Maintenance { .. }
+            | Self::VolumeCopies(_)
             | Self::CertificateImport(_)
             | Self::CertificateRemove { .. } => true,
             _ => false,

@@ -189,6 +189,9 @@ pub enum ProblemKind {
     HostLimit,
     CrashLoop,
     JobFailing,
+    StandbyOld,
+    TransferFailing,
+    DataSetAside,
 }
 
 impl ProblemKind {
@@ -205,6 +208,7 @@ impl ProblemKind {
     fn in_older_versions(self) -> Self {
         match self {
             Self::CrashLoop | Self::JobFailing => Self::ReplicaGivenUp,
+            Self::StandbyOld | Self::TransferFailing | Self::DataSetAside => Self::BackupFailing,
             known => known,
         }
     }

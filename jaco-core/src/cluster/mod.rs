@@ -32,6 +32,7 @@ pub mod token;
 pub mod traffic;
 pub mod usage;
 pub mod version_skew;
+pub mod volume_copies;
 pub mod volumes;
 pub mod voters;
 pub mod vouching;

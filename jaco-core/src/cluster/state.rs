@@ -25,6 +25,7 @@ use super::node::{Node, NodeStatus};
 use super::outcome::Outcome;
 use super::replica::Replica;
 use super::token::{JoinToken, OperatorToken};
+use super::volume_copies::VolumeCopies;
 use super::volumes::VolumeNodes;
 use crate::access::Rights;
 use crate::certs::names::overlaps;
@@ -92,6 +93,9 @@ pub struct ClusterState {
     /// The nodes that hold the volumes of each deployment, including deleted deployments.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub volumes: OrdMap<DeploymentName, VolumeNodes>,
+    /// The backups, standby copies and transfers of volumes.
+    #[serde(default, skip_serializing_if = "VolumeCopies::is_default")]
+    pub volume_copies: VolumeCopies,
     /// The /24 of each (deployment, network), with the addresses in use.
     pub subnets: OrdMap<Scope, Subnet>,
     /// Released /24s whose addresses are still cooling down.
@@ -186,6 +190,7 @@ impl Default for ClusterState {
             registries: OrdMap::new(),
             notifications: Notifications::default(),
             volumes: OrdMap::new(),
+            volume_copies: VolumeCopies::default(),
             subnets: OrdMap::new(),
             resting_subnets: OrdMap::new(),
             certs: OrdMap::new(),
@@ -252,6 +257,16 @@ impl ClusterState {
             .values()
             .find_map(|deployment| deployment.replicas.get(id))
             .ok_or_else(|| Error::new(ErrorCode::ReplicaNotFound, format!("no replica \"{id}\"")))
+    }
+
+    /// Returns the nodes that hold a volume, given its Docker name.
+    pub fn holders(
+        &self,
+        deployment: &DeploymentName,
+        volume: &str,
+    ) -> impl Iterator<Item = &NodeName> + use<'_> {
+        let nodes = self.volumes.get(deployment).and_then(|it| it.get(volume));
+        nodes.into_iter().flat_map(BTreeMap::keys)
     }
 
     /// Returns the number of addresses available at `now` in a deployment's network.
@@ -360,6 +375,14 @@ impl ClusterState {
         seen.notifications = Notifications::default();
         seen.backup_schedule = None;
         seen.volumes = filter_keys(&seen.volumes, |name| rights.covers(name));
+        let copies = &self.volume_copies;
+        seen.volume_copies = VolumeCopies {
+            store: None,
+            records: filter_keys(&copies.records, |name| rights.covers(name)),
+            transfers: filter_keys(&copies.transfers, |id| {
+                rights.covers(&copies.transfers[id].deployment)
+            }),
+        };
         let is_seen = |scope: &Scope| scope.network.is_shared() || rights.covers(&scope.deployment);
         seen.subnets = filter_keys(&seen.subnets, is_seen);
         let domains = seen.deployments.values().flat_map(|deployment| {

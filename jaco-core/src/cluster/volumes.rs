@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::audit::EventType;
 use crate::id::{DeploymentName, NodeName, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// The nodes that hold a deployment's volumes, by Docker volume name. Each node maps to the log
 /// index at which the volume was last used there.
@@ -48,11 +48,7 @@ pub fn of_service<'a>(
     spec: &'a DeploymentSpec,
     service: &'a ServiceSpec,
 ) -> impl Iterator<Item = &'a str> {
-    let mounts = service.container.mounts.iter();
-    let mounted = mounts.filter_map(|mount| match &mount.source {
-        MountSource::Volume { key, .. } => spec.volumes.get(key),
-        _ => None,
-    });
+    let mounted = (service.volume_keys()).filter_map(|key| spec.volumes.get(key));
     let managed = mounted.filter(|volume| !volume.external);
     managed.map(|volume| volume.engine_name.as_str())
 }

@@ -165,6 +165,8 @@ codes! {
         "this is a bug; please report it with the details";
     CertInvalid "cert_invalid" InvalidArgument
         "pass a valid PEM chain, leaf first, and its unencrypted PEM key";
+    VolumeCopyFailed "volume_copy_failed" FailedPrecondition
+        "fix the cause and try again; `jaco volume status` shows the state of each volume";
 }
 
 impl ErrorCode {

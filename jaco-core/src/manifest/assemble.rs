@@ -18,7 +18,7 @@ use super::spec::{
     NetworkSpec, Placement, Resources, RouteSpec, ServiceKind, ServiceSpec, VolumeSpec,
 };
 use super::spec_hash::spec_hash;
-use super::validate::Rules;
+use super::validate::{self, Rules};
 use super::yaml::YamlNode;
 use super::{bounds, compose, jaco, read};
 use crate::id::{DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName};
@@ -52,15 +52,21 @@ pub(crate) fn assemble(
         (Some(jaco), Some(compose)) => Rules::new(jaco, compose, inactive, findings).check(),
         (None, None) => {}
     }
-    let (jaco, compose) = (jaco?, compose?);
+    let (mut jaco, compose) = (jaco?, compose?);
     if findings.has_violations() {
         return None;
     }
     let replicas = replicas_at(&jaco, &compose);
     let start = document?.at;
-    let spec = deployment(jaco, compose, contents, |size| {
+    let volumes = std::mem::take(&mut jaco.volumes);
+    let mut spec = deployment(jaco, compose, contents, |size| {
         findings.charge_budget(size, start)
     })?;
+    spec.policies = volumes.policies(&spec);
+    validate::volumes::check(&volumes, &spec, findings);
+    if findings.has_violations() {
+        return None;
+    }
     if let Err(error) = bounds::check(&spec) {
         findings.invalid_file(start.file, error.message);
         return None;
@@ -146,6 +152,7 @@ fn deployment(
         services: BTreeMap::new(),
         networks: BTreeMap::new(),
         volumes: BTreeMap::new(),
+        policies: BTreeMap::new(),
         contents: contents.taken(),
     };
     for composed in compose.services {
@@ -191,14 +198,7 @@ impl ClusterResources {
     }
 
     fn used<'a>(&'a self, service: &'a ServiceSpec) -> BTreeMap<&'a str, &'a VolumeSpec> {
-        let keys = service
-            .container
-            .mounts
-            .iter()
-            .filter_map(|mount| match &mount.source {
-                MountSource::Volume { key, .. } => Some(key.as_str()),
-                _ => None,
-            });
+        let keys = service.volume_keys();
         keys.filter_map(|key| Some((key, self.volumes.get(key)?)))
             .collect()
     }

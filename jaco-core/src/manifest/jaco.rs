@@ -8,11 +8,15 @@ use std::time::Duration;
 use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES};
 use super::contents::{BindKind, ContentSource};
 use super::paths::without_slash;
+pub(crate) use super::read::Located;
 use super::read::schedule::schedule;
-use super::read::{Fields, View, boolean, choice, count, list, map, non_empty, port, string};
+use super::read::{
+    Fields, View, boolean, choice, count, list, located, map, non_empty, port, string,
+};
 use super::route_keys;
 use super::route_rules::{OnDemand, RouteRules};
 use super::schedule::Schedule;
+use super::volume_keys::VolumeSettings;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
 use crate::id::{ANY_DOMAIN, is_dns_label, is_domain};
@@ -26,14 +30,7 @@ pub(crate) struct Jaco {
     pub(crate) acme_email: Option<String>,
     pub(crate) routes: Vec<RouteEntry>,
     pub(crate) overrides: Vec<Override>,
-}
-
-/// A value with its source location and key path.
-#[derive(Clone, Debug)]
-pub(crate) struct Located<T> {
-    pub(crate) value: T,
-    pub(crate) at: At,
-    pub(crate) path: String,
+    pub(crate) volumes: VolumeSettings,
 }
 
 /// One entry of `routes`.
@@ -129,6 +126,7 @@ pub(crate) fn jaco(view: View<'_>, contents: &dyn ContentSource) -> Option<Jaco>
             Some(routes)
         }),
         overrides: fields.take_or_default("services", services),
+        volumes: VolumeSettings::decode(&mut fields),
     };
     fields.take("environment", non_empty);
     fields.close_without_extensions();
@@ -380,16 +378,5 @@ fn container_path(view: View<'_>) -> Option<String> {
         view.invalid(format!(
             "{path:?} must be an absolute path in the container"
         ))
-    }
-}
-
-/// Wraps a decoder so that it also returns the value's location.
-fn located<T>(decode: impl Fn(View<'_>) -> Option<T>) -> impl Fn(View<'_>) -> Option<Located<T>> {
-    move |view| {
-        Some(Located {
-            value: decode(view)?,
-            at: view.at(),
-            path: view.path.to_string(),
-        })
     }
 }

@@ -38,6 +38,8 @@ pub mod spec_hash;
 mod starter;
 mod tuning;
 mod validate;
+mod volume_keys;
+pub mod volume_policy;
 mod yaml;
 
 pub use crate::id::is_domain;

@@ -32,9 +32,20 @@ pub struct DeploymentSpec {
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// The blobs of secrets, configs and bundled files, by hex SHA-256.
     pub contents: BTreeMap<String, Content>,
+    /// The backups and standby copies of volumes, by compose key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub policies: BTreeMap<String, super::volume_policy::VolumePolicy>,
 }
 
 impl DeploymentSpec {
+    /// Returns the services that mount the volume with this compose key.
+    pub fn mounting<'a>(
+        &'a self,
+        key: &'a str,
+    ) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceSpec)> {
+        (self.services.iter()).filter(move |(_, it)| it.volume_keys().any(|it| it == key))
+    }
+
     /// Returns the services that require a token with `allow_privileged`, sorted by name.
     pub fn privileged_services(&self) -> Vec<ServiceName> {
         let services = self.services.iter();
@@ -136,6 +147,14 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
+    /// Returns the compose keys of the named volumes that the service mounts.
+    pub fn volume_keys(&self) -> impl Iterator<Item = &str> {
+        (self.container.mounts.iter()).filter_map(|mount| match &mount.source {
+            MountSource::Volume { key, .. } => Some(key.as_str()),
+            _ => None,
+        })
+    }
+
     /// Pins the service's image to `digest`. Must be called only once, on a freshly parsed spec.
     pub fn pin_image(&mut self, digest: Digest) {
         let pinned = format!("{} {}", self.spec_hash, digest.as_str());
@@ -264,6 +283,12 @@ pub struct VolumeSpec {
 }
 
 impl VolumeSpec {
+    /// Returns true for a volume of the deployment's own on a node's disk. Only these are copied.
+    pub fn is_plain(&self) -> bool {
+        let is_local = self.driver.as_deref().is_none_or(|it| it == "local");
+        !self.external && is_local && self.driver_opts.is_empty()
+    }
+
     /// Returns the default spec for the volume `key` of a deployment.
     pub fn of(deployment: &str, key: &str) -> Self {
         Self {

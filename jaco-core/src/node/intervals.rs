@@ -63,6 +63,15 @@ pub fn wait(due: Option<Timestamp>, now: Timestamp) -> Duration {
     due.map_or(RESYNC_INTERVAL, |due| due.since(now).min(RESYNC_INTERVAL))
 }
 
+/// Interval at which a replica that waits for a volume checks it again.
+pub const LOCK_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval at which a node with protected volumes checks for copies that are due.
+pub const COPY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a node deletes the repositories that it no longer needs.
+pub const REPOSITORY_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum duration of one copy of a volume, including its wait for other copies.
+pub const COPY_TIMEOUT: Duration = Duration::from_secs(48 * 3_600);
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

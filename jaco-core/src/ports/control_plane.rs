@@ -15,6 +15,7 @@ use super::container_logs::{LogLines, LogOptions};
 use super::container_runtime::Archive;
 use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
+use crate::cluster::backup::destination::Destination;
 use crate::cluster::backup::schedule::BackupPlan;
 use crate::cluster::incidents::ReceiverKind;
 use crate::cluster::{ClusterState, Command, Outcome};
@@ -32,7 +33,9 @@ use crate::view::image::{ImageList, ImagePush};
 use crate::view::receipt::CertificateImported;
 use crate::view::receiver::ReceiverTests;
 use crate::view::volume::{VolumeList, VolumeRow};
+use crate::view::volume_copies::SnapshotList;
 use crate::volumes::Wanted;
+use crate::volumes::snapshots::SnapshotChoice;
 
 /// A daemon, as the API server sees it. Until the daemon is a member, every method that can fail
 /// returns `cluster_uninitialized`, except [`ClusterCalls::form`] and [`ClusterCalls::join`].
@@ -241,6 +244,47 @@ pub trait VolumeCalls: Send + Sync + 'static {
 
     /// Removes a volume that no replica uses, including its data.
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error>;
+
+    /// Sets the store for backups of volumes, and returns its password. Without `password`, the
+    /// current one is kept or a new one is generated.
+    async fn set_volume_store(
+        &self,
+        _caller: &Caller,
+        _destination: Destination,
+        _secret_key: Secret,
+        _password: Option<Secret>,
+    ) -> Result<Secret, Error> {
+        Err(no_snapshots())
+    }
+
+    /// Lists the snapshots of a deployment in the store.
+    async fn snapshots(&self, _deployment: &DeploymentName) -> Result<SnapshotList, Error> {
+        Err(no_snapshots())
+    }
+
+    /// Begins to restore a volume from the store.
+    async fn restore_snapshot(
+        &self,
+        _caller: &Caller,
+        _wanted: &Wanted,
+        _choice: &SnapshotChoice,
+    ) -> Result<(), Error> {
+        Err(no_snapshots())
+    }
+
+    /// Applies a deployment from the store, and begins to restore its volumes. Returns notices.
+    async fn restore_deployment(
+        &self,
+        _caller: &Caller,
+        _deployment: &DeploymentName,
+        _choice: &SnapshotChoice,
+    ) -> Result<Vec<String>, Error> {
+        Err(no_snapshots())
+    }
+}
+
+fn no_snapshots() -> Error {
+    Error::internal("this daemon keeps no snapshots of volumes")
 }
 
 /// Adds and tests the receivers of incident notifications.

@@ -31,6 +31,7 @@ pub mod project_files;
 pub mod sealer;
 pub mod self_check;
 pub mod system_probe;
+pub mod volume_copies;
 pub mod volume_store;
 pub mod web_probe;
 pub mod webhook;

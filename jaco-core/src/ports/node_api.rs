@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 use super::container_exec::ContainerExec;
 use super::container_logs::{ContainerLogs, LogLine};
 use super::container_runtime::{Archive, RuntimeError};
+use super::volume_copies::{RepositoryFiles, no_repositories};
 use super::volume_store::NodeVolumes;
 use crate::certs::Probed;
 use crate::id::Domain;
@@ -45,6 +46,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Returns access to the node's volumes.
     fn volumes(&self) -> Arc<dyn NodeVolumes>;
+
+    /// Returns access to the repositories that the node keeps for standby copies and moves.
+    fn repositories(&self) -> Arc<dyn RepositoryFiles> {
+        no_repositories()
+    }
 
     /// Lists the node's images. With `prune`, removes the unused ones and lists only those.
     async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError>;

@@ -19,6 +19,7 @@ use crate::node::replacement;
 use crate::ports::consensus::{ConsensusError, MAX_ENTRY};
 use crate::time::Timestamp;
 use crate::view::changes::{Change, changes};
+use crate::view::volume_copies;
 
 /// Maximum number of planning rounds, after which the forecast is returned incomplete.
 const MAX_ROUNDS: usize = 1_000;
@@ -61,6 +62,9 @@ pub struct Forecast {
     pub waiting: Vec<ReplicaId>,
     /// Services that would be left with too few replicas, and the reasons.
     pub short: Vec<Shortfall>,
+    /// The outlook for each volume of the lost node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
 }
 
 /// A replica that would be placed.
@@ -130,6 +134,7 @@ pub fn predict(
         dry_run.run_until_converged();
     }
     if let Some(node) = scenario.loss.clone() {
+        forecast.volumes = volume_copies::after_loss(&dry_run.state, &node, now);
         let condition = NodeCondition::Unreachable;
         dry_run.apply_command(Command::NodeCondition { node, condition });
         dry_run.run_until_converged();

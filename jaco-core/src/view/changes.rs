@@ -95,6 +95,8 @@ pub fn changes(old: Option<&DeploymentSpec>, new: &DeploymentSpec) -> Vec<Change
     found.extend(compare("route", &before, &routes(new)));
     let before = old.map(ports).unwrap_or_default();
     found.extend(compare("port", &before, &ports(new)));
+    let before = old.map(policies).unwrap_or_default();
+    found.extend(compare("volume policy", &before, &policies(new)));
     found
 }
 
@@ -163,6 +165,11 @@ fn routes(spec: &DeploymentSpec) -> ItemsByName {
         (format!("{}{}", route.domain, route.path), fields)
     });
     named.collect()
+}
+
+fn policies(spec: &DeploymentSpec) -> ItemsByName {
+    let policies = spec.policies.iter();
+    (policies.map(|(key, policy)| (key.clone(), fields(policy)))).collect()
 }
 
 fn ports(spec: &DeploymentSpec) -> ItemsByName {

@@ -133,6 +133,9 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
     problems.extend(certificates(state));
     problems.extend(receivers(state));
     for deployment in state.deployments.values().filter(|it| !it.deleting) {
+        let copies = super::volume_copies::problems(state, deployment).into_iter();
+        problems
+            .extend(copies.map(|(topic, problem, advice)| Problem::new(topic, problem, advice)));
         problems.extend(rollout(deployment));
         problems.extend(exhausted_replicas(state, deployment));
         let failing = failing::services(state, deployment).into_iter();

@@ -31,5 +31,6 @@ pub mod slow_paths;
 pub mod status;
 pub mod top;
 pub mod volume;
+pub mod volume_copies;
 
 pub use changes::{Change, changes};

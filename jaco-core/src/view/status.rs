@@ -25,6 +25,9 @@ pub struct Status {
     pub certs: Vec<CertRow>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduledJobRow>,
+    /// The volumes that have backups or a standby copy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<super::volume_copies::CopyRow>,
 }
 
 /// A scheduled service in the output of `jaco status`.
@@ -163,6 +166,8 @@ pub fn status(
         status.schedules.extend(schedules);
         if service.is_none() {
             status.certs.extend(cert::rows(state, &deployment.name));
+            let volumes = super::volume_copies::rows(state, deployment).into_iter();
+            status.volumes.extend(volumes.filter(|it| it.is_notable()));
         }
     }
     status.replicas.sort_by(|a, b| {

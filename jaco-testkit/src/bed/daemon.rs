@@ -48,7 +48,7 @@ pub struct Daemon {
 
 impl Daemon {
     /// The names of the daemon's supervised loops.
-    pub const LOOPS: [&str; 24] = [
+    pub const LOOPS: [&str; 26] = [
         "audit",
         "backups",
         "blobs",
@@ -62,6 +62,7 @@ impl Daemon {
         "images",
         "ingress",
         "keys",
+        "leases",
         "logs",
         "membership",
         "mesh",
@@ -72,6 +73,7 @@ impl Daemon {
         "runtime",
         "scheduler",
         "usage",
+        "volume_copies",
         "volumes",
     ];
 

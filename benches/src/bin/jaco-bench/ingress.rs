@@ -3,7 +3,8 @@
 //! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
 //! generator drives each in turn for a few seconds per round, so that noise on the machine affects
 //! all of them. JACO runs a second time with metrics on and its access log discarded.
-//! `JACO_BENCH_LOADS=http,tcp` selects loads. `JACO_BENCH_BASELINE` is the path of another build of
+//! `JACO_BENCH_LOADS=http,tcp` selects loads, and `JACO_BENCH_PEERS=nginx,baseline` peers.
+//! `JACO_BENCH_BASELINE` is the path of another build of
 //! this program, whose ingress then runs too.
 
 use std::fmt::Write as _;
@@ -47,7 +48,10 @@ pub(crate) fn main() -> Result<()> {
     let runtime = one_worker()?;
     runtime.spawn(clean_up_on_signal(files.path().to_owned()));
     let (_backend, port) = backend(files.path())?;
-    let fronts = fronts(files.path(), port)?;
+    let mut fronts = fronts(files.path(), port)?;
+    if let Ok(peers) = std::env::var("JACO_BENCH_PEERS") {
+        fronts.retain(|it| it.name == "jaco" || peers.split(',').any(|name| name == it.name));
+    }
     for (load, counts) in PLAN {
         if !only.is_empty() && !only.split(',').any(|name| name == load.name()) {
             continue;

@@ -2,6 +2,7 @@
 //! The `Makefile` has a target for each.
 
 mod apply;
+mod backup;
 mod conformance;
 mod dns;
 mod failover;
@@ -32,6 +33,8 @@ struct Arguments {
 enum Action {
     /// Time from `apply` to running containers, compared with Docker Swarm.
     Apply,
+    /// Backups of a large volume, compared with restic.
+    Backup,
     /// Queries for cluster names, compared with dnsmasq.
     Dns,
     /// Loss of the leader and of a host, compared with Docker Swarm.
@@ -73,6 +76,7 @@ enum Action {
 fn main() -> Result<()> {
     match Arguments::parse().command {
         Action::Apply => apply::main(),
+        Action::Backup => backup::main(),
         Action::Dns => dns::main(),
         Action::Failover => failover::main(),
         Action::Ingress => ingress::main(),

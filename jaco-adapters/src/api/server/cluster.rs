@@ -341,18 +341,7 @@ impl Cluster for Api {
         request: Request<proto::ScheduleBackupsRequest>,
     ) -> JsonReply<BackupScheduleSet> {
         let (caller, request) = self.authenticated(request)?;
-        let destination = match Bucket::parse(&request.destination) {
-            None => Destination::Directory(request.destination),
-            Some((name, folder)) => Destination::Bucket(Bucket {
-                name,
-                folder,
-                region: request.region,
-                endpoint: request.endpoint,
-                is_virtual_host: request.virtual_host,
-                access_key: request.access_key,
-                secret_key_sealed: String::new(),
-            }),
-        };
+        let destination = destination(&request);
         let plan = BackupPlan {
             destination,
             rhythm: if request.cron.is_empty() {
@@ -397,5 +386,21 @@ impl Cluster for Api {
         let (caller, _) = self.authenticated(request)?;
         self.write(&caller, Command::ImagePrune).await?;
         answer(&self.control_plane.images(true).await.map_err(refuse)?)
+    }
+}
+
+/// Returns the destination of a request, without its secret key.
+pub(super) fn destination(request: &proto::ScheduleBackupsRequest) -> Destination {
+    match Bucket::parse(&request.destination) {
+        None => Destination::Directory(request.destination.clone()),
+        Some((name, folder)) => Destination::Bucket(Bucket {
+            name,
+            folder,
+            region: request.region.clone(),
+            endpoint: request.endpoint.clone(),
+            is_virtual_host: request.virtual_host,
+            access_key: request.access_key.clone(),
+            secret_key_sealed: String::new(),
+        }),
     }
 }

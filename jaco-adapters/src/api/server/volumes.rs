@@ -1,20 +1,27 @@
-//! The `Volume` service: lists, backs up, restores and removes volumes.
+//! The `Volume` service: lists, copies, moves and removes volumes.
 
 use std::sync::Arc;
 
 use futures::StreamExt;
 use jaco_core::access::{Caller, Role};
-use jaco_core::error::ErrorCode;
+use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::control_plane::BackupOptions;
+use jaco_core::time::Timestamp;
 use jaco_core::view::receipt::VolumeRemoved;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::view::volume_copies::{self, CopyStatus, SnapshotList, VolumeStoreSet};
 use jaco_core::volumes::Wanted;
+use jaco_core::volumes::snapshots::SnapshotChoice;
+use jaco_core::volumes::transfers;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Streaming, async_trait};
 
 use super::archives::Messages;
+use super::cluster::destination;
 use super::streams::JsonStream;
 use super::{Api, non_empty, refuse};
 use crate::api::archive::ReceivedArchive;
@@ -28,6 +35,52 @@ fn wanted(request: proto::VolumeRequest) -> Wanted {
         deployment: DeploymentName::new(request.deployment),
         key: request.volume,
         node: non_empty(request.node),
+    }
+}
+
+fn choice(request: &proto::SnapshotRequest) -> Result<SnapshotChoice, Error> {
+    match (request.snapshot.as_str(), request.at.as_str()) {
+        ("" | "latest", "") => Ok(SnapshotChoice::Latest),
+        (id, "") => Ok(SnapshotChoice::Id(id.to_owned())),
+        (_, at) => Timestamp::parse(at).map(SnapshotChoice::At).ok_or_else(|| {
+            let message = format!("{at:?} is not a time in the format of RFC 3339");
+            Error::new(ErrorCode::ValidationFailed, message).with("field", "at")
+        }),
+    }
+}
+
+impl Api {
+    /// Commits the step that `plan` returns for a volume.
+    async fn commit_step(
+        &self,
+        request: Request<proto::VolumeRequest>,
+        plan: fn(&ClusterState, &Wanted) -> Result<CopyStep, Error>,
+    ) -> JsonReply<CopyStatus> {
+        let (caller, request) = self.authenticated(request)?;
+        let wanted = wanted(request);
+        self.require(&caller, Role::Deploy, &wanted.deployment)
+            .await?;
+        let state = self.control_plane.state(true).await.map_err(refuse)?;
+        let command = Command::VolumeCopies(plan(&state, &wanted).map_err(refuse)?);
+        self.control_plane
+            .write(&caller, command)
+            .await
+            .map_err(refuse)?;
+        self.copy_status(&caller, &wanted.deployment, Vec::new())
+            .await
+    }
+
+    async fn copy_status(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        notices: Vec<String>,
+    ) -> JsonReply<CopyStatus> {
+        let state = self.visible_state(caller, false).await?;
+        answer(&CopyStatus {
+            notices,
+            ..volume_copies::status(&state, Some(deployment))
+        })
     }
 }
 
@@ -93,5 +146,99 @@ impl Volume for Api {
             volume: row.volume,
             node: row.node,
         })
+    }
+
+    async fn status(&self, request: Request<proto::StatusRequest>) -> JsonReply<CopyStatus> {
+        let (caller, request) = self.authenticated(request)?;
+        let state = self.visible_state(&caller, request.consistent).await?;
+        let only: Option<DeploymentName> = non_empty(request.deployment);
+        if let Some(name) = &only {
+            state.deployment(name).map_err(refuse)?;
+        }
+        answer(&volume_copies::status(&state, only.as_ref()))
+    }
+
+    async fn set_store(
+        &self,
+        request: Request<proto::VolumeStoreRequest>,
+    ) -> JsonReply<VolumeStoreSet> {
+        let (caller, request) = self.authenticated(request)?;
+        let store = request.store.unwrap_or_default();
+        let place = destination(&store);
+        let destination = place.to_string();
+        let password = Some(request.password).filter(|it| !it.is_empty());
+        let (key, password) = (store.secret_key.into(), password.map(Into::into));
+        let set = self
+            .control_plane
+            .set_volume_store(&caller, place, key, password);
+        let password = set.await.map_err(refuse)?.to_string();
+        answer(&VolumeStoreSet {
+            destination,
+            password,
+        })
+    }
+
+    async fn snapshots(&self, request: Request<proto::SnapshotRequest>) -> JsonReply<SnapshotList> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+        self.require(&caller, Role::Deploy, &deployment).await?;
+        answer(
+            &self
+                .control_plane
+                .snapshots(&deployment)
+                .await
+                .map_err(refuse)?,
+        )
+    }
+
+    async fn snapshot(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {
+        self.commit_step(request, transfers::plan_backup).await
+    }
+
+    async fn restore_snapshot(
+        &self,
+        request: Request<proto::SnapshotRequest>,
+    ) -> JsonReply<CopyStatus> {
+        let (caller, request) = self.authenticated(request)?;
+        let choice = choice(&request).map_err(refuse)?;
+        let wanted = Wanted {
+            deployment: DeploymentName::new(request.deployment),
+            key: request.volume,
+            node: non_empty(request.node),
+        };
+        self.require(&caller, Role::Deploy, &wanted.deployment)
+            .await?;
+        let begun = self
+            .control_plane
+            .restore_snapshot(&caller, &wanted, &choice);
+        begun.await.map_err(refuse)?;
+        self.copy_status(&caller, &wanted.deployment, Vec::new())
+            .await
+    }
+
+    async fn restore_deployment(
+        &self,
+        request: Request<proto::SnapshotRequest>,
+    ) -> JsonReply<CopyStatus> {
+        let (caller, request) = self.authenticated(request)?;
+        let choice = choice(&request).map_err(refuse)?;
+        let name = DeploymentName::new(request.deployment);
+        let begun = self
+            .control_plane
+            .restore_deployment(&caller, &name, &choice);
+        let notices = begun.await.map_err(refuse)?;
+        self.copy_status(&caller, &name, notices).await
+    }
+
+    async fn move_to(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {
+        self.commit_step(request, transfers::plan_move).await
+    }
+
+    async fn promote(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {
+        self.commit_step(request, transfers::plan_promotion).await
+    }
+
+    async fn cancel(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {
+        self.commit_step(request, transfers::plan_cancel).await
     }
 }

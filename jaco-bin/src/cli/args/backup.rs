@@ -53,18 +53,8 @@ pub(in crate::cli) struct BackupScheduleArgs {
         requires = "destination"
     )]
     pub(in crate::cli) keep: u32,
-    /// Access key ID for the store; the secret key is prompted for or read from standard input
-    #[arg(long, value_name = "ID", requires = "destination")]
-    pub(in crate::cli) access_key: Option<String>,
-    /// URL of the store (default: Amazon S3)
-    #[arg(long, value_name = "URL", requires = "destination")]
-    pub(in crate::cli) endpoint: Option<String>,
-    /// Region of the store
-    #[arg(long, default_value = "us-east-1", requires = "destination")]
-    pub(in crate::cli) region: String,
-    /// Put the bucket name in the URL's hostname, as is always done for Amazon S3
-    #[arg(long, requires = "endpoint")]
-    pub(in crate::cli) virtual_host: bool,
+    #[command(flatten)]
+    pub(in crate::cli) bucket: BucketArgs,
     #[command(subcommand)]
     pub(in crate::cli) command: Option<BackupScheduleCommand>,
 }
@@ -93,4 +83,21 @@ pub(in crate::cli) struct RestoreArgs {
     /// Configuration file of jacod
     #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
     pub(in crate::cli) config: Option<PathBuf>,
+}
+
+/// The settings of an S3-compatible store, for a command with a `destination`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct BucketArgs {
+    /// Access key ID for the store; the secret key is prompted for or read from standard input
+    #[arg(long, value_name = "ID", requires = "destination")]
+    pub(in crate::cli) access_key: Option<String>,
+    /// URL of the store (default: Amazon S3)
+    #[arg(long, value_name = "URL", requires = "destination")]
+    pub(in crate::cli) endpoint: Option<String>,
+    /// Region of the store
+    #[arg(long, default_value = "us-east-1", requires = "destination")]
+    pub(in crate::cli) region: String,
+    /// Put the bucket name in the URL's hostname, as is always done for Amazon S3
+    #[arg(long, requires = "endpoint")]
+    pub(in crate::cli) virtual_host: bool,
 }

@@ -73,6 +73,9 @@ pub(in crate::cli) enum NodeCommand {
         /// Return immediately instead of waiting for the replicas to move
         #[arg(long)]
         no_wait: bool,
+        /// Also move the node's volumes, with their services
+        #[arg(long, conflicts_with = "no_wait")]
+        move_volumes: bool,
     },
     /// Make a drained node schedulable again
     Undrain {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::backup::BucketArgs;
 use super::values::InvalidArgument;
 
 #[derive(Debug, Subcommand)]
@@ -12,6 +13,53 @@ pub(in crate::cli) enum VolumeCommand {
     List {
         /// Show only volumes of this deployment
         deployment: Option<String>,
+    },
+    /// Show the backups and standby copies of volumes
+    Status {
+        /// Show only volumes of this deployment
+        deployment: Option<String>,
+    },
+    /// Set the store for scheduled backups of volumes, and print its password
+    Store(VolumeStoreArgs),
+    /// Back up volumes to the store now, and test the backups
+    Snapshot {
+        /// <deployment>, or <deployment>/<volume>
+        target: String,
+        #[command(flatten)]
+        no_wait: NoWait,
+    },
+    /// List the backups of a deployment in the store
+    Snapshots {
+        /// Name of the deployment, which need not exist in this cluster
+        deployment: String,
+    },
+    /// Move a volume and its services to another node, with a short stop at the end
+    Move {
+        /// <deployment>/<volume>
+        #[arg(value_name = "VOLUME", value_parser = named)]
+        name: (String, String),
+        /// Node to move to (default: that of the standby copy, or the least busy one)
+        #[arg(long, value_name = "NODE")]
+        to: Option<String>,
+        #[command(flatten)]
+        no_wait: NoWait,
+    },
+    /// Continue from the standby copy of a volume whose node is lost
+    Promote {
+        /// <deployment>/<volume>
+        #[arg(value_name = "VOLUME", value_parser = named)]
+        name: (String, String),
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        no_wait: NoWait,
+    },
+    /// Abandon the move, promotion or restore of a volume
+    Cancel {
+        /// <deployment>/<volume>
+        #[arg(value_name = "VOLUME", value_parser = named)]
+        name: (String, String),
     },
     /// Save a volume to a compressed tar archive
     Backup {
@@ -26,15 +74,41 @@ pub(in crate::cli) enum VolumeCommand {
         #[arg(long)]
         sealed: bool,
     },
-    /// Restore an archive into a new or empty volume
+    /// Restore an archive into a new or empty volume, or replace a volume with a backup from the
+    /// store
     Restore {
         #[command(flatten)]
         volume: VolumeName,
         /// Tar archive, or - for standard input
-        file: PathBuf,
+        #[arg(required_unless_present_any = ["snapshot", "at"])]
+        file: Option<PathBuf>,
         /// File with the state key that encrypted the archive, if it differs from the current key
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "FILE", requires = "file")]
         state_key: Option<PathBuf>,
+        /// Snapshot in the store: `latest`, or an ID from `jaco volume snapshots`
+        #[arg(long, value_name = "ID", conflicts_with_all = ["file", "at"])]
+        snapshot: Option<String>,
+        /// Use the newest backup in the store from this time or earlier, such as "yesterday 14:30"
+        #[arg(long, value_name = "TIME", conflicts_with = "file")]
+        at: Option<String>,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        no_wait: NoWait,
+    },
+    /// Restore a deployment from the store, with its files, secrets and volumes
+    RestoreDeployment {
+        /// Name of the deployment
+        deployment: String,
+        /// Use the newest backups from this time or earlier (default: the newest)
+        #[arg(long, value_name = "TIME")]
+        at: Option<String>,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        no_wait: NoWait,
     },
     /// Copy a local directory into a new or empty volume
     Import {
@@ -51,6 +125,24 @@ pub(in crate::cli) enum VolumeCommand {
         #[arg(short, long)]
         yes: bool,
     },
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(in crate::cli) struct NoWait {
+    /// Return as soon as the work has begun; `jaco volume status` shows its end
+    #[arg(long = "no-wait")]
+    pub(in crate::cli) is_set: bool,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct VolumeStoreArgs {
+    /// s3://<bucket>/<folder>, or a directory that is mounted on every node
+    pub(in crate::cli) destination: String,
+    #[command(flatten)]
+    pub(in crate::cli) bucket: BucketArgs,
+    /// File with the password of the backups that the store has already
+    #[arg(long, value_name = "FILE")]
+    pub(in crate::cli) password_file: Option<PathBuf>,
 }
 
 /// A volume name, with a node if the name is ambiguous.

@@ -36,25 +36,11 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
         let shown: ScheduledBackups = with_retries(|| client.backup_schedule(request)).await?;
         return context.printer.document(&shown, render);
     };
-    if let Some(warning) = args.endpoint.as_deref().and_then(cleartext_warning) {
-        context.printer.note(&warning);
-    }
-    let secret_key = if destination.starts_with("s3://") {
-        // Never accept the key as an argument, which other users could read.
-        file::read_secret("Secret access key (not shown): ")?
-    } else {
-        Vec::new()
-    };
     let request = messages::ScheduleBackupsRequest {
-        secret_key: String::from_utf8_lossy(&secret_key).trim().to_owned(),
-        access_key: args.access_key.unwrap_or_default(),
-        region: args.region,
-        virtual_host: args.virtual_host || args.endpoint.is_none(),
-        endpoint: args.endpoint.unwrap_or_default(),
-        destination,
         every_seconds: args.every,
         cron: args.cron.unwrap_or_default(),
         keep: args.keep,
+        ..store_request(context, destination, args.bucket)?
     };
     let done = with_retries(|| client.schedule_backups(request.clone())).await?;
     context.printer.document(&done, |done| {
@@ -71,6 +57,32 @@ async fn schedule(context: &Context, args: BackupScheduleArgs) -> Result<(), Fai
          key: keep a copy of it on another machine.",
     );
     Ok(())
+}
+
+/// Returns the request for a destination. For a bucket, reads the secret key.
+pub(super) fn store_request(
+    context: &Context,
+    destination: String,
+    bucket: args::BucketArgs,
+) -> Result<messages::ScheduleBackupsRequest, Failure> {
+    if let Some(warning) = bucket.endpoint.as_deref().and_then(cleartext_warning) {
+        context.printer.note(&warning);
+    }
+    let secret_key = if destination.starts_with("s3://") {
+        // Never accept the key as an argument, which other users could read.
+        file::read_secret("Secret access key (not shown): ")?
+    } else {
+        Vec::new()
+    };
+    Ok(messages::ScheduleBackupsRequest {
+        secret_key: String::from_utf8_lossy(&secret_key).trim().to_owned(),
+        access_key: bucket.access_key.unwrap_or_default(),
+        region: bucket.region,
+        virtual_host: bucket.virtual_host || bucket.endpoint.is_none(),
+        endpoint: bucket.endpoint.unwrap_or_default(),
+        destination,
+        ..Default::default()
+    })
 }
 
 fn render(shown: &ScheduledBackups) -> String {

@@ -44,3 +44,4 @@ pub(super) mod top;
 pub(super) mod up;
 pub(super) mod validate;
 pub(super) mod volume;
+mod volume_copies;

@@ -42,7 +42,11 @@ pub(in crate::cli) async fn run(context: &Context, command: NodeCommand) -> Resu
             Ok(())
         }
         NodeCommand::List => list(context).await,
-        NodeCommand::Drain { hostname, no_wait } => drain::run(context, hostname, !no_wait).await,
+        NodeCommand::Drain {
+            hostname,
+            no_wait,
+            move_volumes,
+        } => drain::run(context, hostname, !no_wait, move_volumes).await,
         NodeCommand::Undrain { hostname } => {
             let answer = drain::set(context, &hostname, false).await?;
             let words = |_: &_| format!("{hostname} is schedulable again\n");

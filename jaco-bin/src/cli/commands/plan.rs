@@ -56,6 +56,7 @@ fn format_forecast(forecast: &Forecast) -> String {
     let waiting = forecast.waiting.iter().zip(node.into_iter().cycle());
     lines
         .extend(waiting.map(|(id, node)| format!("  = {id} waits for {node}, which has its data")));
+    lines.extend(forecast.volumes.iter().map(|it| format!("  = {it}")));
     let short = forecast.short.iter();
     lines.extend(short.map(|s| format!("  ! {}/{}: {}", s.deployment, s.service, s.reason)));
     if lines.len() == heading {

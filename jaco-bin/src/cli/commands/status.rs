@@ -63,6 +63,9 @@ pub(super) fn render(status: &StatusView) -> String {
     if !status.certs.is_empty() {
         parts.push(cert::render(&status.certs));
     }
+    if !status.volumes.is_empty() {
+        parts.push(super::volume_copies::render(&status.volumes));
+    }
     parts.join("\n")
 }
 

@@ -42,7 +42,8 @@ pub(super) fn time_field(time: Option<Timestamp>) -> String {
     time.map(|time| time.to_string()).unwrap_or_default()
 }
 
-fn time(flag: &str, text: Option<&str>) -> Result<Option<TypedTime>, Failure> {
+/// Parses the value of a flag that takes a time.
+pub(super) fn time(flag: &str, text: Option<&str>) -> Result<Option<TypedTime>, Failure> {
     let parse = |text| {
         TypedTime::parse(text, wiring::now()).ok_or_else(|| {
             let message = format!(

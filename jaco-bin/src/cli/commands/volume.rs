@@ -8,6 +8,7 @@ use jaco_core::view::volume::{VolumeList, VolumeRow};
 use serde_json::json;
 
 use super::confirm::confirm;
+use super::volume_copies as copies;
 use crate::cli::args::{VolumeCommand, VolumeName};
 use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, is_sealed, messages, open_archive, with_retries};
@@ -31,8 +32,9 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
         }
         VolumeCommand::Restore {
             volume,
-            file,
+            file: Some(file),
             state_key,
+            ..
         } => {
             let archive = archive::read(&file)?;
             let Some(state_key) = state_key else {
@@ -42,6 +44,53 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
             let filled = fill(context, &volume, archive).await;
             decryption.check()?;
             filled
+        }
+        VolumeCommand::Restore {
+            volume,
+            snapshot,
+            at,
+            yes,
+            no_wait,
+            ..
+        } => {
+            let request = messages::SnapshotRequest {
+                deployment: volume.name.0,
+                volume: volume.name.1,
+                node: volume.node.unwrap_or_default(),
+                snapshot: snapshot.unwrap_or_default(),
+                at: copies::time_argument(at.as_deref())?,
+            };
+            copies::restore(context, request, yes, no_wait).await
+        }
+        VolumeCommand::RestoreDeployment {
+            deployment,
+            at,
+            yes,
+            no_wait,
+        } => {
+            let request = messages::SnapshotRequest {
+                deployment,
+                at: copies::time_argument(at.as_deref())?,
+                ..messages::SnapshotRequest::default()
+            };
+            copies::restore(context, request, yes, no_wait).await
+        }
+        VolumeCommand::Status { deployment } => copies::status(context, deployment).await,
+        VolumeCommand::Store(args) => copies::set_store(context, args).await,
+        VolumeCommand::Snapshot { target, no_wait } => {
+            copies::snapshot(context, &target, no_wait).await
+        }
+        VolumeCommand::Snapshots { deployment } => copies::snapshots(context, deployment).await,
+        VolumeCommand::Move { name, to, no_wait } => {
+            let request = request(&VolumeName { name, node: to });
+            copies::move_volume(context, request, no_wait).await
+        }
+        VolumeCommand::Promote { name, yes, no_wait } => {
+            let request = request(&VolumeName { name, node: None });
+            copies::promote(context, request, yes, no_wait).await
+        }
+        VolumeCommand::Cancel { name } => {
+            copies::cancel(context, request(&VolumeName { name, node: None })).await
         }
         VolumeCommand::Import { volume, directory } => {
             fill(context, &volume, archive::from_directory(&directory)?).await

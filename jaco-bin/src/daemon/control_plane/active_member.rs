@@ -19,6 +19,7 @@ use crate::daemon::services::blobs::BlobService;
 use crate::daemon::services::images::ImageService;
 use crate::daemon::services::keys::KeyService;
 use crate::daemon::services::notifier::Notifier;
+use crate::daemon::services::snapshot_store::StoreService;
 use crate::daemon::services::uploads::Uploads;
 use crate::daemon::services::volumes::VolumeService;
 use crate::daemon::signals::Signals;
@@ -39,6 +40,7 @@ pub(in crate::daemon) struct ActiveMember {
     pub(crate) blobs: Arc<BlobService>,
     pub(crate) uploads: Uploads,
     pub(crate) backups: Arc<BackupService>,
+    pub(crate) store: StoreService,
     local: Arc<dyn NodeApi>,
     dial: Dial<dyn NodeApi>,
 }
@@ -46,6 +48,7 @@ pub(in crate::daemon) struct ActiveMember {
 impl ActiveMember {
     pub(super) fn new(node: NodeComponents, storage: MemberStorage) -> Self {
         Self {
+            store: node.store(&storage),
             member: node.member,
             consensus: storage.log(),
             sealer: node.sealer,

@@ -151,7 +151,7 @@ impl DeploymentCalls for Daemon {
 }
 
 /// Parses manifests on a blocking thread, because large ones would delay heartbeats.
-async fn parsed(bundle: Bundle) -> Result<(Bundle, DeploymentSpec), Error> {
+pub(super) async fn parsed(bundle: Bundle) -> Result<(Bundle, DeploymentSpec), Error> {
     let read = move || {
         let spec = parse(&bundle)?;
         Ok((bundle, spec))

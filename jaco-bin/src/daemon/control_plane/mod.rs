@@ -8,6 +8,7 @@ mod deployments;
 mod images;
 mod notify;
 mod one_off;
+mod snapshots;
 mod state;
 mod volumes;
 

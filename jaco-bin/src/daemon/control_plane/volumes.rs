@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::apply::volume_users;
+use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
@@ -16,7 +17,10 @@ use jaco_core::node::containers;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
+use jaco_core::secret::Secret;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::view::volume_copies::SnapshotList;
+use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::{self, Wanted, ownership};
 
 use super::Daemon;
@@ -135,6 +139,39 @@ impl VolumeCalls for Daemon {
         removed.map_err(|reason| failed(&id, &reason))?;
         self.record_held(caller, id, false).await?;
         Ok(row)
+    }
+
+    async fn set_volume_store(
+        &self,
+        caller: &Caller,
+        destination: Destination,
+        secret_key: Secret,
+        password: Option<Secret>,
+    ) -> Result<Secret, Error> {
+        self.set_store(caller, destination, &secret_key, password)
+            .await
+    }
+
+    async fn snapshots(&self, deployment: &DeploymentName) -> Result<SnapshotList, Error> {
+        Ok(self.require_member()?.store.snapshots(deployment).await?)
+    }
+
+    async fn restore_snapshot(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        choice: &SnapshotChoice,
+    ) -> Result<(), Error> {
+        self.restore_one(caller, wanted, choice).await
+    }
+
+    async fn restore_deployment(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        choice: &SnapshotChoice,
+    ) -> Result<Vec<String>, Error> {
+        self.restore_all(caller, deployment, choice).await
     }
 }
 

@@ -8,11 +8,13 @@ mod cert_demand;
 mod certs;
 mod cleanup;
 mod clock;
+mod copies;
 mod dns;
 mod firewall;
 mod heartbeat;
 mod ingress;
 mod keys;
+mod leases;
 mod logs;
 mod membership;
 mod mesh;
@@ -40,6 +42,7 @@ pub(super) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
     start_container_loops(supervisor, node, storage);
     start_reporting_loops(supervisor, node, storage);
     start_storage_loops(supervisor, storage);
+    start_copy_loops(supervisor, node, storage);
 }
 
 /// Starts the loops that serve clients and containers. They work without a writable disk.
@@ -152,6 +155,7 @@ fn start_container_loops(
             bridges: Arc::clone(&node.bridges),
             volumes: Arc::clone(&node.volumes),
             unnamed: Arc::clone(&node.unnamed),
+            locks: Arc::clone(&node.locks),
         }),
         reported_term: 0,
     };
@@ -278,4 +282,28 @@ fn start_storage_loops(supervisor: &Arc<Supervisor>, storage: &MemberStorage) {
         backups: Arc::clone(&storage.backups),
     };
     supervisor.spawn_loop(member, backup);
+}
+
+fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
+    let member = &node.member;
+    let copier = copies::Copier {
+        member: member.clone(),
+        store: node.store(storage),
+        helpers: Arc::clone(&node.helpers),
+        volumes: Arc::clone(&node.volumes),
+        locks: Arc::clone(&node.locks),
+        repositories: Arc::clone(&node.repositories),
+        blobs: Arc::clone(&storage.blobs),
+        node: Arc::clone(&node.api),
+        dial: Arc::clone(&storage.link.dial),
+        slots: Default::default(),
+    };
+    supervisor.spawn_loop(member, copies::CopyLoop::new(supervisor, copier));
+    let lease = leases::LeaseLoop {
+        member: member.clone(),
+        helpers: Arc::clone(&node.helpers),
+        locks: Arc::clone(&node.locks),
+        renewed: None,
+    };
+    supervisor.spawn_loop(member, lease);
 }

@@ -13,6 +13,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::node::contents::{named, named_by};
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::{BackupStore, BackupStoreError, DataDisk, SealError};
 use jaco_core::view::cluster::hash;
 
@@ -23,6 +24,12 @@ use crate::daemon::member::LocalMember;
 pub(crate) trait BackupMedia: Send + Sync {
     /// Returns the store for a destination.
     fn store(&self, destination: &Destination) -> Result<Box<dyn BackupStore>, BackupError>;
+
+    /// Returns the files of the repositories at a destination.
+    fn repositories(
+        &self,
+        destination: &Destination,
+    ) -> Result<Arc<dyn RepositoryFiles>, BackupError>;
 
     /// Returns an encrypted archive of a state and its blobs. Blocks the thread.
     fn write(&self, meta: &BackupMeta, state: &ClusterState) -> Result<Box<dyn Archive>, Error>;

@@ -11,6 +11,7 @@ use jaco_core::node::ingress::slow_requests::SlowRequest;
 use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::NodeVolumes;
 use jaco_core::ports::{
     ContainerExec, ContainerLogs, IngressProxy, LogArchive, NodeApi, NodeError, NodeStorage,
@@ -30,6 +31,7 @@ pub(crate) struct LocalNode {
     pub(crate) log_archive: Arc<dyn LogArchive>,
     pub(crate) containers: Arc<dyn ContainerExec>,
     pub(crate) volumes: Arc<dyn NodeVolumes>,
+    pub(crate) repositories: Arc<dyn RepositoryFiles>,
     pub(crate) images: Arc<ImageService>,
     pub(crate) checks: Arc<dyn SelfCheck>,
     pub(crate) web: Arc<dyn WebProbe>,
@@ -64,6 +66,10 @@ impl NodeApi for LocalNode {
 
     fn volumes(&self) -> Arc<dyn NodeVolumes> {
         Arc::clone(&self.volumes)
+    }
+
+    fn repositories(&self) -> Arc<dyn RepositoryFiles> {
+        Arc::clone(&self.repositories)
     }
 
     async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError> {

@@ -11,8 +11,11 @@ pub(super) mod local_node;
 pub(super) mod log_archiver;
 pub(super) mod notifier;
 mod pauses;
+pub(super) mod repositories;
+pub(super) mod snapshot_store;
 #[cfg(test)]
 mod tests;
 pub(super) mod unnamed_volumes;
 pub(super) mod uploads;
+pub(super) mod volume_locks;
 pub(super) mod volumes;

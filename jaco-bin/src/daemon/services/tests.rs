@@ -22,6 +22,7 @@ use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::Parts;
 use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::{BackupStore, Consensus, NodeError, NodeStorage, Sealer};
 use jaco_core::view::keys::rotations;
 use jaco_testkit::builders::Cluster;
@@ -260,6 +261,10 @@ struct JsonBackups {
 }
 
 impl BackupMedia for JsonBackups {
+    fn repositories(&self, _: &Destination) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
+        Err(jaco_core::ports::BackupStoreError::NotFound.into())
+    }
+
     fn store(&self, _: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
         Ok(Box::new(self.store.clone()))
     }

@@ -43,6 +43,8 @@ pub(crate) struct VolumeService {
     /// Volumes that are being filled or were left partially filled.
     unfinished: watch::Sender<BTreeSet<String>>,
     pauses: Arc<Pauses>,
+    /// True once the helper containers of an earlier daemon have been removed.
+    is_clean: watch::Sender<bool>,
 }
 
 impl VolumeService {
@@ -68,6 +70,7 @@ impl VolumeService {
             filling,
             unfinished: watch::Sender::new(unfinished.collect()),
             pauses,
+            is_clean: watch::Sender::new(false),
         }
     }
 
@@ -84,6 +87,7 @@ impl VolumeService {
                 copies");
             tokio::time::sleep(RETRY_AFTER).await;
         }
+        self.is_clean.send_replace(true);
         join_all(left.iter().map(|name| self.discard(name))).await;
     }
 
@@ -106,17 +110,24 @@ impl VolumeService {
             .cloned()
     }
 
-    /// Waits until none of `volumes` is being filled.
-    pub(crate) async fn wait_for(&self, volumes: BTreeSet<String>) {
-        let mut unfinished = self.unfinished.subscribe();
-        // This cannot fail: the sender lives as long as the member.
-        let are_complete = unfinished.wait_for(|it| it.is_disjoint(&volumes));
-        let _ = are_complete.await.is_ok();
-    }
-
     /// Returns the replicas that are paused while their volume is copied.
     pub(crate) fn paused(&self) -> BTreeSet<ReplicaId> {
         self.pauses.shown()
+    }
+
+    /// Waits until a new helper container would not be taken for one of an earlier daemon.
+    pub(crate) async fn cleaned_up(&self) {
+        let _ = self.is_clean.subscribe().wait_for(|it| *it).await.is_ok();
+    }
+
+    /// Pauses containers until the result is dropped.
+    pub(crate) async fn pause(&self, replicas: Vec<ReplicaId>) -> impl Send + use<> {
+        self.pauses.begin(replicas).await
+    }
+
+    /// Returns true if a volume is empty. Creates it if it does not exist.
+    pub(crate) async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
+        self.store.is_empty(volume).await
     }
 
     /// Resumes all containers that were paused by a copy.

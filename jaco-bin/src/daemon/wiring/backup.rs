@@ -3,18 +3,20 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use jaco_adapters::backup::repositories::RepositoryDirectory;
 use jaco_adapters::backup::s3::ObjectStore;
 use jaco_adapters::backup::store::Directory;
 use jaco_adapters::backup::{self, Backup};
 use jaco_adapters::contents::ContentStore;
 use jaco_adapters::raft::{self, StoppedMember, Voter};
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
+use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
 use jaco_core::cluster::backup::{BackupMeta, RESTORE_TERM_OFFSET};
 use jaco_core::error::Error;
 use jaco_core::id::NodeName;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::{BackupStore, BlobStore, Sealer};
 use tokio::runtime::Handle;
 
@@ -30,16 +32,30 @@ pub(super) struct TarBackups {
     pub(super) blobs: Arc<dyn BlobStore>,
 }
 
+impl TarBackups {
+    fn bucket(&self, bucket: &Bucket) -> Result<ObjectStore, BackupError> {
+        let key = self
+            .sealer
+            .open_text(SECRET_KEY, &bucket.secret_key_sealed)?;
+        Ok(ObjectStore::new(bucket, &key, &self.config.data_dir)?)
+    }
+}
+
 impl BackupMedia for TarBackups {
     fn store(&self, destination: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
         Ok(match destination {
             Destination::Directory(path) => Box::new(Directory::new(path)),
-            Destination::Bucket(bucket) => {
-                let key = self
-                    .sealer
-                    .open_text(SECRET_KEY, &bucket.secret_key_sealed)?;
-                Box::new(ObjectStore::new(bucket, &key, &self.config.data_dir)?)
-            }
+            Destination::Bucket(bucket) => Box::new(self.bucket(bucket)?),
+        })
+    }
+
+    fn repositories(
+        &self,
+        destination: &Destination,
+    ) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
+        Ok(match destination {
+            Destination::Directory(path) => Arc::new(RepositoryDirectory(path.into())),
+            Destination::Bucket(bucket) => Arc::new(self.bucket(bucket)?),
         })
     }
 

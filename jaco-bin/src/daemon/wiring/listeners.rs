@@ -141,7 +141,7 @@ pub(in crate::daemon) async fn serve_remote(
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
         .layer(Gated(storage.raft.gate()))
         .add_service(storage.raft.service())
-        .add_service(volumes::service(local.volumes()))
+        .add_service(volumes::service(&*local))
         .add_service(node::service(local, shared))
         .serve_with_incoming(incoming::tls(
             members,

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use async_trait::async_trait;
 use jaco_adapters::acme::AcmeAuthority;
+use jaco_adapters::backup::repositories::RepositoryDirectory;
 use jaco_adapters::contents::ContentStore;
 use jaco_adapters::dns::{self, HickoryDns, UpstreamLookup};
-use jaco_adapters::docker::DockerRuntime;
+use jaco_adapters::docker::{DockerHelpers, DockerRuntime};
 use jaco_adapters::ingress::{self, HyperIngress};
 use jaco_adapters::log_archive::ZstdLogArchive;
 use jaco_adapters::mail::SmtpMailer;
@@ -24,6 +25,7 @@ use jaco_core::certs::Probed;
 use jaco_core::id::Domain;
 use jaco_core::node::forward;
 use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::volume_copies::VolumeHelpers;
 use jaco_core::ports::{
     CertificateAuthority, ContainerLogs, ContainerRuntime, DnsProvider, DnsResponder, Firewall,
     HostLookup, HostNetwork, Ids, IngressProxy, LogArchive, Mesh, Meter, NodeApi, Sealer,
@@ -32,7 +34,7 @@ use jaco_core::ports::{
 
 use super::certificates::key_hash;
 use super::host::{FD_STORE, connection_limits};
-use super::storage::ClusterLink;
+use super::storage::{ClusterLink, MemberStorage};
 use crate::daemon::checks::MemberChecks;
 use crate::daemon::config::Config;
 use crate::daemon::identity::{self, Identity};
@@ -43,7 +45,10 @@ use crate::daemon::services::images::ImageService;
 use crate::daemon::services::local_node::LocalNode;
 use crate::daemon::services::log_archiver::LogArchiver;
 use crate::daemon::services::notifier::Notifier;
+use crate::daemon::services::repositories::{NodeRepositories, STANDBY_DIR};
+use crate::daemon::services::snapshot_store::StoreService;
 use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
+use crate::daemon::services::volume_locks::VolumeLocks;
 use crate::daemon::services::volumes::VolumeService;
 use crate::daemon::signals::Signals;
 
@@ -58,6 +63,9 @@ pub(in crate::daemon) struct NodeComponents {
     pub(crate) images: Arc<ImageService>,
     pub(crate) volumes: Arc<VolumeService>,
     pub(crate) unnamed: Arc<NodeUnnamedVolumes>,
+    pub(crate) locks: Arc<VolumeLocks>,
+    pub(crate) repositories: Arc<NodeRepositories>,
+    pub(crate) helpers: Arc<dyn VolumeHelpers>,
     pub(crate) bridges: Arc<BridgeService>,
     pub(crate) notifier: Arc<Notifier>,
     pub(crate) hosts: Arc<Hosts>,
@@ -77,6 +85,18 @@ pub(in crate::daemon) struct NodeComponents {
     pub(crate) web: Arc<dyn WebProbe>,
     pub(crate) sealer: Arc<dyn Sealer>,
     pub(crate) meter: Arc<dyn Meter>,
+}
+
+impl NodeComponents {
+    /// Returns access to the store for backups of volumes.
+    pub(in crate::daemon) fn store(&self, storage: &MemberStorage) -> StoreService {
+        StoreService {
+            member: self.member.clone(),
+            sealer: Arc::clone(&self.sealer),
+            media: Arc::clone(&storage.backups.media),
+            helpers: Arc::clone(&self.helpers),
+        }
+    }
 }
 
 /// Creates the ports and services of a node.
@@ -120,6 +140,13 @@ pub(in crate::daemon) fn node_components(
         Arc::clone(&unnamed),
     );
     let (images, volumes) = (Arc::new(images), Arc::new(volumes));
+    let helpers = Arc::new(helpers(config, &runtime)?);
+    let locks = VolumeLocks::open(
+        link.member.name.clone(),
+        &config.data_dir,
+        Arc::clone(&helpers) as _,
+    );
+    let repositories = Arc::new(repositories(config, link));
     let web: Arc<dyn WebProbe> = Arc::new(PageFetcher(Arc::clone(&link.dial)));
     let checks = Arc::new(MemberChecks {
         member: link.member.clone(),
@@ -144,6 +171,7 @@ pub(in crate::daemon) fn node_components(
             log_archive: Arc::clone(&log_archive),
             containers: Arc::clone(&runtime) as _,
             volumes: Arc::clone(&volumes) as _,
+            repositories: Arc::clone(&repositories) as _,
             images: Arc::clone(&images),
             checks: Arc::clone(&checks) as _,
             web: Arc::clone(&web),
@@ -152,6 +180,9 @@ pub(in crate::daemon) fn node_components(
         images,
         volumes,
         unnamed,
+        locks: Arc::new(locks.context("read the list of incoming volumes")?),
+        repositories,
+        helpers,
         bridges: Arc::new(BridgeService::new(
             link.member.clone(),
             Arc::clone(&runtime) as _,
@@ -192,6 +223,27 @@ fn log_archive(config: &Config, link: &ClusterLink) -> Arc<dyn LogArchive> {
     let store = ContentStore::at(&directory, Arc::clone(&link.sealer)).volatile();
     let disk = DataDirectory(config.data_dir.clone());
     Arc::new(ZstdLogArchive::new(Arc::new(store), Arc::new(disk)))
+}
+
+fn helpers(config: &Config, runtime: &Arc<DockerRuntime>) -> anyhow::Result<DockerHelpers> {
+    let daemon = std::env::current_exe().context("find the path of jacod")?;
+    Ok(DockerHelpers::new(
+        Arc::clone(runtime),
+        &config.docker_host,
+        daemon.with_file_name("jaco"),
+        config.runtime_dir.join("helpers"),
+    ))
+}
+
+fn repositories(config: &Config, link: &ClusterLink) -> NodeRepositories {
+    let directory = config.data_dir.join(STANDBY_DIR);
+    NodeRepositories {
+        member: link.member.clone(),
+        files: Arc::new(RepositoryDirectory(directory.clone())),
+        directory,
+        disk: Arc::new(DataDirectory(config.data_dir.clone())),
+        used_at: Default::default(),
+    }
 }
 
 fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> {

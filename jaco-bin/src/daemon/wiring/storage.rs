@@ -136,7 +136,7 @@ pub(in crate::daemon) async fn open(
 
 fn remote_node(peers: &Peers, address: &str) -> Result<Arc<RemoteNode>, NodeError> {
     let node = (peers.channel(address))
-        .and_then(|channel| Ok(RemoteNode::new(channel, peers.log_channel(address)?)));
+        .and_then(|channel| Ok(RemoteNode::new(channel, peers.bulk_channel(address)?)));
     node.map(Arc::new)
         .map_err(|error| NodeError::Failed(error.to_string()))
 }

@@ -9,6 +9,7 @@ use jaco_adapters::metrics::{Metrics, Samples};
 use jaco_adapters::transport::otlp::Collector;
 use jaco_core::node::supervision::LoopStatus;
 use jaco_core::ports::Consensus;
+use jaco_core::view::volume_copies::{self, CopyRow};
 use jaco_core::view::{doctor, replica};
 
 pub(in crate::daemon) use jaco_adapters::transport::otlp::Spans;
@@ -62,6 +63,7 @@ pub(in crate::daemon) fn serve_metrics(
     };
     let metrics = &storage.link.metrics;
     add_loop_metrics(metrics, supervisor);
+    add_volume_metrics(storage);
     metrics.add_gauge(
         "jaco_replica_state",
         "Replicas of the cluster by state",
@@ -93,6 +95,45 @@ pub(in crate::daemon) fn serve_metrics(
             metrics.serve(listener).await;
         }
     });
+}
+
+/// Returns one figure about the copies of a volume.
+type CopyFigure = fn(&CopyRow) -> Option<u64>;
+
+fn add_volume_metrics(storage: &MemberStorage) {
+    let gauges: [(_, _, CopyFigure); 4] = [
+        (
+            "jaco_volume_backup_timestamp_seconds",
+            "Time of the newest backup of a volume",
+            |row| Some(row.backup.as_ref()?.at.0 / 1_000),
+        ),
+        (
+            "jaco_volume_backup_bytes",
+            "Size of the files in the newest backup of a volume",
+            |row| Some(row.backup.as_ref()?.bytes),
+        ),
+        (
+            "jaco_volume_tested_timestamp_seconds",
+            "Time of the newest backup of a volume that passed a test restore",
+            |row| Some(row.tested_at?.0 / 1_000),
+        ),
+        (
+            "jaco_volume_standby_timestamp_seconds",
+            "Time of the data in the standby copy of a volume",
+            |row| Some(row.standby_at?.0 / 1_000),
+        ),
+    ];
+    for (name, help, figure) in gauges {
+        let consensus = Arc::clone(&storage.raft);
+        let samples = move || {
+            let rows = volume_copies::status(&consensus.snapshot(), None).volumes;
+            (rows
+                .iter()
+                .filter_map(|row| Some(([row.name()], figure(row)?))))
+            .collect()
+        };
+        (storage.link.metrics).add_gauge(name, help, ["volume"], Box::new(samples));
+    }
 }
 
 fn add_loop_metrics(metrics: &Metrics, supervisor: &Arc<Supervisor>) {

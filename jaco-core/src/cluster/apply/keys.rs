@@ -131,6 +131,14 @@ fn reseal(state: &mut ClusterState, value: &Resealed) {
                 take(&mut bucket.secret_key_sealed);
             }
         }
+        SealedRecord::VolumeStore => {
+            if let Some(store) = &mut state.volume_copies.store {
+                take(&mut store.password_sealed);
+                if let Destination::Bucket(bucket) = &mut store.destination {
+                    take(&mut bucket.secret_key_sealed);
+                }
+            }
+        }
         SealedRecord::Order(domain) => {
             let certificate = state.certs.get_mut(domain).map(Arc::make_mut);
             if let Some(order) = certificate.and_then(|it| it.order.as_mut()) {

@@ -206,6 +206,9 @@ pub(super) fn condition(
     condition: NodeCondition,
 ) -> Applied {
     let (index, now) = (state.index, state.clock);
+    if state.node(name)?.condition != condition {
+        super::transfers::after_condition(state, name, condition);
+    }
     update_node(state, name, |node| {
         if node.condition == NodeCondition::Unreachable && condition == NodeCondition::Reachable {
             node.returned = Some(index);
@@ -342,6 +345,7 @@ fn remove_member(state: &mut ClusterState, node: &Node) {
         forget_replica(state, &replica.deployment, &replica.id);
     }
     state.nodes.remove(&node.name);
+    super::volume_copies::before_node_removal(state, &node.name);
     volumes::forget_node(state, &node.name);
     state
         .revoked_serials

@@ -6,6 +6,7 @@
 mod addresses;
 mod backups;
 mod certs;
+mod copy_records;
 mod crashes;
 mod deploy;
 mod events;
@@ -22,7 +23,9 @@ mod registries;
 mod rollouts;
 mod schedule;
 mod tokens;
+mod transfers;
 mod usage;
+mod volume_copies;
 mod volumes;
 
 pub use deploy::{admits, rollback_target, service_not_found};
@@ -31,6 +34,7 @@ pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
+pub(crate) use volumes::mounts as mounts_volume;
 pub use volumes::{is_granted, users as volume_users};
 
 use std::collections::BTreeSet;
@@ -220,7 +224,12 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             refusal,
         } => incidents::record_delivery(state, receiver, *of, told, refusal.as_deref()),
         Command::Volume { id, access } => volumes::admit(state, identity, id, *access),
-        Command::VolumeHeld { id, is_held } => volumes::hold(state, id, *is_held),
+        Command::VolumeCopies(step) => volume_copies::step(state, identity, step),
+        Command::VolumeHeld { id, is_held } => {
+            let held = volumes::hold(state, id, *is_held);
+            volume_copies::after_replacement(state, id);
+            held
+        }
         Command::Exec {
             deployment,
             replica,

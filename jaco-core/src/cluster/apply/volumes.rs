@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::events::record;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::Replica;
+use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::{VolumeAccess, VolumeId, of_service, unnamed_key};
 use crate::error::{Error, ErrorCode};
@@ -141,6 +141,13 @@ pub(super) fn admit(
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("used_by", users));
     }
+    if access != VolumeAccess::Remove && state.volume_copies.is_locked(&id.deployment, &id.volume) {
+        let message = format!(
+            "volume {} is being replaced by a copy; see `jaco volume status`",
+            id.volume
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
+    }
     if access == VolumeAccess::Restore {
         check_restore_target(state, id)?;
     }
@@ -186,7 +193,7 @@ pub(super) fn forget_node(state: &mut ClusterState, gone: &NodeName) {
     }
 }
 
-fn change(
+pub(super) fn change(
     state: &mut ClusterState,
     deployment: &DeploymentName,
     stays: impl Fn(&String, &NodeName) -> bool,
@@ -211,15 +218,19 @@ pub fn users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a ReplicaId
         return Vec::new();
     };
     let here = deployment.replicas.values().filter(|replica| {
-        let revision = deployment.revisions.get(&replica.revision);
-        let service = deployment.service_of(replica);
-        let is_mounted = revision.zip(service).is_some_and(|(revision, service)| {
-            of_service(&revision.spec, service).any(|name| name == id.volume)
-                || unnamed_keys(replica).any(|key| key == id.volume)
-        });
-        replica.node == id.node && !replica.is_stopped() && is_mounted
+        replica.node == id.node && !replica.is_stopped() && mounts(deployment, replica, &id.volume)
     });
     here.map(|replica| &replica.id).collect()
+}
+
+/// Returns true if a replica mounts a volume.
+pub(crate) fn mounts(deployment: &Deployment, replica: &Replica, volume: &str) -> bool {
+    let revision = deployment.revisions.get(&replica.revision);
+    let service = deployment.service_of(replica);
+    revision.zip(service).is_some_and(|(revision, service)| {
+        of_service(&revision.spec, service).any(|name| name == volume)
+            || unnamed_keys(replica).any(|key| key == volume)
+    })
 }
 
 /// Validity of a volume access grant in the log.

@@ -45,7 +45,7 @@ pub const SECRET_KEY: &str = "backup-store";
 
 /// The reason why a destination cannot hold backups.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum InvalidDestination {
+pub(crate) enum InvalidDestination {
     #[error("bucket must have the form s3://<bucket>/<folder>")]
     Bucket,
     #[error("region must be a name such as eu-central-1")]
@@ -62,7 +62,7 @@ pub(super) enum InvalidDestination {
 
 impl Destination {
     /// Validates the syntax of the path or bucket.
-    pub(super) fn check(&self) -> Result<(), InvalidDestination> {
+    pub(crate) fn check(&self) -> Result<(), InvalidDestination> {
         match self {
             Self::Directory(path) => check_path(path),
             Self::Bucket(bucket) => bucket.check(),

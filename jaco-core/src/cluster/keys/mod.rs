@@ -17,6 +17,7 @@ use super::certs::{imported_key_name, key_name};
 use super::incidents;
 use super::node::{Node, NodeCondition};
 use super::state::{Cluster, ClusterState};
+use super::volume_copies::STORE_PASSWORD;
 use crate::hash::{sha256_hex, unhex};
 use crate::time::Timestamp;
 pub use records::{HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord};
@@ -315,6 +316,16 @@ pub fn sealed_values(state: &ClusterState) -> impl Iterator<Item = SealedValue<'
             issued.key_sealed.as_str(),
         )
     });
+    let volume_store = state.volume_copies.store.iter().flat_map(move |store| {
+        let secret_key = match &store.destination {
+            Destination::Bucket(bucket) => Some((SECRET_KEY, &bucket.secret_key_sealed)),
+            Destination::Directory(_) => None,
+        };
+        let password = (STORE_PASSWORD, &store.password_sealed);
+        (secret_key.into_iter().chain([password]))
+            .map(move |(name, it)| value(SealedRecord::VolumeStore, name.to_owned(), it.as_str()))
+    });
+    let stores = stores.chain(volume_store);
     let credentials = accounts.chain(registries).chain(receivers).chain(stores);
     ca.chain(credentials).chain(certificates).chain(imported)
 }

@@ -107,6 +107,8 @@ pub enum SealedRecord {
     Served(Domain),
     /// The private key of an imported certificate, by its serial number.
     Imported(String),
+    /// The password or the bucket's secret key of the store for volumes.
+    VolumeStore,
 }
 
 /// A value re-encrypted with a newer key.

@@ -38,6 +38,27 @@ impl fmt::Display for Path<'_> {
     }
 }
 
+/// A value with its source location and key path.
+#[derive(Clone, Debug)]
+pub(crate) struct Located<T> {
+    pub(crate) value: T,
+    pub(crate) at: At,
+    pub(crate) path: String,
+}
+
+/// Wraps a decoder so that it also returns the value's location.
+pub(crate) fn located<T>(
+    decode: impl Fn(View<'_>) -> Option<T>,
+) -> impl Fn(View<'_>) -> Option<Located<T>> {
+    move |view| {
+        Some(Located {
+            value: decode(view)?,
+            at: view.at(),
+            path: view.path.to_string(),
+        })
+    }
+}
+
 /// A node with its key path and the collector for its violations.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {

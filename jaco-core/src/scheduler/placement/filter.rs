@@ -91,7 +91,7 @@ pub(crate) fn static_rejection(node: &Node, service: &ServiceSpec) -> Option<Rej
 }
 
 /// Returns a reason to reject a node based on the service's hosts and constraints.
-pub(super) fn excluded(node: &Node, service: &ServiceSpec) -> Option<Rejection> {
+pub(crate) fn excluded(node: &Node, service: &ServiceSpec) -> Option<Rejection> {
     if let Placement::Hosts(hosts) = &service.placement
         && !hosts.contains(&node.name)
     {

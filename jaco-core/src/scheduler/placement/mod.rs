@@ -19,3 +19,5 @@ pub use place::place;
 /// The former name of [`PlacementRequest`].
 pub use PlacementRequest as Demand;
 pub(super) use place::{is_misplaced, place_at, verdicts};
+
+pub(crate) use filter::excluded;

@@ -6,14 +6,23 @@ use jaco_core::cluster::node::NodeStatus;
 use jaco_core::view::cluster::{NodeList, NodeRow};
 use jaco_core::view::receipt::NodeDraining;
 
+use crate::cli::commands::volume_copies;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
 /// Interval between polls of a draining node.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-pub(super) async fn run(context: &Context, hostname: String, waits: bool) -> Result<(), Failure> {
+pub(super) async fn run(
+    context: &Context,
+    hostname: String,
+    waits: bool,
+    moves_volumes: bool,
+) -> Result<(), Failure> {
     let answer = set(context, &hostname, true).await?;
+    if moves_volumes {
+        volume_copies::move_all(context, &hostname).await?;
+    }
     if waits {
         wait(context, &hostname).await?;
     }

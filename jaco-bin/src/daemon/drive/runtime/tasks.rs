@@ -12,7 +12,7 @@ use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
 use jaco_core::manifest::spec::ServiceSpec;
 use jaco_core::node::bridges;
 use jaco_core::node::containers::{self, DesiredReplica};
-use jaco_core::node::intervals::{ENGINE_RETRY_AFTER, REPORT_RETRY_AFTER};
+use jaco_core::node::intervals::{ENGINE_RETRY_AFTER, LOCK_INTERVAL, REPORT_RETRY_AFTER};
 use jaco_core::node::pulls::{Fetch, ImageNeed};
 use jaco_core::node::report::{self, LocalReportInputs, ReplicaActivity};
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
@@ -31,6 +31,7 @@ use crate::daemon::services::bridges::BridgeService;
 use crate::daemon::services::images::ImageService;
 use crate::daemon::services::log_archiver::LogArchiver;
 use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
+use crate::daemon::services::volume_locks::VolumeLocks;
 use crate::daemon::services::volumes::VolumeService;
 use crate::daemon::signals::Signals;
 use crate::daemon::supervisor::{Supervisor, report_progress, without_deadline};
@@ -82,6 +83,7 @@ pub(in crate::daemon) struct ReplicaTasks {
     pub(crate) bridges: Arc<BridgeService>,
     pub(crate) volumes: Arc<VolumeService>,
     pub(crate) unnamed: Arc<NodeUnnamedVolumes>,
+    pub(crate) locks: Arc<VolumeLocks>,
 }
 
 impl ReplicaTasks {
@@ -196,18 +198,34 @@ impl ReplicaTasks {
         Ok(())
     }
 
-    /// Waits until any restore into the container's volumes has finished.
+    /// Waits until the container's volumes may be used, or the replica is no longer active.
     async fn await_volumes(&self, replica: &ReplicaId, request: &ContainerRequest) {
         let volumes = &self.volumes;
         let names = request.volumes.values().map(|it| it.engine_name.clone());
         let names: BTreeSet<String> = names.collect();
-        if let Some(filling) = volumes.first_unfinished(&names) {
-            let show = |work| {
-                self.shared.local.lock().work.insert(replica.clone(), work);
-                self.shared.wake.notify_one();
-            };
-            show(ReplicaActivity::AwaitingVolume(filling));
-            without_deadline(volumes.wait_for(names)).await;
+        let show = |work| {
+            self.shared.local.lock().work.insert(replica.clone(), work);
+            self.shared.wake.notify_one();
+        };
+        let mut has_waited = false;
+        loop {
+            let state = self.member.state();
+            let here = state.replica(replica).ok();
+            let locked = here
+                .filter(|it| it.phase == Phase::Active)
+                .and_then(|here| {
+                    let is_locked =
+                        |name: &&String| self.locks.is_locked(&state, &here.deployment, name);
+                    (volumes.first_unfinished(&names))
+                        .or_else(|| names.iter().find(is_locked).cloned())
+                });
+            let Some(locked) = locked else { break };
+            if !std::mem::replace(&mut has_waited, true) {
+                show(ReplicaActivity::AwaitingVolume(locked));
+            }
+            without_deadline(self.member.changed_after(state.index, LOCK_INTERVAL)).await;
+        }
+        if has_waited {
             show(ReplicaActivity::Starting);
         }
     }

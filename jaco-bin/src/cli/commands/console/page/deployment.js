@@ -31,6 +31,7 @@ export function deployment(name) {
     section("Services", null, services(detail.data)),
     section("Replicas", null, replicas(ours(status?.replicas), top?.replicas ?? [])),
     ours(top?.routes).length > 0 && section("Routes", null, routes(ours(top.routes), status)),
+    ours(status?.volumes).length > 0 && section("Volumes", null, volumes(ours(status.volumes))),
     history && section("Revisions", null, revisions(history)),
   ];
 }
@@ -70,6 +71,22 @@ function replicas(rows, measured) {
     ["Memory", (row) => bytes(use.get(row.id)?.memory_bytes), "number"],
     ["Started", (row) => ago(row.started_at), "number"],
   ], rows, (row) => row.id, "No replicas.");
+}
+
+function volumes(rows) {
+  const notes = (row) => [
+    row.transfer && `${row.transfer.kind} to ${row.transfer.to}`, row.transfer?.error,
+    ...Object.values(row.errors), ...row.set_aside_on.map((it) => `${it} keeps newer data aside`),
+  ].filter(Boolean).map((note) => h("div", { class: "why" }, prose(note)));
+  return table("Volumes", [
+    ["Name", (row) => row.volume, "name"],
+    ["Node", (row) => [row.node ?? "–", notes(row)], "wide"],
+    ["Backup", (row) => ago(row.backup?.at), "number"],
+    ["Size", (row) => bytes(row.backup?.bytes), "number"],
+    ["Tested", (row) => ago(row.tested_at), "number"],
+    ["Standby node", (row) => row.standby_node ?? "–"],
+    ["Standby copy", (row) => ago(row.standby_at), "number"],
+  ], rows, (row) => row.volume, "No volumes.");
 }
 
 export function routes(rows, status) {

@@ -1,0 +1,201 @@
+//! Starts helper containers on volumes, whose directories the daemon itself cannot read (ADR 0029).
+//!
+//! A helper runs the host's `jaco` in an empty image, with the host's libraries and no network.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType};
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, ListContainersOptionsBuilder, LogsOptionsBuilder,
+    StartContainerOptions,
+};
+use futures::StreamExt;
+use jaco_core::ports::volume_copies::COMMAND_TIMEOUT;
+use jaco_core::ports::{Ids, RuntimeError};
+
+use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
+use super::error::DockerFailure;
+use super::volume_store::{IMAGE, LABEL, ensure_image, remove};
+use super::{DockerRuntime, attached};
+use crate::system::SystemIds;
+
+/// The directories with the libraries that `jaco` needs.
+const LIBRARIES: [&str; 3] = ["/usr", "/lib", "/lib64"];
+/// Number of lines of a helper's output that are reported.
+const LAST_LINES: &str = "5";
+
+/// The helper containers of one engine.
+pub struct DockerHelpers {
+    pub(super) runtime: Arc<DockerRuntime>,
+    /// The path of `jaco` on the host.
+    program: PathBuf,
+    /// A directory in memory, which the engine sees at the same path.
+    pub(super) directory: PathBuf,
+    pub(super) engine_socket: PathBuf,
+}
+
+/// A container that is removed when this is dropped.
+pub(super) struct HelperContainer {
+    engine: Arc<DockerEngine>,
+    name: String,
+}
+
+impl HelperContainer {
+    /// Waits for the container to exit. Returns its exit code and its last lines.
+    pub(super) async fn ended(&self) -> Result<(i64, String), DockerFailure> {
+        let code = attached::exit_code_within(&self.engine, &self.name, COMMAND_TIMEOUT).await?;
+        let docker = self.engine.client().await?.docker;
+        let options = LogsOptionsBuilder::new().stdout(true).stderr(true);
+        let lines = docker.logs(&self.name, Some(options.tail(LAST_LINES).build()));
+        let lines = lines.filter_map(async |line| Some(format!("{:.300}", line.ok()?.to_string())));
+        let lines: Vec<String> = lines.take(10).collect().await;
+        Ok((code, lines.concat().trim().replace('\n', "; ")))
+    }
+
+    pub(super) async fn remove(mut self) {
+        if remove(&self.engine, &self.name).await.is_ok() {
+            self.name.clear();
+        }
+    }
+}
+
+impl Drop for HelperContainer {
+    fn drop(&mut self) {
+        let (engine, name) = (Arc::clone(&self.engine), std::mem::take(&mut self.name));
+        if !name.is_empty() {
+            // After a failure, it is removed with its volume or at the next start of the daemon.
+            tokio::spawn(async move { remove(&engine, &name).await });
+        }
+    }
+}
+
+pub(super) fn bind(source: &Path, target: &str) -> Mount {
+    Mount {
+        source: Some(source.display().to_string()),
+        target: Some(target.to_owned()),
+        typ: Some(MountType::BIND),
+        read_only: Some(true),
+        ..Default::default()
+    }
+}
+
+pub(super) fn local_error(error: &io::Error) -> RuntimeError {
+    RuntimeError::Refused(format!("cannot prepare a helper container: {error}"))
+}
+
+/// Returns the settings that all helpers share.
+pub(super) fn confined(mounts: Vec<Mount>) -> HostConfig {
+    let limit = HashMap::from([("max-size".to_owned(), "1m".to_owned())]);
+    HostConfig {
+        mounts: Some(mounts),
+        network_mode: Some("none".to_owned()),
+        security_opt: Some(vec!["no-new-privileges".to_owned()]),
+        pids_limit: Some(1_000),
+        log_config: Some(HostConfigLogConfig {
+            typ: Some("json-file".to_owned()),
+            config: Some(limit),
+        }),
+        ..Default::default()
+    }
+}
+
+pub(super) fn unique_name(kind: &str) -> String {
+    format!("jaco-{kind}-{:.12}", SystemIds.secret())
+}
+
+/// Returns the containers that mount a volume and have a label.
+pub(super) async fn containers_on(
+    engine: &DockerEngine,
+    volume: &str,
+    label: &str,
+    includes_stopped: bool,
+) -> Result<Vec<String>, DockerFailure> {
+    let docker = engine.client().await?.docker;
+    let filters = HashMap::from([("volume", vec![volume]), ("label", vec![label])]);
+    let options = ListContainersOptionsBuilder::new().all(includes_stopped);
+    let listed = docker.list_containers(Some(options.filters(&filters).build()));
+    let listed = engine.within(SHORT_TIMEOUT, listed).await?;
+    Ok(listed.into_iter().filter_map(|it| it.id).collect())
+}
+
+impl DockerHelpers {
+    /// Creates the adapter. `program` is the path of `jaco`, and `directory` is created on first
+    /// use.
+    pub fn new(
+        runtime: Arc<DockerRuntime>,
+        docker_host: &str,
+        program: PathBuf,
+        directory: PathBuf,
+    ) -> Self {
+        Self {
+            runtime,
+            program,
+            directory,
+            engine_socket: docker_host.trim_start_matches("unix://").into(),
+        }
+    }
+
+    pub(super) fn engine(&self) -> &Arc<DockerEngine> {
+        self.runtime.engine()
+    }
+
+    /// Returns the settings of a container that runs `jaco <command>` as root.
+    pub(super) async fn body(
+        &self,
+        command: &str,
+        mut mounts: Vec<Mount>,
+    ) -> Result<(ContainerCreateBody, HostConfig), RuntimeError> {
+        if !self.program.exists() {
+            let message = format!(
+                "{} is missing: install it next to jacod",
+                self.program.display()
+            );
+            return Err(RuntimeError::Refused(message));
+        }
+        ensure_image(self.engine()).await?;
+        let libraries = LIBRARIES.into_iter().filter(|it| Path::new(it).exists());
+        mounts.extend(libraries.map(|it| bind(Path::new(it), it)));
+        mounts.push(bind(&self.program, "/jaco"));
+        let mut host = confined(mounts);
+        host.userns_mode = Some("host".to_owned());
+        (host.security_opt.get_or_insert_default()).push("label=disable".to_owned());
+        let body = ContainerCreateBody {
+            image: Some(format!("{}:{}", IMAGE.0, IMAGE.1)),
+            cmd: Some(vec!["/jaco".to_owned(), command.to_owned()]),
+            ..Default::default()
+        };
+        Ok((body, host))
+    }
+
+    pub(super) async fn start(
+        &self,
+        name: &str,
+        mut body: ContainerCreateBody,
+        host: HostConfig,
+    ) -> Result<(), DockerFailure> {
+        let (engine, docker) = (self.engine(), self.engine().client().await?.docker);
+        body.host_config = Some(host);
+        let options = CreateContainerOptionsBuilder::new().name(name).build();
+        let created = docker.create_container(Some(options), body);
+        engine.within(LONG_TIMEOUT, created).await?;
+        let started = docker.start_container(name, None::<StartContainerOptions>);
+        engine.within(LONG_TIMEOUT, started).await
+    }
+
+    /// Starts a container that does not outlive the daemon's next start.
+    pub(super) async fn start_temporary(
+        &self,
+        name: String,
+        mut body: ContainerCreateBody,
+        host: HostConfig,
+    ) -> Result<HelperContainer, DockerFailure> {
+        let engine = Arc::clone(self.engine());
+        let container = HelperContainer { engine, name };
+        body.labels = Some(HashMap::from([(LABEL.to_owned(), String::new())]));
+        self.start(&container.name, body, host).await?;
+        Ok(container)
+    }
+}

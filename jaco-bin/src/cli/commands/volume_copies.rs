@@ -1,0 +1,419 @@
+//! The `jaco volume` commands for the store, standby copies and moves.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jaco_core::cluster::volume_copies::{CopyKind, TransferStage};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::time::{Timestamp, format_duration};
+use jaco_core::view::status::{WaitOutcome, wait_outcome};
+use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
+
+use super::backup::store_request;
+use super::confirm::confirm;
+use super::target::{target, time, time_field};
+use crate::cli::archive;
+use crate::cli::args::{NoWait, VolumeStoreArgs};
+use crate::cli::printer::{plain, row, table};
+use crate::cli::wiring::{client, messages, now, with_retries};
+use crate::cli::{Context, Failure, exit};
+
+/// Interval between polls of work in progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Maximum time to wait for services to start once their volumes are in place.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Converts an `--at` value to the text of a request.
+pub(super) fn time_argument(text: Option<&str>) -> Result<String, Failure> {
+    Ok(time_field(time("at", text)?.map(|it| it.last)))
+}
+
+fn size(bytes: u64) -> String {
+    archive::size(usize::try_from(bytes).unwrap_or(usize::MAX))
+}
+
+fn age(at: Timestamp) -> String {
+    format_duration(Duration::from_secs(now().since(at).as_secs()))
+}
+
+fn status_request(deployment: &str, consistent: bool) -> messages::StatusRequest {
+    messages::StatusRequest {
+        deployment: deployment.to_owned(),
+        consistent,
+        ..Default::default()
+    }
+}
+
+async fn read(
+    context: &Context,
+    deployment: &str,
+    consistent: bool,
+) -> Result<CopyStatus, Failure> {
+    let client = client(&context.global)?;
+    let request = status_request(deployment, consistent);
+    with_retries(|| client.volume_status(request.clone())).await
+}
+
+pub(super) async fn status(context: &Context, deployment: Option<String>) -> Result<(), Failure> {
+    let status = read(
+        context,
+        &deployment.unwrap_or_default(),
+        context.global.consistent,
+    )
+    .await?;
+    context.printer.document(&status, |status| {
+        let store = status.store.iter().map(|it| format!("Store: {it}\n\n"));
+        plain(&store.collect::<String>()) + &render(&status.volumes)
+    })
+}
+
+/// Renders the table of volumes, which `jaco status` shows too.
+pub(super) fn render(rows: &[CopyRow]) -> String {
+    let ago = |at| format!("{} ago", age(at));
+    let rows = rows.iter().map(|it| {
+        let backup = match (&it.backup, it.next_backup_at) {
+            (Some(last), _) => format!("{}, {}", ago(last.at), size(last.bytes)),
+            (None, Some(next)) => format!("first at {next}"),
+            (None, None) => "none".to_owned(),
+        };
+        let standby = match (
+            it.standby_node.as_ref().zip(it.standby_at),
+            it.standby_seconds,
+        ) {
+            (Some((node, at)), _) => format!("{node}, {}", ago(at)),
+            (None, Some(_)) => "not yet".to_owned(),
+            (None, None) => "none".to_owned(),
+        };
+        let node = it.node.as_ref().map_or("", |it| it.as_str());
+        let tested = it.tested_at.map(ago).unwrap_or_default();
+        row![
+            it.name(),
+            node,
+            backup,
+            tested,
+            standby,
+            notes(it).join("; ")
+        ]
+    });
+    table(
+        &["VOLUME", "NODE", "BACKUP", "TESTED", "STANDBY", "NOTES"],
+        rows,
+    )
+}
+
+fn notes(row: &CopyRow) -> Vec<String> {
+    let transfer = row.transfer.iter().map(progress);
+    let errors = (row.errors.iter()).map(|(kind, it)| format!("{} failed: {it}", kind.as_str()));
+    let aside = (row.set_aside_on.iter()).map(|it| format!("{it} keeps newer data aside"));
+    transfer.chain(errors).chain(aside).collect()
+}
+
+fn progress(transfer: &TransferRow) -> String {
+    let stage = match (&transfer.error, transfer.stage) {
+        (Some(error), _) => return format!("{} is failing: {error}", transfer.kind.as_str()),
+        (None, TransferStage::Sending) => "copying while the service runs",
+        (None, TransferStage::Loading) => "unpacking while the service runs",
+        (None, TransferStage::Stopping) => "stopping the service and saving its last changes",
+        (None, TransferStage::Finishing) => "writing the volume",
+    };
+    format!("{} to {}: {stage}", transfer.kind.as_str(), transfer.to)
+}
+
+pub(super) async fn set_store(context: &Context, args: VolumeStoreArgs) -> Result<(), Failure> {
+    let password = args.password_file.as_deref().map(|path| {
+        std::fs::read_to_string(path).map_err(|error| exit::file("read", path, &error))
+    });
+    let request = messages::VolumeStoreRequest {
+        password: password.transpose()?.unwrap_or_default().trim().to_owned(),
+        store: Some(store_request(context, args.destination, args.bucket)?),
+    };
+    let client = client(&context.global)?;
+    let set = with_retries(|| client.set_volume_store(request.clone())).await?;
+    context.printer.note(&format!(
+        "Volumes are backed up to {}. Keep this password on another machine: without it, the \
+         backups are lost with the cluster.",
+        set.destination
+    ));
+    context
+        .printer
+        .document(&set, |it| format!("{}\n", it.password))
+}
+
+pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let prefix = format!("jaco_{deployment}_");
+    let request = messages::SnapshotRequest {
+        deployment,
+        ..Default::default()
+    };
+    let list = with_retries(|| client.snapshots(request.clone())).await?;
+    context.printer.document(&list, |list| {
+        let rows = list.volumes.iter().flat_map(|(volume, snapshots)| {
+            let volume = volume.strip_prefix(&prefix).unwrap_or(volume);
+            snapshots.iter().map(move |it| {
+                let note = if it.is_replaced {
+                    "replaced by a restore"
+                } else {
+                    ""
+                };
+                row![volume, format!("{:.8}", it.id), it.at, size(it.bytes), note]
+            })
+        });
+        table(&["VOLUME", "SNAPSHOT", "TAKEN", "SIZE", "NOTES"], rows)
+    })
+}
+
+/// Returns the keys of the volumes that `is_busy` selects.
+fn busy(status: &CopyStatus, is_busy: impl Fn(&CopyRow) -> bool) -> BTreeSet<String> {
+    let rows = status.volumes.iter().filter(|it| is_busy(it));
+    rows.map(|it| it.volume.clone()).collect()
+}
+
+fn failed(row: &CopyRow, reason: &str) -> Failure {
+    Error::new(
+        ErrorCode::VolumeCopyFailed,
+        format!("volume {}: {reason}", row.name()),
+    )
+    .into()
+}
+
+/// Polls a deployment's volumes with the given keys until `is_done` holds for all of them.
+async fn wait(
+    context: &Context,
+    mut status: CopyStatus,
+    keys: &BTreeSet<String>,
+    mut is_done: impl FnMut(&CopyRow) -> Result<bool, Failure>,
+) -> Result<CopyStatus, Failure> {
+    loop {
+        status.volumes.retain(|it| keys.contains(&it.volume));
+        let done = status.volumes.iter().map(&mut is_done);
+        if done
+            .collect::<Result<Vec<_>, _>>()?
+            .into_iter()
+            .all(|it| it)
+        {
+            return Ok(status);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        status.volumes =
+            (read(context, status.volumes[0].deployment.as_str(), true).await?).volumes;
+    }
+}
+
+pub(super) async fn snapshot(
+    context: &Context,
+    name: &str,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let (client, (deployment, volume)) = (client(&context.global)?, target(Some(name)));
+    let request = messages::VolumeRequest {
+        deployment,
+        volume,
+        ..Default::default()
+    };
+    let status = with_retries(|| client.snapshot(request.clone())).await?;
+    let is_done = |row: &CopyRow| match row.errors.iter().find(|it| *it.0 != CopyKind::Standby) {
+        Some((kind, reason)) => Err(failed(row, &format!("{} failed: {reason}", kind.as_str()))),
+        None => Ok(no_wait.is_set || !row.is_requested),
+    };
+    let keys = busy(&status, |it| it.is_requested);
+    let status = wait(context, status, &keys, is_done).await?;
+    report(context, &status, |row| match &row.backup {
+        Some(it) if !row.is_requested => format!(
+            "Backed up and tested {}: {}, of which {} were uploaded",
+            row.name(),
+            size(it.bytes),
+            size(it.added_bytes)
+        ),
+        _ => format!("Backing up {}", row.name()),
+    })
+}
+
+fn report(
+    context: &Context,
+    status: &CopyStatus,
+    line: impl Fn(&CopyRow) -> String,
+) -> Result<(), Failure> {
+    let lines = status.volumes.iter().map(|row| line(row) + "\n");
+    context
+        .printer
+        .document(status, |_| plain(&lines.collect::<String>()))
+}
+
+/// Waits for the transfers in `status`, showing their progress.
+async fn transferred(
+    context: &Context,
+    status: CopyStatus,
+    no_wait: NoWait,
+) -> Result<CopyStatus, Failure> {
+    for notice in &status.notices {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+    let mut shown = BTreeSet::new();
+    let is_done = |row: &CopyRow| match (&row.transfer, &row.abandoned) {
+        (Some(transfer), _) if transfer.error.is_some() => {
+            let advice = "JACO keeps trying; `jaco volume cancel` gives up";
+            Err(failed(row, &format!("{}; {advice}", progress(transfer))))
+        }
+        (Some(transfer), _) => {
+            let note = format!("{}: {}", row.name(), progress(transfer));
+            if shown.insert(note.clone()) {
+                context.printer.note(&note);
+            }
+            Ok(no_wait.is_set)
+        }
+        (None, Some(reason)) => Err(failed(row, &format!("nothing was changed: {reason}"))),
+        (None, None) => Ok(true),
+    };
+    let keys = busy(&status, |it| it.transfer.is_some());
+    let status = wait(context, status, &keys, is_done).await?;
+    if let Some(row) = status.volumes.first().filter(|_| !no_wait.is_set) {
+        let started = services_started(context, row.deployment.as_str());
+        let late = || Ok(Some("the services are still starting".to_owned()));
+        let problem = tokio::time::timeout(START_TIMEOUT, started).await;
+        if let Some(problem) = problem.unwrap_or_else(|_| late())? {
+            context
+                .printer
+                .note(&format!("notice: {problem}; see `jaco status`"));
+        }
+    }
+    Ok(status)
+}
+
+/// Waits for the services of a deployment to run. Returns the reason if they will not.
+async fn services_started(context: &Context, deployment: &str) -> Result<Option<String>, Failure> {
+    let client = client(&context.global)?;
+    let request = status_request(deployment, true);
+    loop {
+        match wait_outcome(&with_retries(|| client.status(request.clone())).await?) {
+            WaitOutcome::Steady => return Ok(None),
+            WaitOutcome::Stuck(reason) => return Ok(Some(reason)),
+            WaitOutcome::Moving => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+fn arrival(row: &CopyRow) -> String {
+    match (&row.transfer, &row.arrival) {
+        (None, Some(it)) => {
+            let data = it
+                .data_at
+                .map(|at| format!(", with the data of {at} ({} old)", age(at)));
+            format!(
+                "{} is on {}{}",
+                row.name(),
+                it.node,
+                data.unwrap_or_default()
+            )
+        }
+        _ => format!("{} is on its way", row.name()),
+    }
+}
+
+async fn finish(context: &Context, status: CopyStatus, no_wait: NoWait) -> Result<(), Failure> {
+    report(
+        context,
+        &transferred(context, status, no_wait).await?,
+        arrival,
+    )
+}
+
+pub(super) async fn move_volume(
+    context: &Context,
+    request: messages::VolumeRequest,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let status = with_retries(|| client.move_volume(request.clone())).await?;
+    finish(context, status, no_wait).await
+}
+
+/// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
+/// not hold up the others.
+pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let (mut tried, mut outcome) = (BTreeSet::new(), Ok(()));
+    loop {
+        let mut rows = read(context, "", true).await?.volumes.into_iter();
+        let is_here = |it: &CopyRow| it.node.as_ref().is_some_and(|it| it.as_str() == node);
+        let Some(row) = rows.find(|it| is_here(it) && tried.insert(it.name())) else {
+            return outcome;
+        };
+        let request = messages::VolumeRequest {
+            deployment: row.deployment.to_string(),
+            volume: row.volume.clone(),
+            ..Default::default()
+        };
+        let moved = async {
+            let status = with_retries(|| client.move_volume(request.clone())).await?;
+            transferred(context, status, NoWait { is_set: false }).await
+        };
+        match moved.await {
+            Ok(status) => (status.volumes.iter()).for_each(|it| context.printer.note(&arrival(it))),
+            Err(failure) => {
+                context
+                    .printer
+                    .note(&format!("{} stays on {node}", row.name()));
+                outcome = outcome.and(Err(failure));
+            }
+        }
+    }
+}
+
+pub(super) async fn promote(
+    context: &Context,
+    request: messages::VolumeRequest,
+    yes: bool,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let status = read(context, &request.deployment, true).await?;
+    let row = status.volumes.iter().find(|it| it.volume == request.volume);
+    if let Some((node, at)) = row.and_then(|it| it.node.as_ref().zip(it.standby_at)) {
+        let consequence = format!(
+            "The standby copy is {} old. Make sure that {node} is off: if it is only cut off, its \
+             containers may still be writing.",
+            age(at)
+        );
+        confirm(context, &consequence, yes)?;
+    }
+    let client = client(&context.global)?;
+    let status = with_retries(|| client.promote_volume(request.clone())).await?;
+    finish(context, status, no_wait).await
+}
+
+/// Restores a volume, or a whole deployment if the request names none.
+pub(super) async fn restore(
+    context: &Context,
+    request: messages::SnapshotRequest,
+    yes: bool,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let (client, is_whole) = (client(&context.global)?, request.volume.is_empty());
+    let name = format!("{}/{}", request.deployment, request.volume);
+    let consequence = format!(
+        "This replaces {} with a backup, and stops its services meanwhile. The current data is \
+         saved first.",
+        name.trim_end_matches('/')
+    );
+    confirm(context, &consequence, yes)?;
+    let status = if is_whole {
+        with_retries(|| client.restore_deployment(request.clone())).await?
+    } else {
+        with_retries(|| client.restore_snapshot(request.clone())).await?
+    };
+    finish(context, status, no_wait).await
+}
+
+pub(super) async fn cancel(
+    context: &Context,
+    request: messages::VolumeRequest,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let status = with_retries(|| client.cancel_transfer(request.clone())).await?;
+    let line = format!(
+        "{}/{} stays as it was\n",
+        request.deployment, request.volume
+    );
+    context.printer.document(&status, |_| plain(&line))
+}

@@ -1,0 +1,101 @@
+//! Runs the commands before and after a backup in a replica's container.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::id::ReplicaId;
+use jaco_core::node::intervals::LOCK_INTERVAL;
+use jaco_core::ports::container_exec::{ExecInput, ExecInputs, ExecOutput, ExecRequest};
+use jaco_core::ports::volume_copies::COMMAND_TIMEOUT;
+
+use super::copier::Copier;
+use crate::daemon::services::snapshot_store::CopyError;
+
+/// Number of bytes from the end of a failed command's error output that are reported.
+const LAST_BYTES: usize = 400;
+/// Number of attempts to start a command. The standby copy may pause its container at any time.
+const START_ATTEMPTS: u32 = 3;
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+struct ClosedInput;
+
+#[async_trait]
+impl ExecInputs for ClosedInput {
+    async fn next(&mut self) -> Option<ExecInput> {
+        None
+    }
+}
+
+/// Returns the error for a command that exited with `code`, unless that is zero.
+pub(super) fn check_exit(key: &str, code: i64, output: &str) -> Result<(), CopyError> {
+    if code == 0 {
+        return Ok(());
+    }
+    let reason = format!(
+        "the `{key}` command exited with code {code}: {}",
+        output.trim()
+    );
+    Err(CopyError::Failed(
+        reason.trim_end_matches([':', ' ']).to_owned(),
+    ))
+}
+
+impl Copier {
+    /// Runs the commands of the setting `key` in order, and stops at the first failure.
+    pub(super) async fn run_commands(
+        &self,
+        key: &str,
+        commands: &[(ReplicaId, Vec<String>)],
+    ) -> Result<(), CopyError> {
+        for (replica, command) in commands {
+            let run = tokio::time::timeout(COMMAND_TIMEOUT, self.run_command(replica, command));
+            let timed_out = |_| CopyError::Failed(format!("the `{key}` command timed out"));
+            let (code, errors) = run.await.map_err(timed_out)??;
+            check_exit(key, code, &String::from_utf8_lossy(&errors))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the exit code of a command, and the end of its error output.
+    async fn run_command(
+        &self,
+        replica: &ReplicaId,
+        command: &[String],
+    ) -> Result<(i64, Vec<u8>), CopyError> {
+        let request = ExecRequest {
+            command: command.to_vec(),
+            ..ExecRequest::default()
+        };
+        let mut attempts = 0;
+        let mut outputs = loop {
+            while self.volumes.paused().contains(replica) {
+                tokio::time::sleep(LOCK_INTERVAL).await;
+            }
+            attempts += 1;
+            match (self
+                .node
+                .containers()
+                .exec(replica, &request, Box::new(ClosedInput)))
+            .await
+            {
+                Err(_) if attempts < START_ATTEMPTS => tokio::time::sleep(RETRY_AFTER).await,
+                started => break started?,
+            }
+        };
+        let mut errors = Vec::new();
+        while let Some(output) = outputs.next().await {
+            match output? {
+                // Standard output may be a dump, and the reason is visible to every reader.
+                ExecOutput::Stdout(_) => {}
+                ExecOutput::Stderr(bytes) => {
+                    errors.extend(bytes);
+                    errors.drain(..errors.len().saturating_sub(LAST_BYTES));
+                }
+                ExecOutput::Exit(code) => return Ok((code, errors)),
+            }
+        }
+        Err(CopyError::Failed(
+            "a command ended without an exit code".to_owned(),
+        ))
+    }
+}

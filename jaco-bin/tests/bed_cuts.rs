@@ -1,0 +1,314 @@
+//! Random faults during copies, backups, moves, restores and promotions of a volume in use.
+//!
+//! After each fault: there never were two writers, the service never started on an incomplete copy,
+//! it has everything older than the stated time of its data, and newer data still exists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
+use std::{fs, thread};
+
+use anyhow::{Result, ensure};
+use jaco_core::time::Timestamp;
+use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
+use jaco_testkit::project::Project;
+use serde_json::Value;
+
+use crate::support::{apply, bed};
+
+/// Writes a file, then its checksum, then a line of 32 bytes with its number and the time. At its
+/// start, it checks the files of the last 30 lines.
+const WRITER: &str = r#"cd /data; trap exit TERM
+for old in $(tail -n 30 log | cut -c1-10); do md5sum -cs $old.sum || echo $old >>BROKEN; done
+while sleep 0.2; do
+    lines=$(cat log | wc -l); new=$((1000000000 + lines))
+    head -c 65536 /dev/urandom >$new && md5sum $new >$new.sum &&
+        printf '%d %d %9d\n' $new $(date +%s) $RANDOM >>log &&
+        rm -f $((new - 40)) $((new - 40)).sum
+done
+"#;
+/// The size of the disk that holds a host's volumes.
+const VOLUME_DISK: u64 = 96 << 20;
+const OPERATIONS: [&str; 6] = ["move", "promotion", "restore", "backup", "standby", "move"];
+const FAULTS: [&str; 5] = ["daemon", "partition", "worker", "volume disk", "data disk"];
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |it| it.parse().unwrap())
+}
+
+/// A xorshift generator, so that a seed repeats the choices of a run.
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        (self.0 >> 16) as usize % limit
+    }
+
+    fn wait(&mut self, max_millis: usize) {
+        thread::sleep(Duration::from_millis(self.below(max_millis) as u64));
+    }
+}
+
+/// Returns the folder of a host's volumes.
+fn volumes(host: &Host) -> PathBuf {
+    let root = host.docker_text(&["info", "--format", "{{.DockerRootDir}}"]);
+    Path::new(&root.unwrap()).join("volumes")
+}
+
+fn log(host: &Host) -> String {
+    let data = volumes(host).join("jaco_cuts_db/_data");
+    assert!(
+        !data.join("BROKEN").exists(),
+        "started on an incomplete copy"
+    );
+    fs::read_to_string(data.join("log")).unwrap_or_default()
+}
+
+/// Returns the number of containers on this machine whose command has `marker`.
+fn writers(marker: &str) -> usize {
+    let processes = fs::read_dir("/proc").unwrap().flatten().map(|it| it.path());
+    let has_marker = |it: &PathBuf| {
+        fs::read_to_string(it.join("cmdline")).is_ok_and(|line| line.contains(marker))
+    };
+    let namespaces = processes
+        .filter(has_marker)
+        .map(|it| fs::read_link(it.join("ns/pid")));
+    namespaces.flatten().collect::<BTreeSet<_>>().len()
+}
+
+fn status(host: &Host) -> Result<Value> {
+    Ok(host.jaco_json(&["volume", "status", "--consistent"])?["volumes"][0].take())
+}
+
+fn named<'a>(bed: &'a Bed, name: &Value) -> &'a Host {
+    bed.hosts().iter().find(|it| *name == it.name()).unwrap()
+}
+
+/// Waits until all nodes are ready and the service writes again, and returns the volume's status.
+fn settled(bed: &Bed) -> Value {
+    poll_ok(SOON, "the service writes, and no transfer is left", || {
+        let nodes = bed.host(1).jaco_json(&["node", "list", "--consistent"])?;
+        ensure!(
+            (0..3).all(|it| nodes["nodes"][it]["status"] == "ready"),
+            "{nodes}"
+        );
+        let row = status(bed.host(1))?;
+        ensure!(row["transfer"].is_null(), "{row}");
+        let home = named(bed, &row["node"]);
+        let before = log(home).len();
+        thread::sleep(Duration::from_millis(400));
+        ensure!(log(home).len() > before, "no writes: {row}");
+        Ok(row)
+    })
+    .unwrap()
+}
+
+fn isolate(bed: &Bed, host: &Host) {
+    let others: Vec<usize> = (1..=3).filter(|it| *it != host.index()).collect();
+    bed.partition(&[host.index()], &others).unwrap();
+}
+
+/// Begins an operation, and returns once it is under way.
+fn begin(bed: &Bed, operation: &str, row: &Value, dice: &mut Dice) {
+    let (home, standby) = (named(bed, &row["node"]), named(bed, &row["standby_node"]));
+    let run = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        poll_ok(SOON, line, || standby.jaco_text(&words)).unwrap();
+    };
+    match operation {
+        "move" => run("volume move cuts/db --no-wait"),
+        "backup" => run("volume snapshot cuts/db --no-wait"),
+        "restore" => run("volume restore cuts/db --snapshot latest --no-wait"),
+        "standby" => dice.wait(3_000),
+        _ => {
+            // In both cases, the container is still running.
+            match dice.below(2) {
+                0 => isolate(bed, home),
+                _ => home.kill_daemon().unwrap(),
+            }
+            poll_ok(SOON, "the promotion begins", || {
+                let now = status(standby)?;
+                ensure!(
+                    now["transfer"].is_object() || now["node"] != row["node"],
+                    "{now}"
+                );
+                Ok(())
+            })
+            .unwrap();
+        }
+    }
+}
+
+fn cut(bed: &Bed, fault: &str, victim: &Host, dice: &mut Dice) {
+    let filler = match fault {
+        "daemon" => return drop(victim.kill_daemon()),
+        "partition" => {
+            isolate(bed, victim);
+            return dice.wait(7_000);
+        }
+        "worker" => {
+            let workers = victim.docker_text(&["ps", "--quiet", "--filter", "name=jaco-worker"]);
+            return workers
+                .unwrap()
+                .lines()
+                .for_each(|id| drop(victim.docker(&["kill", id])));
+        }
+        "volume disk" => {
+            let path = volumes(victim).join("filler");
+            let mut file = fs::File::create(&path).unwrap();
+            let filled = io::copy(&mut io::repeat(0).take(VOLUME_DISK * 2), &mut file);
+            assert!(filled.is_err(), "the volumes are not on their own disk");
+            path
+        }
+        _ => victim.daemon().fill_disk().unwrap(),
+    };
+    dice.wait(4_000);
+    fs::remove_file(filler).unwrap();
+}
+
+/// Checks the data after a round, given the volume's status and its log before the round.
+fn check(bed: &Bed, before: &Value, old_log: &str, after: &Value) {
+    let has_arrived = after["arrival"] != before["arrival"];
+    let data_at = serde_json::from_value::<Timestamp>(after["arrival"]["data_at"].clone()).ok();
+    let until = data_at
+        .filter(|_| has_arrived)
+        .map_or(u64::MAX, |at| at.0 / 1_000);
+    let new_log = log(named(bed, &after["node"]));
+    let is_due = |line: &&str| line[11..21].parse::<u64>().unwrap() + 2 < until;
+    let due: Vec<&str> = old_log.lines().take_while(is_due).collect();
+    assert!(
+        new_log.starts_with(&due.join("\n")),
+        "lines were lost: {after}"
+    );
+    if has_arrived && after["arrival"]["kind"] == "promotion" {
+        let mut aside = after["set_aside_on"].as_array().unwrap().iter();
+        let is_kept = |node| log(named(bed, node)).starts_with(&due.join("\n"));
+        assert!(aside.any(is_kept), "the newer data is gone: {after}");
+    }
+    for node in after["set_aside_on"].as_array().unwrap() {
+        if *node == before["node"] && before["arrival"]["kind"] != "restore" {
+            assert!(log(named(bed, node)).starts_with(old_log), "{after}");
+        }
+        let remove = [
+            "volume",
+            "remove",
+            "cuts/db",
+            "--node",
+            node.as_str().unwrap(),
+        ];
+        poll_ok(SOON, "its removal", || bed.host(1).jaco_text(&remove)).unwrap();
+    }
+}
+
+fn deploy(bed: &Bed, project: &Project, marker: &str) {
+    for host in bed.hosts() {
+        host.daemon().limit_disk(256 << 20).unwrap();
+        let folder = volumes(host);
+        let mut mount = Command::new("mount");
+        mount
+            .args(["-t", "tmpfs", "-o", &format!("size={VOLUME_DISK}"), "tmpfs"])
+            .arg(folder);
+        assert!(mount.status().unwrap().success());
+    }
+    bed.form_cluster().unwrap();
+    let compose = format!(
+        "services:\n  db:\n    image: {}\n    command: [sh, /writer, {marker}]\n    \
+         volumes: ['db:/data', './writer:/writer:ro']\n    restart: always\nvolumes: {{db: \
+         {{}}}}\n",
+        bed.image("sleep:1")
+    );
+    let jaco = "deployment: cuts\nbackup: {schedule: '0 0 1 1 *', keep: 2}\n\
+        volumes: {db: {standby: 5s, promote_after: 15s}}\n";
+    for (name, text) in [
+        ("compose.yaml", &*compose),
+        ("jaco.yaml", jaco),
+        ("writer", WRITER),
+    ] {
+        project.write(name, text).unwrap();
+    }
+    let host = bed.host(1);
+    let store = host.directory().join("backups");
+    host.jaco_text(&["volume", "store", store.to_str().unwrap()])
+        .unwrap();
+    apply(host, project);
+    host.jaco_text(&["volume", "snapshot", "cuts"]).unwrap();
+}
+
+fn play(bed: &Bed, rounds: usize, dice: &mut Dice) {
+    let mut outcomes: BTreeMap<String, usize> = BTreeMap::new();
+    for (round, operation) in OPERATIONS.iter().cycle().take(rounds).enumerate() {
+        let before = poll_ok(SOON, "a standby copy", || {
+            let row = status(bed.host(1))?;
+            ensure!(
+                row["promote_after_seconds"] == 15 && row["transfer"].is_null(),
+                "{row}"
+            );
+            Ok(row)
+        })
+        .unwrap();
+        let old_log = log(named(bed, &before["node"]));
+        begin(bed, operation, &before, dice);
+        dice.wait(if *operation == "promotion" {
+            500
+        } else {
+            2_500
+        });
+        let fault = FAULTS[dice.below(FAULTS.len())];
+        let victim = named(bed, &before[["node", "standby_node"][dice.below(2)]]);
+        println!("round {round}: {operation}, {fault} of {}", victim.name());
+        cut(bed, fault, victim, dice);
+        bed.heal().unwrap();
+        for host in bed.hosts().iter().filter(|it| it.daemon().pid().is_none()) {
+            host.start_daemon().unwrap();
+        }
+        let after = settled(bed);
+        check(bed, &before, &old_log, &after);
+        let end = if after["arrival"] == before["arrival"] {
+            "stayed"
+        } else {
+            "replaced"
+        };
+        *outcomes.entry(format!("{operation}: {end}")).or_default() += 1;
+    }
+    println!("{rounds} faults: {outcomes:?}");
+    // The store has survived too.
+    bed.host(1)
+        .jaco_text(&["volume", "snapshot", "cuts"])
+        .unwrap();
+}
+
+#[test]
+fn no_fault_leaves_two_writers_or_half_a_copy() {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let seed = setting("JACO_SOAK_SEED", now);
+    println!("JACO_SOAK_SEED={seed}");
+    let name = format!("cuts{}", seed % 100);
+    let (bed, project) = (bed(&name, 3), Project::new(&name).unwrap());
+    let marker = format!("writer-of-{}", std::process::id());
+    deploy(&bed, &project, &marker);
+    let rounds = setting("JACO_SOAK_ROUNDS", 6) as usize;
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let watcher = scope.spawn(|| {
+            let mut most = 0;
+            while !is_over.load(Ordering::Relaxed) {
+                most = writers(&marker).max(most);
+                thread::sleep(Duration::from_millis(100));
+            }
+            most
+        });
+        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let (bed, dice) = (&bed, &mut dice);
+        let played =
+            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| play(bed, rounds, dice)));
+        is_over.store(true, Ordering::Relaxed);
+        assert_eq!(watcher.join().unwrap(), 1, "writers at one time");
+        played.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    });
+}

@@ -1,0 +1,281 @@
+//! Advances transfers, which replace volumes by a copy.
+//!
+//! Invariants (`tests/transfers_props.rs`): a volume changes its node only in the entry that
+//! completes a transfer; that entry removes the replicas on every other node; a volume that may
+//! have newer data is never marked for removal.
+
+use std::sync::Arc;
+
+use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
+use super::events::record;
+use super::records::{change_replica, forget_replica};
+use super::volumes;
+use crate::cluster::audit::EventType;
+use crate::cluster::deployment::{Phase, Replica};
+use crate::cluster::node::NodeCondition;
+use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::{
+    Arrival, FormerCopy, SnapshotIds, Transfer, TransferKind, TransferStage,
+};
+use crate::error::{Error, ErrorCode};
+use crate::id::{Identity, NodeName};
+
+/// Begins a transfer, unless the state has changed since it was planned. A restore replaces the
+/// snapshots of an unfinished restore of the same volumes.
+pub(super) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> Result<(), Error> {
+    let deployment = &new.deployment;
+    let mut running = new.names();
+    if let Some((id, old)) = running.find_map(|it| state.volume_copies.transfer(deployment, it)) {
+        let is_retry = [old.kind, new.kind] == [TransferKind::Restore; 2]
+            && new.snapshots.keys().eq(old.snapshots.keys());
+        if !is_retry {
+            let message = format!(
+                "a {} of this volume is in progress; see `jaco volume status`",
+                old.kind.as_str()
+            );
+            return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
+        }
+        let retry = Transfer {
+            snapshots: new.snapshots.clone(),
+            data_at: new.data_at,
+            failure: None,
+            ..old.clone()
+        };
+        audit(state, by, &retry, "began");
+        state.volume_copies.transfers.insert(id, retry);
+        return Ok(());
+    }
+    state.node(&new.to)?;
+    let is_current = match &new.from {
+        None => (new.names()).all(|it| state.holders(deployment, it).next().is_none()),
+        Some(from) => {
+            let is_lost = state.node(from)?.condition == NodeCondition::Unreachable;
+            new.names().any(|it| holds(state, deployment, it, from))
+                && is_lost == replaces_lost_node(new)
+        }
+    };
+    let is_recorded = |(volume, id): (&String, &String)| {
+        let record = state.volume_copies.record(deployment, volume);
+        let copy = record.and_then(|it| it.standby.as_ref());
+        copy.is_some_and(|copy| copy.snapshot.id == *id && copy.node == new.to)
+    };
+    let is_promotion = new.kind == TransferKind::Promotion;
+    if !is_current || (is_promotion && !new.snapshots.iter().all(is_recorded)) {
+        return Err(outdated());
+    }
+    start(state, by, new.clone());
+    Ok(())
+}
+
+/// Records a transfer without checking it.
+pub(super) fn start(state: &mut ClusterState, by: &Identity, transfer: Transfer) {
+    audit(state, by, &transfer, "began");
+    if transfer.stage == TransferStage::Stopping {
+        stop_users(state, &transfer);
+    }
+    let is_member = |node: &NodeName| state.nodes.contains_key(node);
+    if !transfer.from.as_ref().is_some_and(is_member) {
+        // The scheduler then places the replicas on that node, where they wait for the data.
+        let names: Vec<String> = transfer.names().map(str::to_owned).collect();
+        volumes::record_placement(state, &transfer.deployment, &names, &transfer.to);
+    }
+    // One entry can begin several transfers, so ids are spaced out.
+    let first = state.index << 16;
+    let taken = state.volume_copies.transfers.range(first..).count() as u64;
+    (state.volume_copies.transfers).insert(first + taken, transfer);
+}
+
+/// Returns true if the transfer takes volumes away from a node that cannot take part.
+fn replaces_lost_node(transfer: &Transfer) -> bool {
+    transfer.kind != TransferKind::Move && !transfer.is_in_place()
+}
+
+pub(super) fn cancel(state: &mut ClusterState, by: &Identity, id: u64) -> Result<(), Error> {
+    let transfer = state.volume_copies.transfers.get(&id);
+    let transfer = transfer.ok_or_else(outdated)?;
+    if transfer.is_in_place() && transfer.stage == TransferStage::Finishing {
+        let message = "the volume is partly overwritten; restore another snapshot instead";
+        return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
+    }
+    abandon(state, id, &format!("cancelled by {by}"));
+    Ok(())
+}
+
+/// Ends a transfer without a change. Its target removes what it has loaded.
+pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
+    let Some(transfer) = state.volume_copies.transfers.remove(&id) else {
+        return;
+    };
+    for volume in transfer.names() {
+        change(state, &transfer.deployment, volume, |record| {
+            record.abandoned = Some((id, reason.to_owned()));
+        });
+    }
+    let outcome = format!("abandoned: {reason}");
+    audit(state, &Identity::system(), &transfer, &outcome);
+}
+
+fn abandon_where(state: &mut ClusterState, reason: &str, is_over: impl Fn(&Transfer) -> bool) {
+    for (id, transfer) in &state.volume_copies.transfers.clone() {
+        if is_over(transfer) {
+            abandon(state, *id, reason);
+        }
+    }
+}
+
+/// Abandons the transfers that a node's loss interrupts, or that its return makes unnecessary.
+pub(super) fn after_condition(state: &mut ClusterState, node: &NodeName, now: NodeCondition) {
+    let is_from = |it: &Transfer| it.from.as_ref() == Some(node);
+    match now {
+        NodeCondition::Reachable => {
+            let reason = format!("{node} has returned with newer data");
+            abandon_where(state, &reason, |it| is_from(it) && replaces_lost_node(it));
+        }
+        NodeCondition::Unreachable => {
+            abandon_where(state, &format!("{node} is unreachable"), |it| {
+                let is_needed = is_from(it) && it.stage < TransferStage::Finishing;
+                is_needed || (it.kind == TransferKind::Move && it.to == *node)
+            });
+        }
+    }
+}
+
+pub(super) fn before_node_removal(state: &mut ClusterState, node: &NodeName) {
+    abandon_where(state, &format!("{node} was removed"), |it| {
+        let is_needed = it.from.as_ref() == Some(node) && it.stage < TransferStage::Finishing;
+        is_needed || it.to == *node
+    });
+}
+
+pub(super) fn end_stage(
+    state: &mut ClusterState,
+    node: &NodeName,
+    id: u64,
+    stage: TransferStage,
+    outcome: &Result<SnapshotIds, String>,
+) -> Result<(), Error> {
+    let transfer = state.volume_copies.transfers.get(&id);
+    let transfer = transfer.filter(|it| it.stage == stage && it.actor() == Some(node));
+    let mut transfer = transfer.cloned().ok_or_else(outdated)?;
+    let is_move = transfer.kind == TransferKind::Move;
+    let last_failure = transfer.failure.take();
+    match (outcome, stage) {
+        // Until its volumes are overwritten, the service is better off running again.
+        (Err(reason), _) if is_move || stage < TransferStage::Finishing => {
+            let reason = failure(None, reason, URGENT_BACKOFF, state.clock).reason;
+            abandon(state, id, &format!("{node}: {reason}"));
+            return Ok(());
+        }
+        (Err(reason), _) => {
+            let last = last_failure.as_ref();
+            transfer.failure = Some(failure(last, reason, URGENT_BACKOFF, state.clock));
+        }
+        (Ok(sent), TransferStage::Sending) => {
+            (transfer.stage, transfer.snapshots) = (TransferStage::Loading, sent.clone());
+        }
+        (Ok(_), TransferStage::Loading) => {
+            transfer.stage = TransferStage::Stopping;
+            stop_users(state, &transfer);
+        }
+        (Ok(sent), TransferStage::Stopping) => {
+            transfer.stage = TransferStage::Finishing;
+            if is_move {
+                transfer.snapshots.clone_from(sent);
+            }
+        }
+        (Ok(loaded), TransferStage::Finishing) if *loaded == transfer.snapshots => {
+            complete(state, id, &transfer);
+            return Ok(());
+        }
+        (Ok(_), TransferStage::Finishing) => return Err(outdated()),
+    }
+    state.volume_copies.transfers.insert(id, transfer);
+    Ok(())
+}
+
+/// Returns the replicas on any node that mount a volume of the transfer.
+fn users(state: &ClusterState, transfer: &Transfer) -> Vec<Arc<Replica>> {
+    let Some(deployment) = state.deployments.get(&transfer.deployment) else {
+        return Vec::new();
+    };
+    let mounts = |replica: &&Arc<Replica>| {
+        (transfer.names()).any(|it| volumes::mounts(deployment, replica, it))
+    };
+    let replicas = deployment.replicas.values();
+    replicas.filter(mounts).cloned().collect()
+}
+
+/// Stops the containers. The scheduler replaces them with replicas that wait for the volumes.
+fn stop_users(state: &mut ClusterState, transfer: &Transfer) {
+    let (index, since) = (state.index, state.clock);
+    for user in users(state, transfer) {
+        if user.phase == Phase::Active && !user.has_completed() && !user.has_ended() {
+            change_replica(state, &user.deployment, &user.id, |replica| {
+                replica.phase = if replica.is_serving() {
+                    Phase::Draining { index, since }
+                } else {
+                    Phase::Stopping
+                };
+            });
+        }
+    }
+    state.ground = index;
+}
+
+fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
+    let (deployment, to) = (&transfer.deployment, &transfer.to);
+    for user in users(state, transfer).iter().filter(|it| it.node != *to) {
+        if user.has_completed() && !user.has_ended() {
+            // A completed job must not run again, and its next run must be where the data is.
+            change_replica(state, deployment, &user.id, |it| it.node.clone_from(to));
+        } else {
+            forget_replica(state, deployment, &user.id);
+        }
+    }
+    let names: Vec<String> = transfer.names().map(str::to_owned).collect();
+    volumes::change(state, deployment, |name, _| !names.contains(name));
+    volumes::record_placement(state, deployment, &names, to);
+    let from = transfer.from.iter();
+    let from = from
+        .filter(|it| *it != to)
+        .find(|it| state.nodes.contains_key(*it));
+    let former = match transfer.kind {
+        TransferKind::Move => FormerCopy::Moved,
+        TransferKind::Promotion | TransferKind::Restore => FormerCopy::SetAside,
+    };
+    let arrival = Arrival {
+        transfer: id,
+        kind: transfer.kind,
+        node: to.clone(),
+        at: state.clock,
+        data_at: transfer.data_at,
+    };
+    for volume in &names {
+        change(state, deployment, volume, |record| {
+            record.former.remove(to);
+            record.former.extend(from.map(|it| (it.clone(), former)));
+            (record.standby, record.lost_with, record.abandoned) = (None, None, None);
+            record.failures.clear();
+            record.arrival = Some(arrival.clone());
+        });
+    }
+    state.volume_copies.transfers.remove(&id);
+    state.ground = state.index;
+    audit(state, &Identity::system(), transfer, "completed");
+}
+
+fn audit(state: &mut ClusterState, by: &Identity, transfer: &Transfer, outcome: &str) {
+    let keys: Vec<&str> = transfer.volumes.keys().map(String::as_str).collect();
+    let (keys, kind) = (keys.join(", "), transfer.kind.as_str());
+    let data_at = transfer.data_at.map(|at| at.to_string());
+    let data_at = data_at.as_deref().unwrap_or("current");
+    let payload: &[(&str, &dyn std::fmt::Display)] = &[
+        ("deployment", &transfer.deployment),
+        ("volumes", &keys),
+        ("kind", &kind),
+        ("node", &transfer.to),
+        ("data_at", &data_at),
+        ("outcome", &outcome),
+    ];
+    record(state, by, EventType::VolumeTransfer, payload);
+}

@@ -1,0 +1,335 @@
+//! The replicated record of volume copies: backups, standby copies and transfers between nodes. See
+//! `docs/concepts/volume-copies.md`.
+//!
+//! Volumes are identified by their Docker names here, as in [`super::volumes`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::backup::destination::Destination;
+use super::backup::schedule::BackupFailure;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, NodeName};
+use crate::manifest::spec::VolumeSpec;
+use crate::time::Timestamp;
+
+/// The record name under which the password of the store is encrypted.
+pub const STORE_PASSWORD: &str = "volume-store-password";
+
+/// Snapshot ids by volume.
+pub type SnapshotIds = BTreeMap<String, String>;
+
+/// All that the cluster knows about copies of volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeCopies {
+    pub store: Option<SnapshotStore>,
+    pub records: OrdMap<DeploymentName, BTreeMap<String, CopyRecord>>,
+    /// The transfers in progress, by the log index at which they began.
+    pub transfers: OrdMap<u64, Transfer>,
+}
+
+/// The place where backups of volumes are kept.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotStore {
+    pub destination: Destination,
+    /// The password of its repositories, encrypted under [`STORE_PASSWORD`] and hex-encoded.
+    pub password_sealed: String,
+}
+
+/// The copies of one volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CopyRecord {
+    /// The newest backup.
+    pub backup: Option<VolumeSnapshot>,
+    /// The newest backup that passed a test restore.
+    pub tested: Option<VolumeSnapshot>,
+    /// The log index of a request for an immediate backup, until that backup has been tested.
+    pub requested: Option<u64>,
+    /// The request that `backup` answers.
+    pub answered: Option<u64>,
+    pub standby: Option<StandbyCopy>,
+    /// The latest failure of each kind of copy, until it succeeds.
+    pub failures: BTreeMap<CopyKind, BackupFailure>,
+    /// The latest completed transfer.
+    pub arrival: Option<Arrival>,
+    /// The id of the latest abandoned transfer, with the reason.
+    pub abandoned: Option<(u64, String)>,
+    /// The nodes that still have the volume from before a transfer.
+    pub former: BTreeMap<NodeName, FormerCopy>,
+    /// The removed node that had the only copy. Scheduled backups stop while this is set, so that
+    /// those of an empty volume do not displace the good ones.
+    pub lost_with: Option<NodeName>,
+}
+
+/// The contents of a volume at one moment, stored in a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeSnapshot {
+    pub id: String,
+    /// The snapshot has everything that was written before this time.
+    pub at: Timestamp,
+    /// The size of its files.
+    pub bytes: u64,
+    /// The bytes that it added to the repository.
+    pub added_bytes: u64,
+    /// The cluster that took it.
+    pub origin: String,
+    /// True if it holds the data that a restore replaced.
+    pub is_replaced: bool,
+}
+
+/// The copy of a volume on a second node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyCopy {
+    /// The node that has the copy.
+    pub node: NodeName,
+    /// The node that it was copied from.
+    pub from: NodeName,
+    pub snapshot: VolumeSnapshot,
+    /// The time within which `from` stops its containers once it is cut off, if it does.
+    pub fenced_after: Option<Duration>,
+}
+
+/// The recurring kinds of copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyKind {
+    Backup,
+    Test,
+    Standby,
+}
+
+/// A volume on a node that no longer holds it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FormerCopy {
+    /// All of its data has moved, so the node removes it.
+    Moved,
+    /// It may have newer data, so only an operator removes it.
+    SetAside,
+}
+
+/// A completed transfer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    pub transfer: u64,
+    pub kind: TransferKind,
+    pub node: NodeName,
+    pub at: Timestamp,
+    /// The time of the data, unless it was current.
+    pub data_at: Option<Timestamp>,
+}
+
+/// The replacement of volumes by a copy, on the same or another node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    pub deployment: DeploymentName,
+    pub kind: TransferKind,
+    /// The volumes by compose key. One without a snapshot starts empty.
+    pub volumes: BTreeMap<String, VolumeSpec>,
+    /// The node that holds the volumes until the transfer completes.
+    pub from: Option<NodeName>,
+    pub to: NodeName,
+    pub stage: TransferStage,
+    /// The snapshots that `to` loads.
+    pub snapshots: SnapshotIds,
+    /// The time of the oldest of these snapshots, unless the data is current.
+    pub data_at: Option<Timestamp>,
+    /// The latest failure of the current stage.
+    pub failure: Option<BackupFailure>,
+}
+
+/// The source of a transfer's data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransferKind {
+    /// The volumes on another node.
+    Move,
+    /// The standby copy of a lost node's volumes.
+    Promotion,
+    /// A backup in the store.
+    Restore,
+}
+
+/// The stages of a transfer, in order. Only a move has all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransferStage {
+    /// `from` copies the volumes while they are in use.
+    Sending,
+    /// `to` loads that copy.
+    Loading,
+    /// The containers stop, and `from` copies the final contents.
+    Stopping,
+    /// `to` loads the final snapshots.
+    Finishing,
+}
+
+/// A change to [`VolumeCopies`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyStep {
+    SetStore(SnapshotStore),
+    /// Requests an immediate backup and test restore.
+    Request {
+        deployment: DeploymentName,
+        volumes: BTreeSet<String>,
+    },
+    /// Begins transfers of one deployment, all or none.
+    Begin {
+        deployment: DeploymentName,
+        transfers: Vec<Transfer>,
+    },
+    Cancel {
+        deployment: DeploymentName,
+        transfer: u64,
+    },
+    /// Records the work of a node.
+    Report {
+        node: NodeName,
+        deployment: DeploymentName,
+        event: CopyEvent,
+    },
+}
+
+/// The result of a node's work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyEvent {
+    BackedUp {
+        snapshots: BTreeMap<String, VolumeSnapshot>,
+        /// The log index at which the backup began.
+        index: u64,
+    },
+    Tested {
+        volume: String,
+        snapshot: VolumeSnapshot,
+    },
+    /// The standby copies of volumes were updated together.
+    Replicated(BTreeMap<String, StandbyCopy>),
+    Failed {
+        volumes: BTreeSet<String>,
+        kind: CopyKind,
+        reason: String,
+    },
+    /// The node that has been unreachable `since` has had time to stop its containers.
+    Fenced {
+        since: Timestamp,
+        promotion: Box<Transfer>,
+    },
+    /// A stage ended with the snapshots that it sent or loaded, or failed.
+    StageEnded {
+        transfer: u64,
+        stage: TransferStage,
+        outcome: Result<SnapshotIds, String>,
+    },
+    /// The node removed a volume that had moved.
+    MovedRemoved { volume: String },
+    /// The node deletes a standby copy that is no longer configured.
+    StandbyEnded { volume: String },
+}
+
+impl VolumeCopies {
+    /// Returns true if nothing has been recorded.
+    pub fn is_default(&self) -> bool {
+        self.store.is_none() && self.records.is_empty() && self.transfers.is_empty()
+    }
+
+    /// Returns the record of a volume.
+    pub fn record(&self, deployment: &DeploymentName, volume: &str) -> Option<&CopyRecord> {
+        self.records.get(deployment)?.get(volume)
+    }
+
+    /// Returns the transfer that includes a volume, with its id.
+    pub fn transfer(&self, deployment: &DeploymentName, volume: &str) -> Option<(u64, &Transfer)> {
+        let mut transfers = self.transfers.iter().map(|(id, it)| (*id, it));
+        transfers.find(|(_, it)| it.deployment == *deployment && it.names().any(|it| it == volume))
+    }
+
+    /// Returns true if a transfer forbids starting containers on a volume.
+    pub fn is_locked(&self, deployment: &DeploymentName, volume: &str) -> bool {
+        let transfer = self.transfer(deployment, volume);
+        transfer.is_some_and(|(_, it)| it.stage >= TransferStage::Stopping)
+    }
+
+    /// Returns the store.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` if none is set.
+    pub fn require_store(&self) -> Result<&SnapshotStore, Error> {
+        self.store.as_ref().ok_or_else(|| {
+            let message = "there is no store for backups of volumes: run `jaco volume store`";
+            Error::new(ErrorCode::ValidationFailed, message).with("field", "store")
+        })
+    }
+}
+
+impl SnapshotStore {
+    /// Validates a destination, and the password of an existing store if one is given.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed`.
+    pub fn check(destination: &Destination, password: Option<&str>) -> Result<(), Error> {
+        let invalid = |field, message| {
+            Err(Error::new(ErrorCode::ValidationFailed, message).with("field", field))
+        };
+        if let Err(error) = destination.check() {
+            return invalid("destination", error.to_string());
+        }
+        // Keys are derived from it without stretching, so it must be a random one.
+        let is_generated = |it: &str| it.len() == 64 && crate::hash::unhex(it).is_some();
+        if !password.is_none_or(is_generated) {
+            let message = "the password must be the 64 characters that `jaco volume store` printed";
+            return invalid("password", message.to_owned());
+        }
+        Ok(())
+    }
+}
+
+impl Transfer {
+    /// Returns the Docker names of the volumes.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.volumes.values().map(|it| it.engine_name.as_str())
+    }
+
+    /// Returns true if the transfer overwrites the volumes where they are.
+    pub fn is_in_place(&self) -> bool {
+        self.from.as_ref() == Some(&self.to)
+    }
+
+    /// Returns the node that carries out the current stage.
+    pub fn actor(&self) -> Option<&NodeName> {
+        match self.stage {
+            TransferStage::Sending | TransferStage::Stopping => self.from.as_ref(),
+            TransferStage::Loading | TransferStage::Finishing => Some(&self.to),
+        }
+    }
+}
+
+impl TransferKind {
+    /// Returns the name in lower case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Move => "move",
+            Self::Promotion => "promotion",
+            Self::Restore => "restore",
+        }
+    }
+}
+
+impl CopyKind {
+    /// Returns the name for messages.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Backup => "backup",
+            Self::Test => "test restore",
+            Self::Standby => "standby copy",
+        }
+    }
+}

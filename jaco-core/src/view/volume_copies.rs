@@ -1,0 +1,285 @@
+//! Views of the backups, standby copies and transfers of volumes, and of their problems.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::deployment::Deployment;
+use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::{
+    Arrival, CopyKind, CopyRecord, FormerCopy, TransferKind, TransferStage, VolumeSnapshot,
+};
+use crate::id::{DeploymentName, NodeName};
+use crate::time::{Timestamp, format_duration};
+use crate::volumes::group::VolumeGroup;
+pub use crate::volumes::snapshots::SnapshotList;
+use crate::volumes::tasks::next_backup;
+use crate::volumes::transfers::promotion;
+
+/// The time that a standby copy may take beyond two intervals before it is reported.
+const STANDBY_SLACK: Duration = Duration::from_secs(120);
+
+/// The output of `jaco volume status`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyStatus {
+    /// The store for backups, if one is set and the caller may see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
+    pub volumes: Vec<CopyRow>,
+    /// Notices about the command that returned this status.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
+}
+
+/// The copies of one volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyRow {
+    pub deployment: DeploymentName,
+    /// The volume's key in the compose file.
+    pub volume: String,
+    /// The node that has the volume, or `None` before its first use.
+    pub node: Option<NodeName>,
+    /// The newest backup.
+    pub backup: Option<VolumeSnapshot>,
+    /// The time of the newest backup that passed a test restore.
+    pub tested_at: Option<Timestamp>,
+    /// `None` if no backups are scheduled.
+    pub next_backup_at: Option<Timestamp>,
+    /// True from `jaco volume snapshot` until that backup has been tested.
+    pub is_requested: bool,
+    /// The interval of the standby copy, or `None` if none is configured.
+    pub standby_seconds: Option<u64>,
+    pub standby_node: Option<NodeName>,
+    /// The time of the data in the standby copy.
+    pub standby_at: Option<Timestamp>,
+    /// The time after the loss of `node` at which the standby copy is promoted automatically.
+    pub promote_after_seconds: Option<u64>,
+    pub transfer: Option<TransferRow>,
+    /// The latest completed transfer.
+    pub arrival: Option<Arrival>,
+    /// The reason why the latest transfer was abandoned, if it was.
+    pub abandoned: Option<String>,
+    /// The nodes that keep data from before a promotion or restore.
+    pub set_aside_on: Vec<NodeName>,
+    /// The latest failure of each kind of copy that is failing.
+    pub errors: BTreeMap<CopyKind, String>,
+}
+
+/// A transfer in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferRow {
+    pub kind: TransferKind,
+    pub to: NodeName,
+    pub stage: TransferStage,
+    /// The latest failure. The transfer is retried.
+    pub error: Option<String>,
+}
+
+/// The output of `jaco volume store`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeStoreSet {
+    pub destination: String,
+    pub password: String,
+}
+
+impl CopyRow {
+    /// Returns the name as operators type it.
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.deployment, self.volume)
+    }
+
+    /// Returns true if copies are configured, or there is something else to report.
+    pub fn is_notable(&self) -> bool {
+        self.next_backup_at.is_some()
+            || self.standby_seconds.is_some()
+            || self.transfer.is_some()
+            || !self.set_aside_on.is_empty()
+    }
+}
+
+/// Returns the copies of all volumes, or of those of one deployment.
+pub fn status(state: &ClusterState, only: Option<&DeploymentName>) -> CopyStatus {
+    let deployments = state.deployments.values();
+    let shown = deployments.filter(|it| only.is_none_or(|name| *name == it.name));
+    let store = state.volume_copies.store.as_ref();
+    CopyStatus {
+        store: store.map(|it| it.destination.to_string()),
+        volumes: shown.flat_map(|it| rows(state, it)).collect(),
+        notices: Vec::new(),
+    }
+}
+
+/// Returns the copies of a deployment's volumes.
+pub fn rows(state: &ClusterState, deployment: &Deployment) -> Vec<CopyRow> {
+    let groups = VolumeGroup::all(deployment.spec());
+    let rows = groups.iter().flat_map(|group| {
+        (group.volumes.keys()).map(move |key| row(state, deployment, group, key))
+    });
+    let mut rows: Vec<CopyRow> = rows.collect();
+    rows.sort_by(|a, b| a.volume.cmp(&b.volume));
+    rows
+}
+
+fn row(
+    state: &ClusterState,
+    deployment: &Deployment,
+    group: &VolumeGroup<'_>,
+    key: &str,
+) -> CopyRow {
+    let (copies, name) = (&state.volume_copies, &group.volumes[key].engine_name);
+    let none = CopyRecord::default();
+    let record = copies.record(&deployment.name, name).unwrap_or(&none);
+    let policy = group.spec.policies.get(key);
+    let policy = policy.and_then(|it| it.backup.as_ref());
+    let node = group.holder(state);
+    let standby = record.standby.as_ref();
+    let promote_after = group
+        .promote_after()
+        .zip(standby.and_then(|it| it.fenced_after));
+    let aside = record.former.iter();
+    let aside = aside.filter(|(it, copy)| **copy == FormerCopy::SetAside && Some(*it) != node);
+    let errors = record.failures.iter().filter(|(kind, _)| match kind {
+        CopyKind::Standby => group.standby_interval().is_some(),
+        CopyKind::Backup | CopyKind::Test => policy.is_some(),
+    });
+    CopyRow {
+        deployment: deployment.name.clone(),
+        volume: key.to_owned(),
+        node: node.cloned(),
+        backup: record.backup.clone(),
+        tested_at: record.tested.as_ref().map(|it| it.at),
+        next_backup_at: policy
+            .and_then(|it| next_backup(deployment, it, Some(record), state.clock)),
+        is_requested: policy.is_some() && record.requested.is_some(),
+        standby_seconds: group.standby_interval().map(|it| it.as_secs()),
+        standby_node: standby.map(|it| it.node.clone()),
+        standby_at: standby.map(|it| it.snapshot.at),
+        promote_after_seconds: promote_after.map(|(now, then)| now.max(then).as_secs()),
+        transfer: (copies.transfer(&deployment.name, name)).map(|(_, it)| TransferRow {
+            kind: it.kind,
+            to: it.to.clone(),
+            stage: it.stage,
+            error: it.failure.as_ref().map(|it| it.reason.clone()),
+        }),
+        arrival: record.arrival.clone(),
+        abandoned: record.abandoned.as_ref().map(|(_, it)| it.clone()),
+        set_aside_on: aside.map(|(it, _)| it.clone()).collect(),
+        errors: errors
+            .map(|(kind, it)| (*kind, it.reason.clone()))
+            .collect(),
+    }
+}
+
+/// Returns a sentence for each volume of a node, about what its loss at `now` would mean.
+pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<String> {
+    let mut lines = Vec::new();
+    for deployment in state.deployments.values() {
+        for group in VolumeGroup::all(deployment.spec()) {
+            if group.holder(state) != Some(node) {
+                continue;
+            }
+            let standby = promotion(state, &group).ok();
+            for key in group.volumes.keys() {
+                let row = row(state, deployment, &group, key);
+                let age = |at: Timestamp| format_duration(now.since(at));
+                let standby = standby.as_ref().and_then(|it| Some((&it.to, it.data_at?)));
+                let fate = match (standby, &row.backup) {
+                    (Some((to, at)), _) => {
+                        let when = match row.promote_after_seconds.map(Duration::from_secs) {
+                            Some(after) => format!("after {}", format_duration(after)),
+                            None => "with `jaco volume promote`".to_owned(),
+                        };
+                        format!(
+                            "continues on {to} {when}, from a copy that is {} old",
+                            age(at)
+                        )
+                    }
+                    (None, Some(it)) => {
+                        format!("can be restored from a backup that is {} old", age(it.at))
+                    }
+                    (None, None) => "has no standby copy and no backup".to_owned(),
+                };
+                lines.push(format!("volume {} {fate}", row.name()));
+            }
+        }
+    }
+    lines
+}
+
+/// Returns the topic, description and advice for each problem of a deployment's volumes.
+pub(super) fn problems(
+    state: &ClusterState,
+    deployment: &Deployment,
+) -> Vec<(Topic, String, String)> {
+    let has_records = state.volume_copies.records.contains_key(&deployment.name);
+    if !has_records && deployment.spec().policies.is_empty() {
+        return Vec::new();
+    }
+    let mut problems = Vec::new();
+    for row in rows(state, deployment) {
+        let name = row.name();
+        let mut report = |kind, problem: String, advice: &str| {
+            problems.push((Topic::of(kind, &name), problem, advice.to_owned()));
+        };
+        let retried = "fix the cause; JACO retries automatically";
+        let age = |at: Timestamp| format_duration(state.clock.since(at));
+        let mut errors = row.errors.iter();
+        if let Some((kind, reason)) = errors.find(|(kind, _)| **kind != CopyKind::Standby) {
+            let problem = format!(
+                "the {} of volume {name} is failing: {reason}",
+                kind.as_str()
+            );
+            report(ProblemKind::BackupFailing, problem, retried);
+        } else if is_backup_overdue(deployment, &row, state.clock) {
+            let problem = match &row.backup {
+                Some(it) => format!("the last backup of volume {name} is {} old", age(it.at)),
+                None => format!("volume {name} has no backup"),
+            };
+            let advice = format!("run `jaco volume snapshot {name}` to take one now");
+            report(ProblemKind::BackupOld, problem, &advice);
+        }
+        let allowed = row
+            .standby_seconds
+            .map(|it| Duration::from_secs(it) * 2 + STANDBY_SLACK);
+        let is_old = |at: &Timestamp| allowed.is_some_and(|it| state.clock.since(*at) > it);
+        if let Some(reason) = row.errors.get(&CopyKind::Standby) {
+            let problem = format!("the standby copy of volume {name} is failing: {reason}");
+            report(ProblemKind::StandbyOld, problem, retried);
+        } else if let Some(at) = row.standby_at.filter(is_old) {
+            let problem = format!("the standby copy of volume {name} is {} old", age(at));
+            let advice = format!("if its node is lost, run `jaco volume promote {name}`");
+            report(ProblemKind::StandbyOld, problem, &advice);
+        }
+        if let Some((kind, reason)) =
+            (row.transfer.as_ref()).and_then(|it| Some((it.kind, it.error.as_ref()?)))
+        {
+            let problem = format!(
+                "the {} of volume {name} is failing: {reason}",
+                kind.as_str()
+            );
+            report(ProblemKind::TransferFailing, problem, retried);
+        }
+        if let Some(node) = row.set_aside_on.first() {
+            let data_at = row.arrival.as_ref().and_then(|it| it.data_at);
+            let from = data_at.map_or_else(String::new, |at| format!(" from {at}"));
+            let problem =
+                format!("volume {name} continued from a copy{from}; {node} keeps the newer data");
+            let advice = format!(
+                "save it with `jaco volume backup {name} <file> --node {node}`, then run `jaco \
+                 volume remove {name} --node {node}`"
+            );
+            report(ProblemKind::DataSetAside, problem, &advice);
+        }
+    }
+    problems
+}
+
+/// Returns true if a scheduled backup has been missed entirely.
+fn is_backup_overdue(deployment: &Deployment, row: &CopyRow, now: Timestamp) -> bool {
+    let policy = deployment.spec().policies.get(&row.volume);
+    let policy = policy.and_then(|it| it.backup.as_ref());
+    let second = (policy.zip(row.next_backup_at)).and_then(|(it, due)| it.schedule.next(due));
+    second.is_some_and(|at| at <= now)
+}

@@ -1,0 +1,166 @@
+//! Volumes that are copied at one moment and change their node together, because services mount
+//! several of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::cluster::ClusterState;
+use crate::cluster::apply::mounts_volume;
+use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::node::{Node, NodeStatus};
+use crate::cluster::volume_copies::CopyRecord;
+use crate::cluster::volumes::unnamed;
+use crate::id::{NodeName, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
+use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
+use crate::scheduler::placement::static_rejection;
+
+/// The volumes that are connected by the services that mount them.
+#[derive(Clone, Debug)]
+pub struct VolumeGroup<'a> {
+    pub spec: &'a DeploymentSpec,
+    /// The volumes by compose key.
+    pub volumes: BTreeMap<&'a str, &'a VolumeSpec>,
+}
+
+impl<'a> VolumeGroup<'a> {
+    /// Returns all groups of a deployment. Volumes that JACO cannot copy are in none.
+    pub fn all(spec: &'a DeploymentSpec) -> Vec<Self> {
+        let mut groups: Vec<Self> = Vec::new();
+        if spec.volumes.len() > MAX_COPIED_VOLUMES {
+            return groups;
+        }
+        for service in spec.services.values() {
+            let mounted = service.volume_keys();
+            let mounted = mounted.filter_map(|key| Some((key, spec.volumes.get(key)?)));
+            let mut volumes: BTreeMap<_, _> = mounted.filter(|(_, it)| it.is_plain()).collect();
+            let own: BTreeSet<&str> = volumes.keys().copied().collect();
+            let is_joined = |it: &mut Self| own.iter().any(|key| it.volumes.contains_key(key));
+            volumes.extend(groups.extract_if(.., is_joined).flat_map(|it| it.volumes));
+            if !volumes.is_empty() {
+                groups.push(Self { spec, volumes });
+            }
+        }
+        groups
+    }
+
+    /// Returns the groups in which a volume has a policy.
+    pub fn protected(deployment: &'a Deployment) -> Vec<Self> {
+        if deployment.deleting || deployment.spec().policies.is_empty() {
+            return Vec::new();
+        }
+        let mut groups = Self::all(deployment.spec());
+        groups.retain(|group| group.policies().next().is_some());
+        groups
+    }
+
+    /// Returns the Docker names of the volumes.
+    pub fn names(&self) -> impl Iterator<Item = &'a str> + Clone {
+        self.volumes.values().map(|it| it.engine_name.as_str())
+    }
+
+    /// Returns the volumes in the form that a transfer stores.
+    pub(super) fn owned(&self) -> BTreeMap<String, VolumeSpec> {
+        let volumes = self.volumes.iter();
+        (volumes.map(|(key, it)| ((*key).to_owned(), (*it).clone()))).collect()
+    }
+
+    pub(crate) fn policies(&self) -> impl Iterator<Item = &'a VolumePolicy> {
+        (self.volumes.keys()).filter_map(|key| self.spec.policies.get(*key))
+    }
+
+    pub(super) fn records<'s>(
+        &self,
+        state: &'s ClusterState,
+    ) -> impl Iterator<Item = Option<&'s CopyRecord>> {
+        (self.names()).map(move |it| state.volume_copies.record(&self.spec.name, it))
+    }
+
+    pub(super) fn services(&self) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceSpec)> {
+        let services = self.spec.services.iter();
+        services.filter(|(_, it)| it.volume_keys().any(|key| self.volumes.contains_key(key)))
+    }
+
+    /// Returns the replicas that mount one of the volumes and have not stopped.
+    pub(super) fn users<'s>(&self, state: &'s ClusterState) -> Vec<&'s Arc<Replica>> {
+        let Some(deployment) = state.deployments.get(&self.spec.name) else {
+            return Vec::new();
+        };
+        let uses = |replica: &&Arc<Replica>| {
+            !replica.is_stopped()
+                && self
+                    .names()
+                    .any(|it| mounts_volume(deployment, replica, it))
+        };
+        deployment.replicas.values().filter(uses).collect()
+    }
+
+    /// Returns the node whose data counts: that of the oldest replica, or else the one on which the
+    /// volumes were used last.
+    pub fn holder<'s>(&self, state: &'s ClusterState) -> Option<&'s NodeName> {
+        let held = state.volumes.get(&self.spec.name)?;
+        let nodes = || self.names().filter_map(|it| held.get(it)).flatten();
+        let mut users = self.users(state);
+        users.retain(|user| !user.has_ended() && nodes().any(|(node, _)| *node == user.node));
+        match users.into_iter().min_by_key(|it| (it.placed_at, it.number)) {
+            Some(oldest) => Some(&oldest.node),
+            None => nodes()
+                .max_by_key(|(_, index)| **index)
+                .map(|(node, _)| node),
+        }
+    }
+
+    /// Returns true if a transfer includes one of the volumes.
+    pub(super) fn is_in_transfer(&self, state: &ClusterState) -> bool {
+        let copies = &state.volume_copies;
+        (self.names()).any(|it| copies.transfer(&self.spec.name, it).is_some())
+    }
+
+    /// Returns the reason why the services cannot follow their volumes to another node.
+    pub(super) fn immovable(&self, state: &ClusterState) -> Option<String> {
+        let held = state.volumes.get(&self.spec.name);
+        for (name, service) in self.services() {
+            if let Some(key) = held.and_then(|it| unnamed(it, name, service).next()) {
+                return Some(format!(
+                    "{key} is a volume without a name, which cannot change its node; name it, or \
+                     list its path as disposable"
+                ));
+            }
+            let mut mounts = service.container.mounts.iter().filter(|it| !it.read_only);
+            if let Some(bind) = mounts.find(|it| matches!(it.source, MountSource::Bind(_))) {
+                return Some(format!(
+                    "{name} writes to a path of its host at {}, which cannot change its node",
+                    bind.target
+                ));
+            }
+        }
+        let mut users = self.users(state);
+        users.retain(|it| !it.has_completed() && !it.has_ended());
+        let nodes: BTreeSet<&NodeName> = users.iter().map(|it| &it.node).collect();
+        (nodes.len() > 1).then(|| "replicas on several nodes have their own volumes".to_owned())
+    }
+
+    /// Returns the reason why a node cannot take over the volumes now.
+    pub(super) fn unsuited(&self, state: &ClusterState, node: &Node) -> Option<String> {
+        if node.status() != NodeStatus::Ready {
+            return Some(format!("{} is not ready", node.name));
+        }
+        let mut services = self.services();
+        if let Some(why) = services.find_map(|(_, it)| static_rejection(node, it)) {
+            return Some(format!("{}: {why}", node.name));
+        }
+        self.is_on(state, &node.name).then(|| {
+            format!(
+                "{0} has a volume of the same name; remove it with `jaco volume remove --node {0}`",
+                node.name
+            )
+        })
+    }
+
+    /// Returns true if a node has one of the volumes, in use or not.
+    pub(super) fn is_on(&self, state: &ClusterState, node: &NodeName) -> bool {
+        let mut holders = (self.names()).flat_map(|it| state.holders(&self.spec.name, it));
+        let mut records = self.records(state).flatten();
+        holders.any(|it| it == node) || records.any(|it| it.former.contains_key(node))
+    }
+}

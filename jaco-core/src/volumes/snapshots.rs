@@ -1,0 +1,265 @@
+//! Chooses the snapshots to restore and to remove, and describes the deployment inside each.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::ClusterState;
+use crate::cluster::deployment::Deployment;
+use crate::cluster::files;
+use crate::cluster::volume_copies::VolumeSnapshot;
+use crate::error::{Error, ErrorCode};
+use crate::hash::{hex, unhex};
+use crate::id::DeploymentName;
+use crate::manifest::Bundle;
+use crate::manifest::spec::{Content, FileKind, MountSource};
+use crate::time::Timestamp;
+
+/// The output of `jaco volume snapshots`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotList {
+    /// The snapshots by the Docker name of their volume, oldest first.
+    pub volumes: BTreeMap<String, Vec<VolumeSnapshot>>,
+}
+
+/// The snapshot that an operator asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SnapshotChoice {
+    Latest,
+    /// The newest backup from this time or earlier.
+    At(Timestamp),
+    /// The snapshot whose id starts with this text.
+    Id(String),
+}
+
+impl SnapshotChoice {
+    /// Returns the chosen snapshot. Only an id selects the data that a restore replaced.
+    pub fn select<'a>(&self, all: &'a [VolumeSnapshot]) -> Option<&'a VolumeSnapshot> {
+        let backups = all.iter().filter(|it| !it.is_replaced);
+        match self {
+            Self::Latest => backups.max_by_key(|it| it.at),
+            // Times are shown and typed in whole seconds.
+            Self::At(at) => backups
+                .filter(|it| it.at.0 / 1_000 <= at.0 / 1_000)
+                .max_by_key(|it| it.at),
+            Self::Id(prefix) => {
+                let mut found = all.iter().filter(|it| it.id.starts_with(prefix));
+                found.next().filter(|_| found.next().is_none())
+            }
+        }
+    }
+
+    /// Returns the chosen snapshot of the first volume, and those of the others from the same time
+    /// or earlier.
+    pub fn select_together(
+        &self,
+        list: &SnapshotList,
+        volumes: &[String],
+    ) -> Option<BTreeMap<String, VolumeSnapshot>> {
+        let select = |choice: &Self, volume: &String| {
+            Some((
+                volume.clone(),
+                choice.select(list.volumes.get(volume)?)?.clone(),
+            ))
+        };
+        let (first, others) = volumes.split_first()?;
+        let first = select(self, first)?;
+        let then = Self::At(first.1.at);
+        let others = others.iter().filter_map(|it| select(&then, it));
+        Some(others.chain([first]).collect())
+    }
+
+    /// Returns the error for a choice that matches nothing.
+    pub fn not_found(&self, deployment: &DeploymentName) -> Error {
+        let what = match self {
+            Self::Latest => "no backup".to_owned(),
+            Self::At(at) => format!("no backup from {at} or earlier"),
+            Self::Id(id) => format!("no single snapshot {id:?}"),
+        };
+        let message = format!("the store has {what}; see `jaco volume snapshots {deployment}`");
+        Error::new(ErrorCode::ValidationFailed, message).with("field", "snapshot")
+    }
+}
+
+/// Returns the name under which this cluster takes snapshots. A cluster that was restored from a
+/// backup gets a new one, since the original may still be running.
+pub fn origin(state: &ClusterState) -> String {
+    let id = state.cluster.as_ref().map_or("", |it| it.id.as_str());
+    match state.restored_at {
+        Some(at) => format!("{id}-{}", at.0),
+        None => id.to_owned(),
+    }
+}
+
+/// The snapshots that a repository keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// Only the new one.
+    Newest,
+    /// This many backups, counting the new one, and the last one that was tested. Snapshots of
+    /// other clusters are never removed.
+    Backups { keep: u32, tested: Option<String> },
+}
+
+impl Retention {
+    /// Returns the ids to remove after `new` was taken.
+    pub fn expired(&self, all: &[VolumeSnapshot], new: &VolumeSnapshot) -> Vec<String> {
+        let others = all.iter().filter(|it| it.id != new.id);
+        let Self::Backups { keep, tested } = self else {
+            return others.map(|it| it.id.clone()).collect();
+        };
+        let mut own: Vec<_> = others.filter(|it| it.origin == new.origin).collect();
+        own.sort_by_key(|it| std::cmp::Reverse(it.at));
+        let mut kept = 1;
+        own.retain(|it| {
+            let is_expired = kept >= *keep && tested.as_ref() != Some(&it.id);
+            kept += u32::from(!it.is_replaced);
+            is_expired
+        });
+        own.into_iter().map(|it| it.id.clone()).collect()
+    }
+}
+
+/// All that is needed to apply a deployment to an empty cluster. Every backup includes it as
+/// `deployment.json`.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SavedDeployment {
+    bundle: Bundle,
+    /// The hex-encoded bytes of all files, by hash.
+    blobs: BTreeMap<String, String>,
+    /// The kind, name and hash of each cluster secret and config that it uses.
+    shared: Vec<(FileKind, String, String)>,
+}
+
+/// A cluster secret or config with its value.
+pub struct SharedValue {
+    pub kind: FileKind,
+    pub name: String,
+    pub bytes: Vec<u8>,
+}
+
+impl SavedDeployment {
+    /// Describes the current revision, given its contents with their bytes.
+    pub fn new(deployment: &Deployment, contents: &BTreeMap<String, Content>) -> Self {
+        let spec = deployment.spec();
+        let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
+        let mut shared = Vec::new();
+        for mount in mounts {
+            if let MountSource::Files(tree) = &mount.source {
+                let files = tree.files.iter();
+                let named = files.filter_map(|it| Some((it.shared.clone()?, it.content.clone())));
+                shared.extend(named.map(|(name, hash)| (tree.kind, name, hash)));
+            }
+        }
+        let logins = spec.routes.iter().flat_map(|it| &it.rules.basic_auth);
+        shared.extend(logins.map(|it| (FileKind::Secret, it.secret.clone(), it.content.clone())));
+        shared.sort_by_key(|(kind, name, _)| files::key(*kind, name));
+        shared.dedup();
+        let blobs = contents.iter();
+        let blobs = blobs.filter_map(|(hash, it)| Some((hash.clone(), hex(it.bytes()?))));
+        Self {
+            bundle: Bundle::clone(&deployment.revision().bundle),
+            blobs: blobs.collect(),
+            shared,
+        }
+    }
+
+    fn blob(&self, hash: &str) -> Option<Vec<u8>> {
+        unhex(self.blobs.get(hash)?)
+    }
+
+    /// Returns the bundle with the bytes of its files.
+    pub fn bundle(&self) -> Bundle {
+        let mut bundle = self.bundle.clone();
+        for (hash, content) in &mut bundle.contents {
+            if let Some(bytes) = self.blob(hash) {
+                *content = Content::of(bytes);
+            }
+        }
+        bundle
+    }
+
+    /// Returns the cluster secrets and configs to set, and a notice for each one that keeps its
+    /// value because another deployment uses it.
+    pub fn shared_values(
+        &self,
+        state: &ClusterState,
+        name: &DeploymentName,
+    ) -> (Vec<SharedValue>, Vec<String>) {
+        let (mut values, mut notices) = (Vec::new(), Vec::new());
+        for (kind, file, hash) in &self.shared {
+            let current = state.files.get(&files::key(*kind, file));
+            if current
+                .and_then(|it| it.newest())
+                .is_some_and(|it| it.hash == *hash)
+            {
+                continue;
+            }
+            let mut others = state.deployments.values().filter(|it| it.name != *name);
+            let uses = |it: &Deployment| files::used(it.spec()).any(|it| it == (*kind, file));
+            if let Some(other) = others.find(|it| uses(it)) {
+                notices.push(format!(
+                    "{} {file} keeps its current value, because {} uses it",
+                    files::kind_name(*kind),
+                    other.name
+                ));
+            } else if let Some(bytes) = self.blob(hash) {
+                let (kind, name) = (*kind, file.clone());
+                values.push(SharedValue { kind, name, bytes });
+            }
+        }
+        (values, notices)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn snapshot(id: &str, seconds: u64) -> VolumeSnapshot {
+        VolumeSnapshot {
+            id: id.to_owned(),
+            at: Timestamp(seconds * 1_000 + 500),
+            origin: if id.starts_with('x') { "other" } else { "own" }.to_owned(),
+            is_replaced: id.starts_with('r'),
+            ..VolumeSnapshot::default()
+        }
+    }
+
+    fn history() -> Vec<VolumeSnapshot> {
+        let ids = ["x1", "a2", "r3", "a4", "a5", "r6", "a7", "r8"].into_iter();
+        ids.zip(1..).map(|(id, at)| snapshot(id, at)).collect()
+    }
+
+    #[test]
+    fn retention_keeps_tested_and_foreign_snapshots() {
+        let tested = Some("a2".to_owned());
+        let retention = Retention::Backups { keep: 3, tested };
+        assert_eq!(
+            retention.expired(&history(), &snapshot("a9", 9)),
+            ["a4", "r3"]
+        );
+    }
+
+    #[test]
+    fn new_backup_is_kept_when_the_clock_is_behind() {
+        let retention = Retention::Backups {
+            keep: 1,
+            tested: None,
+        };
+        let all = [snapshot("a0", 0), snapshot("a5", 5)];
+        assert_eq!(retention.expired(&all, &all[0]), ["a5"]);
+    }
+
+    #[test]
+    fn replaced_data_is_chosen_only_by_id() {
+        let all = history();
+        let id = |choice: SnapshotChoice| choice.select(&all).map(|it| it.id.as_str());
+        assert_eq!(id(SnapshotChoice::Latest), Some("a7"));
+        assert_eq!(id(SnapshotChoice::At(Timestamp(6_000))), Some("a5"));
+        assert_eq!(id(SnapshotChoice::At(Timestamp(4_000))), Some("a4"));
+        assert_eq!(id(SnapshotChoice::At(Timestamp(0))), None);
+        assert_eq!(id(SnapshotChoice::Id("r8".to_owned())), Some("r8"));
+        assert_eq!(id(SnapshotChoice::Id("r".to_owned())), None);
+    }
+}

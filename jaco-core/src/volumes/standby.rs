@@ -1,0 +1,181 @@
+//! Decides which node keeps a standby copy, and when that copy may take over.
+//!
+//! A node runs containers on a volume with `promote_after` only while it has a lease, which it
+//! renews by reading the current state and finding itself reachable. Every lease was therefore
+//! granted before the leader marked the node unreachable, and has expired `promote_after` later.
+//! Both nodes measure that time with their own monotonic clocks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::group::VolumeGroup;
+use super::transfers::promotion;
+use crate::cluster::ClusterState;
+use crate::cluster::node::{Node, NodeCondition};
+use crate::cluster::volume_copies::{CopyEvent, StandbyCopy, TransferKind};
+use crate::id::{DeploymentName, NodeName};
+use crate::scheduler::placement::excluded;
+use crate::time::Timestamp;
+
+/// The interval at which a node renews its leases.
+pub const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+/// The part of `promote_after` that is reserved for killing the containers.
+const KILL_TIME: Duration = Duration::from_secs(5);
+/// Minimum time for which a standby node may be unreachable before another one gets a copy.
+const MIN_PATIENCE: Duration = Duration::from_secs(60);
+
+impl VolumeGroup<'_> {
+    /// Returns the interval of the standby copy. One volume's setting applies to the whole group.
+    pub fn standby_interval(&self) -> Option<Duration> {
+        self.policies().filter_map(|it| it.standby).min()
+    }
+
+    /// Returns the time after which the standby copy is promoted automatically.
+    pub fn promote_after(&self) -> Option<Duration> {
+        self.policies().filter_map(|it| it.promote_after).max()
+    }
+
+    /// Returns the standby copy of each volume, if all of them were copied together.
+    pub fn standby_copies<'s>(&self, state: &'s ClusterState) -> Option<Vec<&'s StandbyCopy>> {
+        let copies = self.records(state).map(|it| it?.standby.as_ref());
+        let copies: Vec<&StandbyCopy> = copies.collect::<Option<_>>()?;
+        let first = *copies.first()?;
+        let is_same =
+            |it: &&StandbyCopy| it.node == first.node && it.snapshot.at == first.snapshot.at;
+        copies.iter().all(is_same).then_some(copies)
+    }
+
+    /// Returns the node that should have the standby copy.
+    ///
+    /// # Errors
+    ///
+    /// The reason why no node can.
+    pub fn standby_node<'s>(&self, state: &'s ClusterState) -> Result<&'s NodeName, String> {
+        if let Some(reason) = self.immovable(state) {
+            return Err(reason);
+        }
+        let patience = (self.standby_interval().unwrap_or_default() * 2).max(MIN_PATIENCE);
+        let stays = |node: &Node| {
+            let is_away = |since: Timestamp| state.clock.since(since) > patience;
+            node.drain.is_none()
+                && !node.unreachable_since.is_some_and(is_away)
+                && !self.is_on(state, &node.name)
+                && self.services().all(|(_, it)| excluded(node, it).is_none())
+        };
+        let mut copies = self.records(state).filter_map(|it| it?.standby.as_ref());
+        let current = copies.next().and_then(|it| state.nodes.get(&it.node));
+        if let Some(node) = current.filter(|it| stays(it)) {
+            return Ok(&node.name);
+        }
+        // The next node by name: the choice spreads copies, and does not change with the load.
+        let holder = self.holder(state);
+        let suited = (state.nodes.values()).filter(|it| self.unsuited(state, it).is_none());
+        let next = suited.min_by_key(|it| (Some(&it.name) < holder, &it.name));
+        let none = || "no other node is ready to run the services that mount it".to_owned();
+        next.map(|it| &it.name).ok_or_else(none)
+    }
+}
+
+/// Returns the duration of the lease for each volume of a node that needs one.
+pub fn leases(state: &ClusterState, node: &NodeName) -> BTreeMap<String, Duration> {
+    let mut leases = BTreeMap::new();
+    for deployment in state.deployments.values() {
+        for group in VolumeGroup::protected(deployment) {
+            let Some(after) = group.promote_after() else {
+                continue;
+            };
+            let held = group.names();
+            let held = held.filter(|it| state.holders(&deployment.name, it).any(|it| it == node));
+            leases.extend(held.map(|it| (it.to_owned(), after.saturating_sub(KILL_TIME))));
+        }
+    }
+    leases
+}
+
+/// Returns true if a node may renew its leases, given a state that is current.
+pub fn may_renew(state: &ClusterState, node: &NodeName) -> bool {
+    let node = state.nodes.get(node);
+    node.is_some_and(|it| it.condition == NodeCondition::Reachable)
+}
+
+/// Tracks how long this node has seen others as unreachable.
+#[derive(Debug, Default)]
+pub struct Outages {
+    /// For each node, the start of its outage and the monotonic time at which it was first seen.
+    seen: BTreeMap<NodeName, (Timestamp, Duration)>,
+}
+
+impl Outages {
+    /// Returns the promotions that are due on `node`. `running` is a monotonic time.
+    pub fn due(
+        &mut self,
+        state: &ClusterState,
+        node: &NodeName,
+        running: Duration,
+    ) -> Vec<(DeploymentName, CopyEvent)> {
+        let lost = state.nodes.values().filter_map(|it| {
+            let since = it.unreachable_since?;
+            let known = self.seen.get(&it.name).filter(|(known, _)| *known == since);
+            Some((it.name.clone(), known.copied().unwrap_or((since, running))))
+        });
+        self.seen = lost.collect();
+        if self.seen.is_empty() {
+            return Vec::new();
+        }
+        let groups = (state.deployments.values()).flat_map(|it| VolumeGroup::protected(it));
+        let due = groups
+            .filter(|it| !it.is_in_transfer(state))
+            .filter_map(|group| {
+                let copy = *group.standby_copies(state)?.first()?;
+                let (since, seen_at) = *self.seen.get(&copy.from)?;
+                // The lost node does not know of later changes to the setting.
+                let after = group.promote_after()?.max(copy.fenced_after?);
+                if copy.node != *node || running.saturating_sub(seen_at) < after {
+                    return None;
+                }
+                let promotion = Box::new(promotion(state, &group).ok()?);
+                let event = CopyEvent::Fenced { since, promotion };
+                Some((group.spec.name.clone(), event))
+            });
+        due.collect()
+    }
+}
+
+/// Returns true if a node keeps a repository for a volume: it has or should have the standby copy,
+/// or the volume is on its way there.
+pub fn keeps_repository(
+    state: &ClusterState,
+    node: &NodeName,
+    deployment: &DeploymentName,
+    volume: &str,
+) -> bool {
+    let copies = &state.volume_copies;
+    let copy = copies.record(deployment, volume);
+    let copy = copy.and_then(|it| it.standby.as_ref());
+    let transfer = copies.transfer(deployment, volume);
+    let groups = state.deployments.get(deployment);
+    let mut groups = groups.into_iter().flat_map(|it| VolumeGroup::protected(it));
+    copy.is_some_and(|it| it.node == *node)
+        || transfer.is_some_and(|(_, it)| it.to == *node && it.kind != TransferKind::Restore)
+        || groups.any(|group| {
+            group.names().any(|it| it == volume)
+                && group.standby_interval().is_some()
+                && group.standby_node(state) == Ok(node)
+        })
+}
+
+/// Returns true if another node may write to this node's repository for a volume. A node that was
+/// cut off must not change what a promotion is reading.
+pub fn accepts_writes(
+    state: &ClusterState,
+    node: &NodeName,
+    deployment: &DeploymentName,
+    volume: &str,
+) -> bool {
+    match state.volume_copies.transfer(deployment, volume) {
+        Some((_, it)) => {
+            it.to == *node && it.kind == TransferKind::Move && it.actor() != Some(node)
+        }
+        None => keeps_repository(state, node, deployment, volume),
+    }
+}

@@ -1,0 +1,509 @@
+//! Decides which copies a node makes now.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::group::VolumeGroup;
+use super::snapshots::Retention;
+use crate::cluster::ClusterState;
+use crate::cluster::apply::mounts_volume;
+use crate::cluster::backup::schedule::BackupFailure;
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::volume_copies::{
+    CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
+};
+use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
+use crate::manifest::volume_policy::{BackupPolicy, DEFAULT_PAUSE};
+use crate::ports::volume_copies::VolumeCheck;
+use crate::time::Timestamp;
+
+/// A time further than this in the future was recorded by a wrong clock.
+const MAX_FUTURE: Duration = Duration::from_secs(3_600);
+
+/// Work on some volumes of one deployment.
+#[derive(Clone, Debug)]
+pub struct CopyTask {
+    pub deployment: DeploymentName,
+    /// The volumes by compose key.
+    pub volumes: BTreeMap<String, VolumeSpec>,
+    pub work: CopyWork,
+}
+
+/// The kinds of work on volumes.
+#[derive(Clone, Debug)]
+pub enum CopyWork {
+    Backup(BackupRun),
+    /// Restores a snapshot into a scratch volume, and checks it.
+    Test {
+        snapshot: VolumeSnapshot,
+        check: Option<VolumeCheck>,
+    },
+    /// Updates the standby copy.
+    Replicate {
+        to: NodeName,
+        pause: Option<Duration>,
+        promote_after: Option<Duration>,
+    },
+    /// Carries out the current stage of a transfer.
+    Stage {
+        id: u64,
+        transfer: Box<Transfer>,
+    },
+    /// Removes a volume that has moved to another node.
+    RemoveMoved,
+    /// Only commits an event.
+    Report(CopyEvent),
+}
+
+/// The settings of one backup of one or more volumes.
+#[derive(Clone, Debug, Default)]
+pub struct BackupRun {
+    pub pause: Option<Duration>,
+    pub rate_limit: Option<u64>,
+    /// The commands to run before the copy, each in a replica.
+    pub before: Vec<(ReplicaId, Vec<String>)>,
+    pub after: Vec<(ReplicaId, Vec<String>)>,
+    /// The retention of each volume.
+    pub retention: BTreeMap<String, Retention>,
+}
+
+impl CopyTask {
+    /// Returns the Docker names of the volumes.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.volumes.values().map(|it| it.engine_name.as_str())
+    }
+
+    /// Returns true if two tasks must not run at the same time. A long backup does not hold up the
+    /// standby copy of its volume, since they write to different repositories.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        let is_standby = |task: &Self| match &task.work {
+            CopyWork::Backup(_) | CopyWork::Test { .. } => Some(false),
+            CopyWork::Replicate { .. } => Some(true),
+            CopyWork::Report(CopyEvent::Failed { kind, .. }) => Some(*kind == CopyKind::Standby),
+            CopyWork::Stage { .. } | CopyWork::RemoveMoved | CopyWork::Report(_) => None,
+        };
+        let are_independent =
+            (is_standby(self).zip(is_standby(other))).is_some_and(|(a, b)| a != b);
+        !are_independent
+            && self
+                .names()
+                .any(|it| other.names().any(|other| it == other))
+    }
+
+    /// Returns true if a change of the state has made the running task pointless or harmful.
+    pub fn is_obsolete(&self, state: &ClusterState) -> bool {
+        let copies = &state.volume_copies;
+        let mut names = self.names();
+        match &self.work {
+            CopyWork::Stage { id, transfer } => copies.transfers.get(id).is_none_or(|now| {
+                now.stage != transfer.stage || now.snapshots != transfer.snapshots
+            }),
+            CopyWork::Backup(_) | CopyWork::Test { .. } if !self.has_backups(state) => true,
+            CopyWork::Replicate { to, .. } if state.is_lost(to) => true,
+            _ => names.any(|it| copies.transfer(&self.deployment, it).is_some()),
+        }
+    }
+
+    fn has_backups(&self, state: &ClusterState) -> bool {
+        let deployment = state.deployments.get(&self.deployment);
+        let policies = deployment
+            .filter(|it| !it.deleting)
+            .map(|it| &it.spec().policies);
+        (self.volumes.keys()).all(|key| {
+            policies
+                .and_then(|it| it.get(key)?.backup.as_ref())
+                .is_some()
+        })
+    }
+
+    /// Returns the replicas on a node that can write to the volumes.
+    pub fn writers(&self, state: &ClusterState, node: &NodeName) -> Vec<ReplicaId> {
+        let Some(deployment) = state.deployments.get(&self.deployment) else {
+            return Vec::new();
+        };
+        let writes = |replica: &Replica| {
+            let spec = deployment.spec_of(replica);
+            let mounts = deployment
+                .service_of(replica)
+                .map(|it| &it.container.mounts);
+            let mut written = mounts.into_iter().flatten().filter(|it| !it.read_only);
+            written.any(|mount| match &mount.source {
+                MountSource::Volume { key, .. } => (spec.volumes.get(key))
+                    .is_some_and(|volume| self.names().any(|it| it == volume.engine_name)),
+                _ => false,
+            })
+        };
+        let here = deployment.replicas.values().filter(|it| it.node == *node);
+        let writers = here.filter(|it| !it.is_stopped() && writes(it));
+        writers.map(|it| it.id.clone()).collect()
+    }
+
+    /// Returns the event that records a failure of the task, unless it is simply tried again.
+    pub fn failure(&self, reason: String) -> Option<CopyEvent> {
+        let kind = match &self.work {
+            CopyWork::Backup(_) => CopyKind::Backup,
+            CopyWork::Test { .. } => CopyKind::Test,
+            CopyWork::Replicate { .. } => CopyKind::Standby,
+            CopyWork::Stage { id, transfer } => {
+                return Some(CopyEvent::StageEnded {
+                    transfer: *id,
+                    stage: transfer.stage,
+                    outcome: Err(reason),
+                });
+            }
+            CopyWork::RemoveMoved | CopyWork::Report(_) => return None,
+        };
+        Some(failed(self.names(), kind, reason))
+    }
+}
+
+fn failed<'a>(names: impl Iterator<Item = &'a str>, kind: CopyKind, reason: String) -> CopyEvent {
+    CopyEvent::Failed {
+        volumes: names.map(str::to_owned).collect(),
+        kind,
+        reason,
+    }
+}
+
+/// Returns the tasks that are due on a node, most urgent first.
+pub fn due(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<CopyTask> {
+    let mut tasks: Vec<CopyTask> = stages(state, node, now).collect();
+    tasks.extend(clean_ups(state, node));
+    for deployment in state.deployments.values() {
+        for group in VolumeGroup::protected(deployment) {
+            if group.holder(state) == Some(node) && !group.is_in_transfer(state) {
+                tasks.extend(standby(state, &group, now));
+                tasks.extend(backup(state, deployment, &group, node, now));
+                tasks.extend(tests(state, &group, now));
+            }
+        }
+    }
+    tasks
+}
+
+fn may_retry(failure: Option<&BackupFailure>, now: Timestamp) -> bool {
+    failure.is_none_or(|it| it.next_attempt_at <= now || it.next_attempt_at > now + MAX_FUTURE)
+}
+
+fn stages<'a>(
+    state: &'a ClusterState,
+    node: &'a NodeName,
+    now: Timestamp,
+) -> impl Iterator<Item = CopyTask> {
+    let transfers = state.volume_copies.transfers.iter();
+    let ready = transfers.filter(move |(_, it)| {
+        it.actor() == Some(node)
+            && may_retry(it.failure.as_ref(), now)
+            && (it.stage != TransferStage::Stopping || have_stopped(state, it, node))
+    });
+    ready.map(|(id, transfer)| CopyTask {
+        deployment: transfer.deployment.clone(),
+        volumes: transfer.volumes.clone(),
+        work: CopyWork::Stage {
+            id: *id,
+            transfer: Box::new(transfer.clone()),
+        },
+    })
+}
+
+/// Returns true if the containers that a transfer stops are gone. Active replicas were placed
+/// since, and wait for the volumes.
+fn have_stopped(state: &ClusterState, transfer: &Transfer, node: &NodeName) -> bool {
+    let is_stopping = |deployment: &Deployment| {
+        let mut replicas = deployment.replicas.values();
+        replicas.any(|it| {
+            it.phase != Phase::Active
+                && !it.is_stopped()
+                && (transfer.names()).any(|name| mounts_volume(deployment, it, name))
+        })
+    };
+    let deployment = state.deployments.get(&transfer.deployment);
+    !state.is_lost(node) && !deployment.is_some_and(|it| is_stopping(it))
+}
+
+/// Returns the removal of moved volumes, and of standby copies that are no longer configured.
+fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
+    let mut tasks = Vec::new();
+    for (deployment, records) in &state.volume_copies.records {
+        for (volume, record) in records {
+            let is_held = state.holders(deployment, volume).any(|it| it == node);
+            let has_standby = || {
+                let groups = state.deployments.get(deployment);
+                let mut groups = groups.into_iter().flat_map(|it| VolumeGroup::protected(it));
+                groups
+                    .any(|it| it.standby_interval().is_some() && it.names().any(|it| it == volume))
+            };
+            let copy = record.standby.as_ref().filter(|it| it.node == *node);
+            let work = if record.former.get(node) == Some(&FormerCopy::Moved) && !is_held {
+                CopyWork::RemoveMoved
+            } else if copy.is_some_and(|it| !state.is_lost(&it.from)) && !has_standby() {
+                let volume = volume.clone();
+                CopyWork::Report(CopyEvent::StandbyEnded { volume })
+            } else {
+                continue;
+            };
+            let spec = VolumeSpec {
+                engine_name: volume.clone(),
+                ..VolumeSpec::default()
+            };
+            tasks.push(CopyTask {
+                deployment: deployment.clone(),
+                volumes: BTreeMap::from([(volume.clone(), spec)]),
+                work,
+            });
+        }
+    }
+    tasks
+}
+
+/// Returns the longest pause that one of the volumes allows.
+fn pause<'a>(spec: &DeploymentSpec, keys: impl Iterator<Item = &'a str>) -> Option<Duration> {
+    let mut policies = keys.filter_map(|key| spec.policies.get(key)).peekable();
+    match policies.peek() {
+        Some(_) => policies.filter_map(|it| it.pause).max(),
+        None => Some(DEFAULT_PAUSE),
+    }
+}
+
+fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Option<CopyTask> {
+    let interval = group.standby_interval()?;
+    let mut records = group.records(state).flatten();
+    if !records.all(|it| may_retry(it.failures.get(&CopyKind::Standby), now)) {
+        return None;
+    }
+    let target = group.standby_node(state);
+    match group
+        .standby_copies(state)
+        .and_then(|it| it.first().copied())
+    {
+        Some(copy) => {
+            let at = copy.snapshot.at;
+            if at <= now && now < at + interval && target == Ok(&copy.node) {
+                return None;
+            }
+        }
+        // A volume exists only once its first container does.
+        None => {
+            let users = group.users(state);
+            if !users.is_empty() && users.iter().all(|it| it.observed.container_id.is_none()) {
+                return None;
+            }
+        }
+    }
+    let work = match target {
+        Ok(to) if state.is_lost(to) => CopyWork::Report(failed(
+            group.names(),
+            CopyKind::Standby,
+            format!("{to} is down"),
+        )),
+        Ok(to) => CopyWork::Replicate {
+            to: to.clone(),
+            pause: pause(group.spec, group.volumes.keys().copied()),
+            promote_after: group.promote_after(),
+        },
+        Err(reason) => CopyWork::Report(failed(group.names(), CopyKind::Standby, reason)),
+    };
+    Some(CopyTask {
+        deployment: group.spec.name.clone(),
+        volumes: group.owned(),
+        work,
+    })
+}
+
+/// Returns the time of a volume's next scheduled backup.
+pub fn next_backup(
+    deployment: &Deployment,
+    policy: &BackupPolicy,
+    record: Option<&CopyRecord>,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let last = record.and_then(|it| it.backup.as_ref());
+    let last = last.map_or(deployment.revision().at, |it| it.at);
+    if last > now + MAX_FUTURE {
+        return Some(now);
+    }
+    policy.schedule.next(last)
+}
+
+/// Returns the key, backup policy and record of each volume of a group that is backed up.
+fn backed_up<'a>(
+    state: &'a ClusterState,
+    group: &'a VolumeGroup<'a>,
+) -> impl Iterator<Item = (&'a str, &'a BackupPolicy, Option<&'a CopyRecord>)> {
+    let keys = group.volumes.keys().zip(group.records(state));
+    keys.filter_map(|(key, record)| {
+        let policy = group.spec.policies.get(*key)?.backup.as_ref()?;
+        Some((*key, policy, record))
+    })
+}
+
+fn backup(
+    state: &ClusterState,
+    deployment: &Deployment,
+    group: &VolumeGroup<'_>,
+    node: &NodeName,
+    now: Timestamp,
+) -> Option<CopyTask> {
+    let due = backed_up(state, group).filter(|(_, policy, record)| {
+        let is_requested = record.is_some_and(|it| it.requested > it.answered);
+        let next = next_backup(deployment, policy, *record, now);
+        may_retry(
+            record.and_then(|it| it.failures.get(&CopyKind::Backup)),
+            now,
+        ) && (is_requested || next.is_some_and(|at| at <= now))
+    });
+    let due: Vec<_> = due.collect();
+    let keys: BTreeSet<&str> = due.iter().map(|(key, ..)| *key).collect();
+    let mut volumes = group.owned();
+    volumes.retain(|key, _| keys.contains(key.as_str()));
+    let mut run = BackupRun {
+        pause: pause(group.spec, keys.iter().copied()),
+        ..BackupRun::default()
+    };
+    let mut obstacle = (state.volume_copies.require_store().err()).map(|it| it.message);
+    for (key, policy, record) in due {
+        if let Some(lost) = record.and_then(|it| it.lost_with.as_ref()) {
+            obstacle = Some(format!(
+                "its data was lost with {lost}; restore a backup, or accept the new contents with \
+                 `jaco volume snapshot`"
+            ));
+        }
+        match hook_replica(deployment, key, policy, node) {
+            Ok(Some(replica)) => {
+                for (list, it) in [
+                    (&mut run.before, &policy.before),
+                    (&mut run.after, &policy.after),
+                ] {
+                    list.extend((!it.is_empty()).then(|| (replica.clone(), it.clone())));
+                }
+            }
+            Ok(None) => {}
+            Err(reason) => obstacle = Some(reason),
+        }
+        run.rate_limit = run.rate_limit.into_iter().chain(policy.rate_limit).min();
+        let tested = record.and_then(|it| Some(it.tested.as_ref()?.id.clone()));
+        let keep = policy.keep;
+        let name = group.volumes[key].engine_name.clone();
+        (run.retention).insert(name, Retention::Backups { keep, tested });
+    }
+    let names = volumes.values().map(|it| it.engine_name.as_str());
+    let work = match obstacle {
+        Some(reason) => CopyWork::Report(failed(names, CopyKind::Backup, reason)),
+        None => CopyWork::Backup(run),
+    };
+    (!volumes.is_empty()).then(|| CopyTask {
+        deployment: deployment.name.clone(),
+        volumes,
+        work,
+    })
+}
+
+/// Returns the service in which the commands of a volume's backup run.
+fn hook_service<'a>(
+    spec: &'a DeploymentSpec,
+    key: &'a str,
+    policy: &BackupPolicy,
+) -> Option<(&'a ServiceName, &'a ServiceSpec)> {
+    let mut services = spec.mounting(key);
+    services.find(|(name, _)| policy.service.as_ref().is_none_or(|it| it == *name))
+}
+
+/// Returns the replica that runs `before` and `after`, or `None` if there is nothing to run.
+///
+/// It must have the current spec: an older container may have privileges that the author of the
+/// commands does not have.
+fn hook_replica(
+    deployment: &Deployment,
+    key: &str,
+    policy: &BackupPolicy,
+    node: &NodeName,
+) -> Result<Option<ReplicaId>, String> {
+    let has_hooks = !(policy.before.is_empty() && policy.after.is_empty());
+    let service = hook_service(deployment.spec(), key, policy);
+    let Some((name, service)) = service.filter(|(_, it)| has_hooks && it.replicas > 0) else {
+        return Ok(None);
+    };
+    let running = deployment.replicas_of(name).find(|it| {
+        it.node == *node && it.state() == ReplicaState::Running && it.spec_hash == service.spec_hash
+    });
+    match running {
+        Some(replica) => Ok(Some(replica.id.clone())),
+        None => Err(format!("{name} is not running, so its commands cannot run")),
+    }
+}
+
+fn tests(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Vec<CopyTask> {
+    let due = backed_up(state, group).filter_map(|(key, policy, record)| {
+        let record = record?;
+        let snapshot = record.backup.clone()?;
+        // Backups start a little late, by varying amounts.
+        let spacing = policy.test_every - policy.test_every / 10;
+        let is_due = record.tested.as_ref().is_none_or(|tested| {
+            let apart = snapshot
+                .at
+                .since(tested.at)
+                .max(tested.at.since(snapshot.at));
+            tested.id != snapshot.id && (record.answered.is_some() || apart >= spacing)
+        });
+        let failure = record.failures.get(&CopyKind::Test);
+        if !(is_due || failure.is_some()) || !may_retry(failure, now) {
+            return None;
+        }
+        let check = check(group.spec, key, policy);
+        Some(CopyTask {
+            deployment: group.spec.name.clone(),
+            volumes: BTreeMap::from([(key.to_owned(), group.volumes[key].clone())]),
+            work: CopyWork::Test { snapshot, check },
+        })
+    });
+    due.collect()
+}
+
+fn check(spec: &DeploymentSpec, key: &str, policy: &BackupPolicy) -> Option<VolumeCheck> {
+    let (_, service) = hook_service(spec, key, policy).filter(|_| !policy.check.is_empty())?;
+    let container = &service.container;
+    let mounts = container.mounts.iter().filter_map(|it| match &it.source {
+        MountSource::Volume {
+            key: own, subpath, ..
+        } if own == key => Some((it.target.clone(), subpath.clone())),
+        _ => None,
+    });
+    Some(VolumeCheck {
+        image: container.reference(),
+        command: policy.check.clone(),
+        user: container.user.clone(),
+        environment: container.environment.clone(),
+        mounts: mounts.collect(),
+    })
+}
+
+/// The outcome for a volume that a transfer has created on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IncomingVolume {
+    /// Its transfer completed, so containers may use it.
+    Arrived,
+    /// A transfer is still loading it.
+    Loading,
+    /// Its transfer was abandoned, so it is removed. No container has written to it.
+    Abandoned,
+}
+
+/// Returns the outcome for a volume that `transfer` has created on `node`, given a current state.
+pub fn incoming(
+    state: &ClusterState,
+    node: &NodeName,
+    (deployment, volume): (&DeploymentName, &str),
+    transfer: u64,
+) -> IncomingVolume {
+    let copies = &state.volume_copies;
+    let arrival = copies.record(deployment, volume);
+    let arrival = arrival.and_then(|it| it.arrival.as_ref());
+    if arrival.is_some_and(|it| it.transfer == transfer) {
+        IncomingVolume::Arrived
+    } else if (copies.transfer(deployment, volume)).is_some_and(|(_, it)| it.to == *node) {
+        IncomingVolume::Loading
+    } else {
+        IncomingVolume::Abandoned
+    }
+}

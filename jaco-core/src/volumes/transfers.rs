@@ -1,0 +1,282 @@
+//! Plans the steps that operators ask for: moves, promotions, restores and immediate backups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::group::VolumeGroup;
+use super::{Wanted, declared};
+use crate::cluster::ClusterState;
+use crate::cluster::node::NodeCondition;
+use crate::cluster::volume_copies::{
+    CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
+};
+use crate::error::{Error, ErrorCode};
+use crate::id::NodeName;
+use crate::manifest::spec::DeploymentSpec;
+
+fn refused(message: impl Into<String>) -> Error {
+    Error::new(ErrorCode::ValidationFailed, message).with("field", "volume")
+}
+
+/// Returns the Docker name and the group of a volume.
+///
+/// # Errors
+///
+/// `deployment_not_found`, or `validation_failed` if the deployment has no such volume or it cannot
+/// be copied.
+pub fn find<'a>(
+    state: &'a ClusterState,
+    wanted: &Wanted,
+) -> Result<(String, VolumeGroup<'a>), Error> {
+    let deployment = state.deployment(&wanted.deployment)?;
+    let (key, volume) = declared(deployment, wanted)?;
+    let mut groups = VolumeGroup::all(deployment.spec()).into_iter();
+    let group = groups.find(|it| it.volumes.contains_key(key.as_str()));
+    let has_driver = || {
+        refused(format!(
+            "volume \"{key}\" cannot be copied: it has a driver, or its deployment has too many"
+        ))
+    };
+    Ok((volume.engine_name, group.ok_or_else(has_driver)?))
+}
+
+fn is_unreachable(state: &ClusterState, node: &NodeName) -> bool {
+    let node = state.nodes.get(node);
+    node.is_none_or(|it| it.condition == NodeCondition::Unreachable)
+}
+
+/// Returns `wanted` if it can take over the volumes. Otherwise chooses a node, preferably the one
+/// that has most of the data already.
+fn target(
+    state: &ClusterState,
+    group: &VolumeGroup<'_>,
+    wanted: Option<&NodeName>,
+) -> Result<NodeName, Error> {
+    if let Some(name) = wanted {
+        let unsuited = group.unsuited(state, state.node(name)?);
+        return unsuited.map_or_else(|| Ok(name.clone()), |it| Err(refused(it)));
+    }
+    let standby = group.standby_copies(state);
+    let standby = standby.and_then(|copies| Some(&copies.first()?.node));
+    let load = |name: &NodeName| state.replicas().filter(|it| it.node == *name).count();
+    let nodes = state.nodes.values();
+    let suited = nodes.filter(|it| group.unsuited(state, it).is_none());
+    let best = suited.min_by_key(|it| (Some(&it.name) != standby, load(&it.name)));
+    best.map(|it| it.name.clone()).ok_or_else(|| {
+        let reasons = (state.nodes.values()).filter_map(|it| group.unsuited(state, it));
+        let reasons = reasons.collect::<Vec<_>>().join("; ");
+        refused(format!("no node can take over the volume ({reasons})"))
+    })
+}
+
+fn transfer(group: &VolumeGroup<'_>, kind: TransferKind, to: NodeName) -> Transfer {
+    Transfer {
+        deployment: group.spec.name.clone(),
+        kind,
+        volumes: group.owned(),
+        from: None,
+        to,
+        stage: TransferStage::Finishing,
+        snapshots: BTreeMap::new(),
+        data_at: None,
+        failure: None,
+    }
+}
+
+fn begin(transfer: Transfer) -> CopyStep {
+    CopyStep::Begin {
+        deployment: transfer.deployment.clone(),
+        transfers: vec![transfer],
+    }
+}
+
+/// Plans the move of a volume and its group to `wanted.node`, or to any suitable node.
+///
+/// # Errors
+///
+/// `validation_failed` with the obstacle, or the errors of [`find`].
+pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
+    let (_, group) = find(state, wanted)?;
+    let from = group.holder(state);
+    let from = from.ok_or_else(|| refused("no node has the volume yet"))?;
+    if wanted.node.as_ref() == Some(from) {
+        return Err(refused(format!("the volume is already on {from}")));
+    }
+    if state.is_lost(from) {
+        return Err(refused(format!(
+            "{from} is down; use `jaco volume promote` or `jaco volume restore`"
+        )));
+    }
+    if let Some(reason) = group.immovable(state) {
+        return Err(refused(reason));
+    }
+    let to = target(state, &group, wanted.node.as_ref())?;
+    Ok(begin(Transfer {
+        from: Some(from.clone()),
+        stage: TransferStage::Sending,
+        ..transfer(&group, TransferKind::Move, to)
+    }))
+}
+
+/// Returns the transfer that would promote a group's standby copy.
+pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result<Transfer, Error> {
+    let none = || refused("the volume has no standby copy; restore a backup instead");
+    let copies = group.standby_copies(state).ok_or_else(none)?;
+    let first = *copies.first().ok_or_else(none)?;
+    if group.holder(state) != Some(&first.from) {
+        return Err(none());
+    }
+    if let Some(reason) = group.immovable(state) {
+        return Err(refused(reason));
+    }
+    let ids = copies.iter().map(|it| it.snapshot.id.clone());
+    Ok(Transfer {
+        from: Some(first.from.clone()),
+        snapshots: group.names().map(str::to_owned).zip(ids).collect(),
+        data_at: Some(first.snapshot.at),
+        ..transfer(group, TransferKind::Promotion, first.node.clone())
+    })
+}
+
+/// Plans the promotion of a volume's standby copy.
+///
+/// # Errors
+///
+/// `validation_failed` if there is no copy or the volume's node is up, or the errors of [`find`].
+pub fn plan_promotion(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
+    let (_, group) = find(state, wanted)?;
+    if let Some(holder) = group.holder(state).filter(|it| !is_unreachable(state, it)) {
+        return Err(refused(format!(
+            "{holder} is up and has newer data; use `jaco volume move`"
+        )));
+    }
+    let transfer = promotion(state, &group)?;
+    if state.is_lost(&transfer.to) {
+        let to = &transfer.to;
+        return Err(refused(format!("{to}, which has the copy, is down too")));
+    }
+    Ok(begin(transfer))
+}
+
+/// Plans the restore of snapshots, given by volume, into the volumes of `spec`.
+///
+/// Volumes are overwritten where they are. If their node is unreachable, their whole group starts
+/// on `node`, or on any suitable node.
+///
+/// # Errors
+///
+/// `validation_failed` with the obstacle.
+pub fn plan_restore(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    snapshots: &BTreeMap<String, VolumeSnapshot>,
+    node: Option<&NodeName>,
+) -> Result<CopyStep, Error> {
+    let mut transfers = Vec::new();
+    for group in VolumeGroup::all(spec) {
+        let own = || (group.names()).filter_map(|it| snapshots.get_key_value(it));
+        let Some(data_at) = own().map(|(_, it)| it.at).min() else {
+            continue;
+        };
+        let from = group.holder(state);
+        let mut restore = match from.filter(|it| !is_unreachable(state, it)) {
+            Some(holder) if node.is_some_and(|it| it != holder) => {
+                return Err(refused(format!(
+                    "the volume is on {holder}; restore it there, then use `jaco volume move`"
+                )));
+            }
+            Some(holder) => {
+                let mut restore = transfer(&group, TransferKind::Restore, holder.clone());
+                (restore.volumes).retain(|_, it| snapshots.contains_key(&it.engine_name));
+                restore.stage = TransferStage::Stopping;
+                restore
+            }
+            None => match group.immovable(state) {
+                Some(reason) => return Err(refused(reason)),
+                None => transfer(&group, TransferKind::Restore, target(state, &group, node)?),
+            },
+        };
+        (restore.from, restore.data_at) = (from.cloned(), Some(data_at));
+        restore.snapshots = own()
+            .map(|(it, snapshot)| (it.clone(), snapshot.id.clone()))
+            .collect();
+        transfers.push(restore);
+    }
+    Ok(CopyStep::Begin {
+        deployment: spec.name.clone(),
+        transfers,
+    })
+}
+
+/// Returns a notice for each volume of a restored deployment that gets no data.
+pub fn without_snapshot(
+    spec: &DeploymentSpec,
+    snapshots: &BTreeMap<String, VolumeSnapshot>,
+) -> Vec<String> {
+    let volumes = spec.volumes.iter();
+    let missing = volumes.filter(|(_, it)| !snapshots.contains_key(&it.engine_name));
+    (missing.map(|(key, _)| format!("volume {key} has no backup, so it is not restored"))).collect()
+}
+
+/// Returns the volumes that a restore of `wanted` needs snapshots of, starting with `wanted`.
+///
+/// # Errors
+///
+/// The errors of [`find`].
+pub fn restored_with(state: &ClusterState, wanted: &Wanted) -> Result<Vec<String>, Error> {
+    let (name, group) = find(state, wanted)?;
+    let stays = group.holder(state);
+    let stays = stays.is_some_and(|it| !is_unreachable(state, it));
+    let others = group.names().filter(|it| !stays && *it != name);
+    let others: Vec<String> = others.map(str::to_owned).collect();
+    Ok([vec![name], others].concat())
+}
+
+/// Plans the end of the transfer that includes a volume.
+///
+/// # Errors
+///
+/// `validation_failed` if there is none, or the errors of [`find`].
+pub fn plan_cancel(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
+    let (name, _) = find(state, wanted)?;
+    let transfer = state.volume_copies.transfer(&wanted.deployment, &name);
+    let none = || refused("no move, promotion or restore of the volume is in progress");
+    Ok(CopyStep::Cancel {
+        deployment: wanted.deployment.clone(),
+        transfer: transfer.ok_or_else(none)?.0,
+    })
+}
+
+/// Plans an immediate backup of one volume or, if the key is empty, of all that have `backup`.
+///
+/// # Errors
+///
+/// `validation_failed` if there is no store or no such setting, or the errors of [`find`].
+pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
+    let deployment = &wanted.deployment;
+    let spec = state.deployment(deployment)?.spec();
+    let only = (!wanted.key.is_empty())
+        .then(|| find(state, wanted))
+        .transpose()?;
+    let mut volumes = BTreeSet::new();
+    for group in VolumeGroup::all(spec) {
+        for (key, volume) in &group.volumes {
+            let has_backup = (spec.policies.get(*key)).is_some_and(|it| it.backup.is_some());
+            if !has_backup || only.as_ref().is_some_and(|it| it.0 != volume.engine_name) {
+                continue;
+            }
+            if group.holder(state).is_none_or(|it| state.is_lost(it)) {
+                return Err(refused(format!("no node that is up has volume \"{key}\"")));
+            }
+            volumes.insert(volume.engine_name.clone());
+        }
+    }
+    if volumes.is_empty() {
+        let message = "nothing to back up: add `backup: \"30 3 * * *\"` to jaco.yaml and apply it";
+        return Err(refused(message));
+    }
+    state.volume_copies.require_store()?;
+    Ok(CopyStep::Request {
+        deployment: deployment.clone(),
+        volumes,
+    })
+}
