@@ -154,7 +154,7 @@ pub const RPCS: &[Rpc] = &[
         "Volume/RestoreSnapshot",
         DEPLOY,
         true,
-        "volume restore --snapshot",
+        "volume restore --snapshot latest",
     ),
     rpc(
         "Volume/RestoreDeployment",
