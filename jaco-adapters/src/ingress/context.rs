@@ -32,7 +32,8 @@ pub(crate) struct WorkerContext {
     pub(crate) pool: Rc<ConnectionPool>,
     pub(crate) h2c: H2cConnections,
     pub(crate) pacing: Pacing,
-    http_port: u16,
+    /// The values of `X-Forwarded-Port`, without and with TLS.
+    forwarded_ports: [HeaderValue; 2],
     pub(crate) https_port: u16,
     pub(crate) in_flight: Arc<ActiveRequests>,
     /// The current shutdown stage of the ingress.
@@ -61,7 +62,7 @@ impl WorkerContext {
             pool: Rc::default(),
             h2c: H2cConnections::default(),
             pacing: Pacing::new(),
-            http_port,
+            forwarded_ports: [port_value(http_port, "80"), port_value(https_port, "443")],
             https_port,
             in_flight,
             stage,
@@ -78,11 +79,7 @@ impl WorkerContext {
 
     /// Returns the value of `X-Forwarded-Port`.
     pub(crate) fn port(&self, is_tls: bool) -> HeaderValue {
-        match (is_tls, self.http_port, self.https_port) {
-            (true, _, 443 | 0) => HeaderValue::from_static("443"),
-            (false, 80 | 0, _) => HeaderValue::from_static("80"),
-            (true, _, port) | (false, port, _) => HeaderValue::from(port),
-        }
+        self.forwarded_ports[usize::from(is_tls)].clone()
     }
 
     /// Returns the next xorshift number, for load balancing and request IDs. Not suitable for
@@ -101,5 +98,15 @@ impl WorkerContext {
         let (table, timeout) = (self.table(), self.limits.idle);
         self.pool.close_idle(&table, timeout);
         self.h2c.close_idle(&table, timeout);
+    }
+}
+
+/// Formats a port. Zero stands for `default`, whose value is cloned without counting references.
+fn port_value(port: u16, default: &'static str) -> HeaderValue {
+    let value = HeaderValue::from(port);
+    if port == 0 || value == default {
+        HeaderValue::from_static(default)
+    } else {
+        value
     }
 }

@@ -7,7 +7,7 @@ use jaco_testkit::routes::{BROWSER_HEADERS, ERROR_PAGE, with_all_rules};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use super::support::{Rig, Upstream, ok, route};
+use super::support::{DEADLINE, Rig, Upstream, ok, route};
 
 /// Ambiguous headers to follow a valid request line and host. Each has a body that a server reading
 /// the length differently would treat as a second request.
@@ -231,4 +231,53 @@ fn ingress_survives_arbitrary_bytes() {
         Ok(())
     });
     outcome.unwrap();
+}
+
+#[test]
+fn upstream_connection_is_not_reused_after_an_unclear_end() {
+    let injected = "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\ninjected";
+    for response in [
+        format!("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok{injected}"),
+        format!("HTTP/1.1 204 No Content\r\nContent-Length: 46\r\n\r\n{injected}"),
+        "HTTP/1.1 200 OK\r\nContent-Length: 9\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n"
+            .into(),
+        "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".into(),
+    ] {
+        let sent = response.clone();
+        let upstream = Upstream::answering(move |_| Some(sent.clone()));
+        let rig = Rig::single(&upstream);
+        let mut client = rig.client();
+        for _ in 0..2 {
+            client.send(&get("/"));
+            let answer = if response.contains("204") {
+                client.bodiless()
+            } else {
+                client.response()
+            };
+            assert_ne!(answer.text(), "injected", "{response}");
+        }
+        assert_eq!(upstream.connections(), 2, "{response}");
+    }
+}
+
+#[test]
+fn only_announced_and_harmless_trailers_reach_the_upstream() {
+    let (sender, received) = std::sync::mpsc::channel();
+    let upstream = Upstream::raw(move |mut wire| {
+        wire.head();
+        let lines = std::iter::from_fn(|| wire.line()).take_while(|it| !it.trim().is_empty());
+        sender.send(lines.collect::<Vec<_>>().concat()).unwrap();
+    });
+    let rig = Rig::single(&upstream);
+    let mut client = rig.client();
+    client.send(
+        "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\
+         Trailer: X-Sum, Host\r\n\r\n0\r\nX-Sum: 1\r\nHost: b.test\r\nX-Other: 2\r\n\r\n",
+    );
+    let body = received.recv_timeout(DEADLINE).unwrap();
+    assert!(body.contains("x-sum: 1"), "{body}");
+    assert!(
+        !body.contains("b.test") && !body.contains("other"),
+        "{body}"
+    );
 }

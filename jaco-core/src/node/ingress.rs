@@ -200,7 +200,8 @@ pub fn matched_path(path: &str) -> Option<Cow<'_, str>> {
         let plain = segment.len() <= 6 && segment.starts_with(['.', '%']);
         plain && dots(segment).is_some()
     };
-    if !path.split('/').any(may_hide) {
+    let has_dots = path.bytes().any(|byte| matches!(byte, b'.' | b'%'));
+    if !has_dots || !path.split('/').any(may_hide) {
         return Some(Cow::Borrowed(path));
     }
     let mut segments: Vec<&str> = Vec::new();

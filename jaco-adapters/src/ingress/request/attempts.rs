@@ -1,15 +1,13 @@
 //! Sends a request to replicas until one responds or the retry policy gives up.
 
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use hyper::body::Incoming;
 use hyper::client::conn::TrySendError;
-use hyper::header::{CONNECTION, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING};
-use hyper::http::request::Parts;
-use hyper::http::uri::{Authority, Scheme};
-use hyper::{Method, Request, Response, Uri};
+use hyper::{Request, Response};
 use jaco_core::node::balance::{self, AttemptFailure, RetryDecision};
 use jaco_core::node::ingress::Upstream;
 use jaco_core::node::protocol::{self, RequestKind, UpstreamProtocol};
@@ -20,55 +18,11 @@ use crate::ingress::context::WorkerContext;
 use crate::ingress::table::{Table, UpstreamUse, UseKind};
 use crate::ingress::telemetry::access_log::AccessLogEntry;
 use crate::ingress::upstream::h2c::{ConnectError, H2cStream};
-use crate::ingress::upstream::http1::Http1;
+use crate::ingress::upstream::http1::{Http1, Http1Error};
 use crate::ingress::upstream::pool::UpstreamConnection;
 use crate::ingress::upstream::request_body::{RequestBody, Upload};
+use crate::ingress::upstream::request_head::RequestHead;
 use crate::transport::web::innermost;
-
-/// The head of a request, which is copied for each attempt.
-pub(super) struct RequestHead {
-    method: Method,
-    uri: Uri,
-    headers: HeaderMap<HeaderValue>,
-}
-
-impl RequestHead {
-    /// Takes the method, target and headers out of `head`.
-    pub(super) fn take(head: &mut Parts) -> Self {
-        Self {
-            method: std::mem::take(&mut head.method),
-            uri: std::mem::take(&mut head.uri),
-            headers: std::mem::take(&mut head.headers),
-        }
-    }
-
-    fn for_http1(&self, body: RequestBody) -> Request<RequestBody> {
-        let mut request = Request::new(body);
-        *request.method_mut() = self.method.clone();
-        *request.uri_mut() = self.uri.clone();
-        *request.headers_mut() = self.headers.clone();
-        request
-    }
-
-    /// Builds the HTTP/2 request, in which the host is part of the target and connection headers
-    /// are not allowed.
-    fn for_http2(&self, body: RequestBody) -> Request<RequestBody> {
-        let mut request = self.for_http1(body);
-        let headers = request.headers_mut();
-        headers.remove(CONNECTION);
-        headers.remove(TRANSFER_ENCODING);
-        let host = headers.remove(HOST);
-        let authority = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        let mut target = self.uri.clone().into_parts();
-        target.scheme = Some(Scheme::HTTP);
-        target.authority = authority;
-        // Without an authority, the target remains a path, which hyper sends unchanged.
-        if let Ok(target) = Uri::from_parts(target) {
-            *request.uri_mut() = target;
-        }
-        request
-    }
-}
 
 /// A request and the context needed to attempt it.
 pub(super) struct RequestAttempts<'a> {
@@ -91,7 +45,7 @@ pub(super) struct RequestAttempts<'a> {
 
 /// The head of a response, and the connection that carries its body.
 pub(super) struct UpstreamResponse {
-    pub(super) response: Response<Incoming>,
+    pub(super) response: Response<()>,
     pub(super) connection: UpstreamConnection,
     pub(super) upstream: Upstream,
     pub(super) upstream_use: UpstreamUse,
@@ -102,8 +56,8 @@ pub(super) struct UpstreamResponse {
 enum AttemptError {
     #[error("failed to connect: {0}")]
     Connect(std::io::Error),
-    #[error("failed to get a response: {}", innermost(.0))]
-    Exchange(hyper::Error),
+    #[error("failed to get a response: {}", innermost(&**.0))]
+    Exchange(Box<dyn std::error::Error>),
     #[error("timed out waiting for the response")]
     Timeout,
 }
@@ -139,14 +93,25 @@ impl FailedAttempt {
         }
     }
 
-    fn broken(upstream: &Upstream, error: TrySendError<Request<RequestBody>>) -> Self {
-        let (was_sent, error) = (error.message().is_none(), error.into_error());
-        tracing::debug!(address = %upstream.address, %error, was_sent, "upstream connection lost");
+    fn over_http1(error: Http1Error, was_reused: bool) -> Self {
+        let was_sent = !matches!(error, Http1Error::Unusable);
         Self {
             was_sent,
-            was_reused: false,
+            was_reused,
+            // An HTTP/2 server sends data on a new connection before it gets a request.
+            not_understood: matches!(error, Http1Error::Invalid(_)) || !was_reused && !was_sent,
+            error: AttemptError::Exchange(error.into()),
+        }
+    }
+
+    fn over_http2(error: TrySendError<Request<RequestBody>>) -> Self {
+        let (was_sent, error) = (error.message().is_none(), error.into_error());
+        Self {
+            was_sent,
+            // The connection may have just been closed, so allow a retry on a new one.
+            was_reused: true,
             not_understood: error.is_parse(),
-            error: AttemptError::Exchange(error),
+            error: AttemptError::Exchange(error.into()),
         }
     }
 }
@@ -177,8 +142,9 @@ impl RequestAttempts<'_> {
                 Ok(answered) => return Ok(answered),
                 Err(failed) => failed,
             };
-            let decision = self.after(&failed, retries);
-            last_failure = Some((self.upstreams[at].address, failed.error));
+            let (address, decision) = (self.upstreams[at].address, self.after(&failed, retries));
+            tracing::debug!(%address, error = %failed.error, failed.was_sent, "attempt failed");
+            last_failure = Some((address, failed.error));
             match decision {
                 RetryDecision::GiveUp => break,
                 RetryDecision::SameReplica => (again, fresh) = (Some(at), true),
@@ -245,7 +211,7 @@ impl RequestAttempts<'_> {
                 }
                 Err(ConnectError::NotHttp2) => upstream_use.set_http2(false),
                 Err(ConnectError::Unreachable(kind)) => {
-                    return Err(self.eject(upstream, &upstream_use, kind.into()));
+                    return Err(self.eject(&upstream_use, kind.into()));
                 }
             }
         }
@@ -269,31 +235,23 @@ impl RequestAttempts<'_> {
             Some(connection) => connection,
             None => {
                 let connected = Box::pin(Http1::connect(upstream.address, limits)).await;
-                connected.map_err(|error| self.eject(upstream, &upstream_use, error))?
+                connected.map_err(|error| self.eject(&upstream_use, error))?
             }
         };
-        let request = self.request(|body| self.message.for_http1(body));
-        let response = connection.send(request, |cx| {
-            let mut timer = self.client.response_timer(limits);
-            timer.poll(cx, self.response_due(), self.response_timeout)
+        let broken = |error| FailedAttempt::over_http1(error, was_reused);
+        connection
+            .begin(&self.message, self.body())
+            .map_err(broken)?;
+        let response = poll_fn(|cx| match connection.poll_response(cx) {
+            Poll::Ready(response) => Poll::Ready(response.map_err(broken)),
+            Poll::Pending => (self.poll_overdue(cx)).map(|()| Err(FailedAttempt::timeout())),
         });
-        match response.await {
-            Some(Ok(response)) => Ok(UpstreamResponse {
-                response,
-                connection: UpstreamConnection::Http1(connection),
-                upstream: upstream.clone(),
-                upstream_use,
-            }),
-            Some(Err(error)) => {
-                let mut failed = FailedAttempt::broken(upstream, error);
-                failed.was_reused = was_reused;
-                // If a new connection rejects the request, it was closed or the replica sent data
-                // first.
-                failed.not_understood |= !was_reused && !failed.was_sent;
-                Err(failed)
-            }
-            None => Err(FailedAttempt::timeout()),
-        }
+        Ok(UpstreamResponse {
+            response: response.await?,
+            connection: UpstreamConnection::Http1(connection),
+            upstream: upstream.clone(),
+            upstream_use,
+        })
     }
 
     async fn over_http2(
@@ -302,48 +260,33 @@ impl RequestAttempts<'_> {
         upstream_use: UpstreamUse,
         stream: H2cStream,
     ) -> Result<UpstreamResponse, FailedAttempt> {
-        let limits = &self.context.limits;
-        let request = self.request(|body| self.message.for_http2(body));
-        let response = stream.send(request, |cx| {
-            let mut timer = self.client.response_timer(limits);
-            timer.poll(cx, self.response_due(), self.response_timeout)
-        });
-        match response.await {
-            Some(Ok(response)) => Ok(UpstreamResponse {
-                response,
-                connection: UpstreamConnection::H2c { _stream: stream },
-                upstream: upstream.clone(),
-                upstream_use,
-            }),
-            // The connection may have just been closed, so allow a retry on a new one.
-            Some(Err(error)) => Err(FailedAttempt {
-                was_reused: true,
-                ..FailedAttempt::broken(upstream, error)
-            }),
-            None => Err(FailedAttempt::timeout()),
-        }
+        let request = self.message.for_http2(self.body());
+        let response = stream.send(request, |cx| self.poll_overdue(cx)).await;
+        let response = response.ok_or_else(FailedAttempt::timeout)?;
+        let (head, body) = response.map_err(FailedAttempt::over_http2)?.into_parts();
+        Ok(UpstreamResponse {
+            response: Response::from_parts(head, ()),
+            connection: UpstreamConnection::H2c {
+                body,
+                _stream: stream,
+            },
+            upstream: upstream.clone(),
+            upstream_use,
+        })
     }
 
-    fn request(
-        &self,
-        message: impl FnOnce(RequestBody) -> Request<RequestBody>,
-    ) -> Request<RequestBody> {
-        let Some(upload) = &self.upload else {
-            return message(RequestBody::Empty);
-        };
-        let mut request = message(RequestBody::Upload(Rc::clone(upload)));
-        upload.watch_for_continue(&mut request);
-        request
+    fn body(&self) -> RequestBody {
+        (self.upload.clone()).map_or(RequestBody::Empty, RequestBody::Upload)
+    }
+
+    /// Returns `Ready` once the response is overdue.
+    fn poll_overdue(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut timer = self.client.response_timer(&self.context.limits);
+        timer.poll(cx, self.response_due(), self.response_timeout)
     }
 
     /// Temporarily excludes a replica that could not be reached.
-    fn eject(
-        &self,
-        upstream: &Upstream,
-        used: &UpstreamUse,
-        error: std::io::Error,
-    ) -> FailedAttempt {
-        tracing::debug!(address = %upstream.address, %error, "failed to connect to upstream");
+    fn eject(&self, used: &UpstreamUse, error: std::io::Error) -> FailedAttempt {
         used.eject(self.context.limits.ejection);
         FailedAttempt::unreachable(error)
     }

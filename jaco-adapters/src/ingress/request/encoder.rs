@@ -10,7 +10,8 @@ use hyper::body::Frame;
 use hyper::header::HeaderMap;
 use jaco_core::node::ingress::compression::Coding;
 
-pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
+use crate::ingress::upstream::BodyError;
+
 pub(super) type PolledFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 
 /// Maximum number of encoders per worker. Each takes up to 2 MiB, and a slow client can hold one

@@ -10,7 +10,7 @@ use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::policy::UpstreamChoice;
 use jaco_core::node::protocol::RequestKind;
 
-use super::attempts::{RequestAttempts, RequestHead, UpstreamResponse};
+use super::attempts::{RequestAttempts, UpstreamResponse};
 use super::connection::{ClientConnection, RequestInProgress};
 use super::error::ProxyError;
 use super::response_body::{IdleLimit, ResponseBody};
@@ -22,6 +22,7 @@ use crate::ingress::table::{Table, UseKind};
 use crate::ingress::telemetry::access_log::AccessLogEntry;
 use crate::ingress::upstream::pool::{Lease, UpstreamConnection};
 use crate::ingress::upstream::request_body::Upload;
+use crate::ingress::upstream::request_head::RequestHead;
 
 /// A request whose route is known, and whose headers have been rewritten for the upstream.
 pub(super) struct Exchange<'a> {
@@ -131,7 +132,7 @@ impl Exchange<'_> {
         }
         if answered.response.status() == StatusCode::SWITCHING_PROTOCOLS {
             if self.is_upgrade
-                && let Some(response) = Box::pin(switch(client, answered, idle_timeout)).await
+                && let Some(response) = switch(client, answered, idle_timeout)
             {
                 return Ok(response);
             }
@@ -160,15 +161,14 @@ fn respond(
     } = answered;
     let pool = Rc::clone(&context.pool);
     let lease = Lease::new(connection, pool, upstream.address, upstream_use);
-    let mut response =
-        response.map(|incoming| ResponseBody::download(incoming, lease, idle, in_progress));
+    let mut response = response.map(|()| ResponseBody::download(lease, idle, in_progress));
     *response.version_mut() = Version::HTTP_11;
     headers::to_client(response.headers_mut());
     response
 }
 
 /// Stores the upstream's stream as the client's tunnel and returns the `101` response.
-async fn switch(
+fn switch(
     client: &ClientConnection,
     answered: UpstreamResponse,
     idle_timeout: Duration,
@@ -182,14 +182,13 @@ async fn switch(
     else {
         return None;
     };
-    let (head, _) = response.into_parts();
-    let mut response = Response::from_parts(head, ResponseBody::empty());
+    let mut response = response.map(|()| ResponseBody::empty());
     let protocol = response.headers().get(hyper::header::UPGRADE).cloned();
     headers::to_client(response.headers_mut());
     if let Some(protocol) = protocol {
         headers::set_upgrade(response.headers_mut(), protocol);
     }
-    let (upstream, early) = connection.into_stream().await?;
+    let (upstream, early) = connection.into_stream()?;
     upstream_use.change_kind(UseKind::Lasting);
     client.tunnel.replace(Some(UpgradeTunnel {
         upstream,

@@ -12,9 +12,9 @@ use hyper::{Request, Response, Uri};
 use jaco_core::manifest::route_rules::ForwardAuth;
 use jaco_core::node::ingress::policy::{is_hidden_from_auth, is_identity_header};
 
-use super::attempts::RequestHead;
 use super::headers::X_FORWARDED_HOST;
 use super::response_body::ResponseBody;
+use crate::ingress::upstream::request_head::RequestHead;
 
 /// Maximum time for the server to begin its response.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);

@@ -86,7 +86,6 @@ pub(super) fn to_upstream(
         headers.insert(CONNECTION, HeaderValue::from_static("te"));
     }
     if chunked {
-        // Without this header, hyper sends a GET without its body.
         headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
     if let Some(host) = forwarded.host {

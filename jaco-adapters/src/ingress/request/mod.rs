@@ -96,18 +96,21 @@ pub(super) async fn handle(
 
 fn kind(head: &Parts) -> RequestKind {
     let http2 = head.version == Version::HTTP_2;
-    let content_type = head.headers.get(CONTENT_TYPE).filter(|_| http2);
+    let is_grpc = |content_type: &HeaderValue| protocol::is_grpc(content_type.as_bytes());
     RequestKind {
         http2,
-        grpc: content_type.is_some_and(|it| protocol::is_grpc(it.as_bytes())),
+        grpc: http2 && head.headers.get(CONTENT_TYPE).is_some_and(is_grpc),
         not_understood: false,
     }
 }
 
 /// Wraps the body of a request, if it has one.
 fn upload(head: &Parts, body: Incoming) -> Option<Rc<Upload>> {
+    if body.is_end_stream() {
+        return None;
+    }
     let expects_continue = head.version == Version::HTTP_11 && head.headers.contains_key(EXPECT);
-    (!body.is_end_stream()).then(|| Rc::new(Upload::new(body, expects_continue)))
+    Some(Rc::new(Upload::new(body, expects_continue)))
 }
 
 /// Routes a request. Sets `rules` if the route has a policy, which also applies to an error.

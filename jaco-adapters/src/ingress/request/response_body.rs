@@ -7,12 +7,13 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
 use super::connection::RequestInProgress;
-use super::encoder::{BodyEncoder, BodyError, PolledFrame};
+use super::encoder::{BodyEncoder, PolledFrame};
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::telemetry::RequestRecord;
+use crate::ingress::upstream::BodyError;
 use crate::ingress::upstream::pool::Lease;
 use crate::ingress::upstream::request_body::Upload;
 
@@ -30,9 +31,8 @@ enum BodySource {
 }
 
 struct Download {
-    incoming: Incoming,
     lease: Lease,
-    error: Option<hyper::Error>,
+    error: Option<BodyError>,
     idle: IdleLimit,
     _request: RequestInProgress,
 }
@@ -78,14 +78,8 @@ impl ResponseBody {
         BodySource::Text(None).into()
     }
 
-    pub(super) fn download(
-        incoming: Incoming,
-        lease: Lease,
-        idle: IdleLimit,
-        request: RequestInProgress,
-    ) -> Self {
+    pub(super) fn download(lease: Lease, idle: IdleLimit, request: RequestInProgress) -> Self {
         let download = Download {
-            incoming,
             lease,
             error: None,
             idle,
@@ -130,9 +124,9 @@ impl Download {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if let Some(error) = self.error.take() {
-            return Poll::Ready(Some(Err(error.into())));
+            return Poll::Ready(Some(Err(error)));
         }
-        let frame = self.lease.poll_frame(&mut self.incoming, cx);
+        let frame = self.lease.poll_frame(cx);
         if let Poll::Ready(Some(Err(error))) = frame {
             // hyper closes the connection immediately on an error, so yield once to let it flush
             // earlier data.
@@ -145,7 +139,7 @@ impl Download {
             return expired.map(|()| Some(Err("the response body timed out".into())));
         }
         self.idle.waiting_since = None;
-        frame.map_err(Into::into)
+        frame
     }
 }
 
@@ -178,7 +172,7 @@ impl HttpBody for ResponseBody {
         }
         match &self.source {
             BodySource::Text(text) => text.is_none(),
-            BodySource::Upstream(download) => download.incoming.is_end_stream(),
+            BodySource::Upstream(download) => download.lease.is_end_stream(),
         }
     }
 
@@ -188,7 +182,7 @@ impl HttpBody for ResponseBody {
             BodySource::Text(text) => {
                 SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64))
             }
-            BodySource::Upstream(download) => download.incoming.size_hint(),
+            BodySource::Upstream(download) => download.lease.size_hint(),
         }
     }
 }

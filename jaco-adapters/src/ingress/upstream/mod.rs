@@ -5,14 +5,16 @@ pub(super) mod http1;
 pub(super) mod pool;
 mod preface;
 pub(super) mod request_body;
-mod stream;
-mod waker;
+pub(super) mod request_head;
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
+
+/// A failure to read a body.
+pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Connects within `timeout`, with Nagle's algorithm off.
 pub(super) async fn dial(address: SocketAddrV4, timeout: Duration) -> io::Result<TcpStream> {

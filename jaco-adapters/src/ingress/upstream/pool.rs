@@ -11,10 +11,10 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::body::{Body as _, Frame, Incoming};
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
-use super::h2c;
 use super::http1::Http1;
+use super::{BodyError, h2c};
 use crate::ingress::table::{Table, UpstreamUse};
 
 /// Maximum number of idle connections per upstream and worker.
@@ -34,8 +34,9 @@ struct Idle {
 /// The connection that carries a request and its response.
 pub(crate) enum UpstreamConnection {
     Http1(Box<Http1>),
-    /// A stream of an HTTP/2 connection, held only to keep its slot reserved.
     H2c {
+        body: Incoming,
+        /// Held only to keep the stream's slot reserved.
         _stream: h2c::H2cStream,
     },
 }
@@ -94,13 +95,37 @@ impl Lease {
     /// Polls the next frame of the response body.
     pub(crate) fn poll_frame(
         &mut self,
-        body: &mut Incoming,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match &mut self.connection {
-            Some(UpstreamConnection::Http1(connection)) => connection.poll_frame(body, cx),
-            Some(UpstreamConnection::H2c { .. }) => Pin::new(body).poll_frame(cx),
+            Some(UpstreamConnection::Http1(connection)) => {
+                let frame = connection.poll_frame(cx).map(Result::transpose);
+                frame.map_err(Into::into)
+            }
+            Some(UpstreamConnection::H2c { body, .. }) => {
+                Pin::new(body).poll_frame(cx).map_err(Into::into)
+            }
             None => Poll::Ready(None),
+        }
+    }
+
+    /// Returns true once the response body has ended.
+    pub(crate) fn is_end_stream(&self) -> bool {
+        match &self.connection {
+            Some(UpstreamConnection::Http1(connection)) => connection.remaining() == Some(0),
+            Some(UpstreamConnection::H2c { body, .. }) => body.is_end_stream(),
+            None => true,
+        }
+    }
+
+    /// Returns what is known about the length of the rest of the response body.
+    pub(crate) fn size_hint(&self) -> SizeHint {
+        match &self.connection {
+            Some(UpstreamConnection::Http1(connection)) => {
+                (connection.remaining()).map_or_else(SizeHint::default, SizeHint::with_exact)
+            }
+            Some(UpstreamConnection::H2c { body, .. }) => body.size_hint(),
+            None => SizeHint::with_exact(0),
         }
     }
 }
@@ -108,7 +133,7 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         if let Some(UpstreamConnection::Http1(mut connection)) = self.connection.take()
-            && connection.is_idle()
+            && connection.finish()
         {
             self.pool.put(self.address, connection);
         }

@@ -16,6 +16,8 @@ use hyper::ext::on_informational;
 use hyper::{Request, StatusCode};
 use tokio::time::Sleep;
 
+use super::BodyError;
+
 /// Maximum time to wait for an upstream's `100 Continue`. RFC 9110 (10.1.1) forbids waiting
 /// indefinitely.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,7 +42,7 @@ struct ContinueGate {
     timeout: RefCell<Pin<Box<Sleep>>>,
 }
 
-/// The request body type that is passed to hyper.
+/// The body of one attempt.
 pub(crate) enum RequestBody {
     Empty,
     Upload(Rc<Upload>),
@@ -70,8 +72,8 @@ impl Upload {
         self.allowance.get().is_none()
     }
 
-    /// Opens the gate when the upstream responds to `request` with `100 Continue`.
-    pub(crate) fn watch_for_continue(&self, request: &mut Request<RequestBody>) {
+    /// Opens the gate when the upstream responds to an HTTP/2 `request` with `100 Continue`.
+    pub(super) fn watch_for_continue(&self, request: &mut Request<RequestBody>) {
         if let Some(gate) = &self.gate {
             let is_open = Arc::clone(&gate.is_open);
             on_informational(request, move |response| {
@@ -79,6 +81,13 @@ impl Upload {
                     is_open.store(true, Ordering::Relaxed);
                 }
             });
+        }
+    }
+
+    /// Opens the gate, because the upstream has responded with `100 Continue`.
+    pub(super) fn allow(&self) {
+        if let Some(gate) = &self.gate {
+            gate.is_open.store(true, Ordering::Relaxed);
         }
     }
 
@@ -118,7 +127,7 @@ impl ContinueGate {
 
 impl HttpBody for RequestBody {
     type Data = Bytes;
-    type Error = Box<dyn std::error::Error + Send + Sync>;
+    type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
@@ -135,7 +144,11 @@ impl HttpBody for RequestBody {
         if frame.is_ready() {
             upload.last_read.set(Instant::now());
         }
-        if matches!(frame, Poll::Ready(None)) {
+        let is_last = match &frame {
+            Poll::Ready(Some(Ok(frame))) => frame.is_trailers(),
+            other => matches!(other, Poll::Ready(None)),
+        };
+        if is_last {
             upload.ended.set(true);
         }
         if let Poll::Ready(Some(Ok(frame))) = &frame
