@@ -205,6 +205,40 @@ fn new_secret_restarts_only_its_users() {
 }
 
 #[test]
+fn update_does_not_wait_for_the_interval_of_a_health_check() {
+    let bed = bed("early", 1);
+    bed.form_cluster().unwrap();
+    let (host, project) = (bed.host(1), Project::new("early").unwrap());
+    deploy_web(&bed, &project, 2);
+    apply(host, &project);
+    let change = |keys: &str| {
+        let image = bed.image("web:2");
+        let check = "{test: 'wget -q -O /dev/null http://127.0.0.1/health', interval: 1h}";
+        let web = format!("{{image: '{image}', healthcheck: {check}, {keys}}}");
+        let compose = format!("services:\n  web: {web}\n");
+        project.write("compose.yaml", &compose).unwrap();
+    };
+    // The first checks fail, because the server is not listening yet.
+    change("environment: [START_DELAY=1]");
+    apply(host, &project);
+    let health = |name: &String| {
+        let format = "{{.State.Health.Status}}";
+        (host.docker_text(&["inspect", "--format", format, name])).unwrap()
+    };
+    let all: Vec<String> = containers(host).keys().map(health).collect();
+    assert_eq!(all.concat().matches("starting").count(), 2, "{all:?}");
+    settles(host, 2);
+
+    // This version passes its check, and then exits.
+    change("command: [sh, -c, 'httpd -p 80 -h /www; sleep 2; exit 3']");
+    let output = host.jaco(&["apply", &project.path("jaco.yaml"), "--wait"]);
+    let error = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(error.contains("rolled back"), "{error}");
+    assert!(error.contains("exited with code 3"), "{error}");
+    settles(host, 2);
+}
+
+#[test]
 fn failed_rollout_is_rolled_back() {
     let bed = bed("back", 1);
     bed.form_cluster().unwrap();

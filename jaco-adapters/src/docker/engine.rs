@@ -1,12 +1,14 @@
 //! The connection to the engine. It is opened on demand, negotiates the API version and applies a
 //! deadline to every call.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
 use http::Uri;
 use http::uri::PathAndQuery;
+use jaco_core::cluster::node::Engine as EngineFacts;
 use parking_lot::Mutex;
 
 use super::error::DockerFailure;
@@ -47,6 +49,8 @@ impl std::fmt::Display for ApiVersion {
 pub(super) struct EngineClient {
     pub(super) docker: Docker,
     pub(super) version: ApiVersion,
+    /// The engine's last description of itself, and its time.
+    pub(super) described: Arc<Mutex<Option<(Instant, EngineFacts)>>>,
 }
 
 /// A lazily connected Docker engine.
@@ -108,7 +112,11 @@ impl DockerEngine {
         }
         let version = supported.min(NEWEST);
         let docker = docker.with_request_modifier(move |request| pinned(request, version));
-        let client = EngineClient { docker, version };
+        let client = EngineClient {
+            docker,
+            version,
+            described: Arc::default(),
+        };
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }

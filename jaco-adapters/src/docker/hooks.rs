@@ -1,11 +1,13 @@
-//! Runs the `post_start` and `pre_stop` hooks of a container.
+//! Runs commands in a container: its `post_start` and `pre_stop` hooks, and its health check.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ExecConfig;
+use bollard::query_parameters::InspectContainerOptions;
 use futures::StreamExt;
 use jaco_core::manifest::spec::Hook;
 use jaco_core::ports::RuntimeError;
@@ -16,6 +18,9 @@ use super::error::DockerFailure;
 
 /// Maximum length of the hook output quoted in an error.
 const MAX_QUOTED_CHARS: usize = 400;
+/// The engine's defaults for a health check.
+const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
+const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a hook to completion. A non-zero exit status is an error that quotes the hook's output.
 pub(super) async fn run(
@@ -24,6 +29,54 @@ pub(super) async fn run(
     hook: &Hook,
     deadline: Duration,
 ) -> Result<(), RuntimeError> {
+    match execute(engine, container, hook, deadline).await? {
+        (None | Some(0), _) => Ok(()),
+        (Some(status), output) => Err(RuntimeError::Refused(format!(
+            "{} exited with status {status}: {}",
+            name(hook),
+            output.trim()
+        ))),
+    }
+}
+
+/// Runs the health check that the engine has for a container, which may come from its image.
+pub(super) async fn check_health(
+    engine: &DockerEngine,
+    container: &str,
+) -> Result<bool, RuntimeError> {
+    let docker = engine.client().await?.docker;
+    let inspection = docker.inspect_container(container, None::<InspectContainerOptions>);
+    let config = engine.within(SHORT_TIMEOUT, inspection).await?.config;
+    let config = config.unwrap_or_default();
+    let check = config.healthcheck.unwrap_or_default();
+    let shell = config.shell.filter(|shell| !shell.is_empty());
+    let shell = shell.unwrap_or_else(|| DEFAULT_SHELL.map(str::to_owned).to_vec());
+    let command = match check.test.as_deref().and_then(<[String]>::split_first) {
+        Some((kind, words)) if kind == "CMD" => words.to_vec(),
+        Some((kind, script)) if kind == "CMD-SHELL" => [&shell, script].concat(),
+        _ => return Ok(false),
+    };
+    let hook = Hook {
+        command,
+        user: None,
+        privileged: false,
+        working_dir: None,
+        environment: BTreeMap::new(),
+    };
+    let timeout = check.timeout.and_then(|nanos| u64::try_from(nanos).ok());
+    let timeout = timeout.filter(|nanos| *nanos > 0);
+    let timeout = timeout.map_or(DEFAULT_CHECK_TIMEOUT, Duration::from_nanos);
+    let (status, _) = execute(engine, container, &hook, timeout).await?;
+    Ok(status == Some(0))
+}
+
+/// Returns the exit status of a command, and the end of its output.
+async fn execute(
+    engine: &DockerEngine,
+    container: &str,
+    hook: &Hook,
+    deadline: Duration,
+) -> Result<(Option<i64>, String), RuntimeError> {
     let docker = engine.client().await?.docker;
     let exec = engine
         .within(SHORT_TIMEOUT, docker.create_exec(container, config(hook)))
@@ -44,14 +97,7 @@ pub(super) async fn run(
     let ended = engine
         .within(SHORT_TIMEOUT, docker.inspect_exec(&exec.id))
         .await?;
-    match ended.exit_code {
-        None | Some(0) => Ok(()),
-        Some(status) => Err(RuntimeError::Refused(format!(
-            "{} exited with status {status}: {}",
-            name(hook),
-            output.trim()
-        ))),
-    }
+    Ok((ended.exit_code, output))
 }
 
 fn config(hook: &Hook) -> ExecConfig {

@@ -151,6 +151,10 @@ impl ContainerRuntime for DockerRuntime {
         self.lifecycle.start(request).await
     }
 
+    async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {
+        hooks::check_health(self.engine(), container_id).await
+    }
+
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError> {
         Ok(usage::usage(self.engine(), container_id).await?)
     }

@@ -11,7 +11,7 @@ use jaco_core::node::mesh;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::map;
-use super::engine::{DockerEngine, SHORT_TIMEOUT};
+use super::engine::{ApiVersion, DockerEngine, SHORT_TIMEOUT};
 use super::error::{DockerFailure, ignore_not_found};
 
 /// Bridge driver option that sets the name of the Linux bridge.
@@ -23,6 +23,8 @@ const MTU: &str = "com.docker.network.driver.mtu";
 /// Bridge driver option that lets packets from other hosts reach containers. With the iptables
 /// backend, rules inserted before the engine's own do that instead.
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
+/// The API version of Engine 29, the first with an nftables backend.
+const NFTABLES_SINCE: ApiVersion = ApiVersion(1, 52);
 
 /// Lists all networks with the cluster's label.
 pub(super) async fn observe(
@@ -80,8 +82,11 @@ pub(super) async fn remove(engine: &DockerEngine, engine_name: &str) -> Result<(
 
 /// Returns true if the engine uses its nftables firewall backend instead of iptables.
 pub(super) async fn is_on_nftables(engine: &DockerEngine) -> Result<bool, DockerFailure> {
-    let docker = engine.client().await?.docker;
-    let info = engine.within(SHORT_TIMEOUT, docker.info()).await?;
+    let client = engine.client().await?;
+    if client.version < NFTABLES_SINCE {
+        return Ok(false);
+    }
+    let info = engine.within(SHORT_TIMEOUT, client.docker.info()).await?;
     let driver = info.firewall_backend.and_then(|it| it.driver);
     Ok(driver.is_some_and(|driver| driver.starts_with("nftables")))
 }

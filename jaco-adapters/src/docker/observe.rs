@@ -1,6 +1,7 @@
 //! Converts the engine's reports into `jaco_core` types.
 
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use bollard::Docker;
 use bollard::models::{
@@ -22,6 +23,10 @@ use super::error::DockerFailure;
 /// Default value of a health check's `retries`.
 const DEFAULT_RETRIES: i64 = 3;
 
+/// Time for which an engine that answers a ping is assumed to be unchanged. The engine starts four
+/// programs to describe itself.
+const DESCRIPTION_TTL: Duration = Duration::from_secs(30);
+
 /// Maximum number of concurrent container inspections.
 const MAX_INSPECTIONS: usize = 8;
 
@@ -31,6 +36,11 @@ pub(super) type Labels = HashMap<String, String>;
 /// Returns the engine's version, architecture and capacity.
 pub(super) async fn describe(engine: &DockerEngine) -> Result<EngineFacts, DockerFailure> {
     let client = engine.client().await?;
+    let known = client.described.lock().clone();
+    if let Some((_, facts)) = known.filter(|(at, _)| at.elapsed() < DESCRIPTION_TTL) {
+        engine.within(SHORT_TIMEOUT, client.docker.ping()).await?;
+        return Ok(facts);
+    }
     let (version, info) = tokio::join!(
         engine.within(SHORT_TIMEOUT, client.docker.version()),
         engine.within(SHORT_TIMEOUT, client.docker.info()),
@@ -38,7 +48,7 @@ pub(super) async fn describe(engine: &DockerEngine) -> Result<EngineFacts, Docke
     let (version, info) = (version?, readable(info)?);
     let cpus = info.ncpu.and_then(|cpus| u64::try_from(cpus).ok());
     let memory = info.mem_total.and_then(|bytes| u64::try_from(bytes).ok());
-    Ok(EngineFacts {
+    let facts = EngineFacts {
         version: version.version.unwrap_or_default(),
         api_version: client.version.to_string(),
         arch: arch(&version.arch.or(info.architecture).unwrap_or_default()),
@@ -46,7 +56,9 @@ pub(super) async fn describe(engine: &DockerEngine) -> Result<EngineFacts, Docke
             cpu_millis: cpus.unwrap_or_default() * 1000,
             memory_bytes: memory.unwrap_or_default(),
         },
-    })
+    };
+    *client.described.lock() = Some((Instant::now(), facts.clone()));
+    Ok(facts)
 }
 
 /// Tolerates engine info that cannot be parsed. The engine's capacity is then reported as zero.

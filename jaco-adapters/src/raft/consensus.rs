@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
 use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, precheck, version_skew};
 use jaco_core::id::{MemberId, NodeName};
-use jaco_core::ports::consensus::{ConsensusStatus, Follower, MAX_ENTRY};
+use jaco_core::ports::consensus::{ConsensusStatus, Follower, MAX_ENTRY, MemberProbe};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, Measured, Meter};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -75,7 +75,7 @@ impl From<LeaderRefusal> for ConsensusError {
 }
 
 impl RaftShared {
-    fn metrics(&self) -> RaftMetrics<Types> {
+    pub(super) fn metrics(&self) -> RaftMetrics<Types> {
         self.raft.metrics().borrow_watched().clone()
     }
 
@@ -162,7 +162,7 @@ impl RaftShared {
         *self.leader_seen.lock() = std::time::Instant::now();
     }
 
-    fn leader_silent_for(&self) -> Duration {
+    pub(super) fn leader_silent_for(&self) -> Duration {
         let seen = self.leader_seen.lock();
         seen.elapsed()
     }
@@ -434,6 +434,10 @@ impl Consensus for RaftConsensus {
             raft.change_membership(change, true).await.map_err(failed)?;
         }
         Ok(())
+    }
+
+    async fn probe_member(&self, address: &str, timeout: Duration) -> MemberProbe {
+        super::probe::probe_member(address, timeout).await
     }
 
     async fn shutdown(&self) {

@@ -3,10 +3,12 @@
 
 mod consensus;
 mod disk;
+mod election;
 mod gate;
 mod inquiries;
 mod log_store;
 mod network;
+mod probe;
 mod recover;
 mod server;
 mod state_machine;
@@ -19,6 +21,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use jaco_core::cluster::Command;
+use jaco_core::cluster::failure_detection::LEADER_LEASE;
 use jaco_core::id::MemberId;
 use jaco_core::ports::{Clock, MemberLog, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
@@ -44,7 +47,8 @@ use inquiries::Inquiry;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
-const ELECTION_MAX: Duration = Duration::from_millis(600);
+/// openraft also uses this as the lease, which precedes the election timeout.
+const ELECTION_MAX: Duration = LEADER_LEASE;
 /// Number of entries between snapshots, and number of entries kept in the log for slow followers.
 const SNAPSHOT_EVERY: u64 = 5_000;
 const KEPT_ENTRIES: u64 = 1_000;
@@ -94,6 +98,7 @@ pub async fn open(
         term_began: parking_lot::Mutex::new((0, Instant::now())),
     });
     tokio::spawn(Arc::clone(&shared).follow_leader());
+    tokio::spawn(election::watch_leader(Arc::clone(&shared)));
     Ok(RaftConsensus { shared, disk })
 }
 

@@ -41,7 +41,7 @@ impl Tun {
             raw: vec![0; MAX_READ_BYTES].into_boxed_slice(),
             segments: vec![[0; SEGMENT]; BATCH].into_boxed_slice(),
             sizes: [0; BATCH],
-            runs: room_for_runs(),
+            runs: Vec::new(),
             flows: GROTable::default(),
         })
     }
@@ -79,6 +79,7 @@ impl Tun {
     pub(super) async fn write(&mut self, packets: &mut Vec<Packet>) -> io::Result<()> {
         while !packets.is_empty() {
             let count = packets.len().min(BATCH);
+            make_room(&mut self.runs, count);
             for (run, packet) in self.runs.iter_mut().zip(packets.drain(..count)) {
                 begin(run, &packet);
             }
@@ -96,10 +97,9 @@ impl Tun {
     }
 }
 
-fn room_for_runs() -> Vec<Vec<u8>> {
-    (0..BATCH)
-        .map(|_| Vec::with_capacity(MAX_READ_BYTES))
-        .collect()
+/// Allocates buffers on first use, since a quiet mesh needs few.
+fn make_room(runs: &mut Vec<Vec<u8>>, count: usize) {
+    runs.resize_with(count.max(runs.len()), || Vec::with_capacity(MAX_READ_BYTES));
 }
 
 /// Resets a buffer to an empty virtio header followed by `packet`.
@@ -143,7 +143,8 @@ mod tests {
         let (mut segments, mut sizes) = (vec![[0; SEGMENT]; BATCH], [0; BATCH]);
         let cut = gso_split(&mut whole, header, &mut segments, &mut sizes, 0, false);
         assert_eq!(cut.unwrap(), count);
-        let mut runs = room_for_runs();
+        let mut runs = Vec::new();
+        make_room(&mut runs, count);
         for (run, (segment, size)) in runs.iter_mut().zip(segments.iter().zip(sizes)) {
             begin(run, &segment[..size]);
         }

@@ -45,9 +45,9 @@ pub(super) const COMPLETION: &str = "JACO_COMPLETE";
 
 /// Maximum time that a call waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Back-off between retries. An election takes about a second, so longer delays would only add
+/// Back-off between retries. An election takes less than a second, so longer delays would only add
 /// latency.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(200));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(75));
 /// Timeout of a call made with [`poll`].
 const POLL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Delay before [`poll`] tries another node.

@@ -48,6 +48,7 @@ pub enum DaemonError {
 ///
 /// Fails if the configuration is invalid or a required resource is unavailable.
 pub fn run(args: &Args) -> Result<(), DaemonError> {
+    wiring::use_small_pages();
     let mut environment = wiring::environment();
     if args.log_level.is_some() {
         environment.log_level.clone_from(&args.log_level);
@@ -62,7 +63,6 @@ pub fn run(args: &Args) -> Result<(), DaemonError> {
     let spans = wiring::spans(&config).map_err(DaemonError::Run)?;
     start_logging(&config.log_level, spans.as_ref());
     wiring::apply_process_limits();
-    wiring::use_small_pages();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -11,6 +11,7 @@ pub mod command;
 pub mod crash;
 pub mod deployment;
 pub mod failed_run;
+pub mod failure_detection;
 pub mod files;
 pub mod incidents;
 pub mod kept_data;

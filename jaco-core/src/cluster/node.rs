@@ -189,7 +189,7 @@ pub enum NodeCondition {
     /// The node responds to the leader.
     #[default]
     Reachable,
-    /// The node has not responded for `node_unreachable_after`.
+    /// The node has not responded for `node_unreachable_after`, or its host is gone.
     Unreachable,
 }
 

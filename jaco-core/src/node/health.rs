@@ -107,7 +107,12 @@ pub fn assess(
         && before.generation == replica.generation;
     // A serving replica keeps serving after a daemon restart, before any port has been probed.
     let served = known && before.state == ReplicaState::Running;
+    // It passed an early check in this run, and Docker's first check is still to come.
+    let was_promoted = served
+        && container.health == Some(HealthStatus::Starting)
+        && before.started_at == container.started_at;
     let (state, cause) = match container.status {
+        ContainerStatus::Running if was_promoted => (ReplicaState::Running, None),
         ContainerStatus::Running => running(container, ports, probes, served, now),
         ContainerStatus::Exited | ContainerStatus::Dead => exited(service, container),
         ContainerStatus::Paused => (

@@ -14,6 +14,7 @@ pub mod containers;
 pub mod contents;
 mod counters;
 pub mod dns;
+pub mod early_check;
 pub mod firewall;
 pub mod forward;
 pub mod gates;

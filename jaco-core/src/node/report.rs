@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::containers::DesiredReplica;
+use super::early_check::{self, EarlyCheck};
 use super::gates;
 use super::health::{self, Probes};
 use super::intervals::RESYNC_INTERVAL;
@@ -46,6 +47,8 @@ pub struct LocalReportInputs {
     pub work: BTreeMap<ReplicaId, ReplicaActivity>,
     /// The port probe results, by container id.
     pub probes: BTreeMap<String, Probes>,
+    /// The health checks that were run ahead of Docker's, by container id.
+    pub early_checks: BTreeMap<String, EarlyCheck>,
     /// The failed image pulls.
     pub pulls: PullFailures,
     /// Replicas that are paused while one of their volumes is copied.
@@ -246,6 +249,8 @@ fn observe(
         let ports = health::probed_ports(wanted.deployment.spec_of(replica), replica);
         let none = Probes::new();
         let probes = local.probes.get(&container.id).unwrap_or(&none);
+        let promoted = early_check::promoted(container, local.early_checks.get(&container.id));
+        let container = promoted.as_ref().unwrap_or(container);
         let seen =
             ours.then(|| health::assess(replica, service, container, &ports, probes, now))?;
         if seen.state == ReplicaState::Completed && may_be_long_running(service) {

@@ -58,8 +58,25 @@ pub trait Consensus: Send + Sync + 'static {
         removed: BTreeSet<MemberId>,
     ) -> Result<(), ConsensusError>;
 
+    /// Opens a TCP connection to a member's address, and waits at most `timeout` for it.
+    async fn probe_member(&self, address: &str, timeout: Duration) -> MemberProbe {
+        let _ = (address, timeout);
+        MemberProbe::Accepted
+    }
+
     /// Transfers leadership if this member is the leader, then stops serving.
     async fn shutdown(&self);
+}
+
+/// The result of connecting to a member. Its kernel answers even if the daemon gets no CPU time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberProbe {
+    /// The daemon is listening, although it may be slow.
+    Accepted,
+    /// The connection failed at once, as when the host is up and its daemon is not.
+    Refused,
+    /// The host is down or cut off.
+    Unanswered,
 }
 
 /// Maintenance operations on one member's copy of the log.

@@ -84,6 +84,13 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// only the start fails, the container remains, so that the next observation shows why.
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError>;
 
+    /// Runs a container's health check once, and returns true if it passes. The engine's own record
+    /// of the health is not affected. Fails if the check exceeds its timeout.
+    async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {
+        let _ = container_id;
+        Ok(false)
+    }
+
     /// Returns the CPU and memory counters of a running container.
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError>;
 

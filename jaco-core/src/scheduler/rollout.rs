@@ -34,6 +34,9 @@ pub(super) struct Update<'a> {
     /// True if the replicas have data on their nodes.
     keeps_data: bool,
     dependencies: Dependencies,
+    /// The time at which the first running replica of the new version will have been up for
+    /// `monitor`, counted from the start of its container.
+    proven_at: Option<Timestamp>,
     now: Timestamp,
 }
 
@@ -44,14 +47,22 @@ impl<'a> Update<'a> {
         spec: &'a ServiceSpec,
         now: Timestamp,
     ) -> Self {
-        Self {
+        let mut update = Self {
             name,
             rollout: deployment.rollouts.get(name),
             spec,
             keeps_data: spec.is_stateful(),
             dependencies: Dependencies::of(deployment, spec),
+            proven_at: None,
             now,
+        };
+        if update.is_moving() {
+            let new = deployment.replicas_of(name);
+            let new = new.filter(|replica| replica.is_serving() && !update.replaces(replica));
+            let first_start = new.map(|replica| container_start(replica)).min();
+            update.proven_at = first_start.map(|at| at + update.config().monitor);
         }
+        update
     }
 
     /// Overrides `keeps_data`, since the image may declare volumes that the spec does not show.
@@ -159,12 +170,36 @@ impl<'a> Update<'a> {
         })
     }
 
-    /// Returns the time at which a running replica will have run for `monitor`.
+    /// Returns the time from which a running replica may replace an old one.
+    ///
+    /// If the version is monitored as a whole, a replica that has passed a health check may do so
+    /// at once, and any other as soon as the version has proven itself.
     pub(super) fn stable_at(&self, replica: &Replica) -> Timestamp {
-        match self.moving() {
-            Some(_) => replica.seen_at + self.config().monitor,
-            None => replica.seen_at,
+        let is_checked = matches!(
+            self.spec.container.healthcheck,
+            Some(Healthcheck::Test { .. })
+        );
+        match self.proven_at {
+            _ if !self.is_moving() => replica.seen_at,
+            _ if self.monitors_each_replica() => replica.seen_at + self.config().monitor,
+            Some(proven_at) if !is_checked => replica.seen_at.max(proven_at),
+            _ => replica.seen_at,
         }
+    }
+
+    /// Returns true if every step waits for `monitor`, instead of the rollout as a whole: if a
+    /// longer time is set, old replicas stop first, or a single step replaces them all.
+    fn monitors_each_replica(&self) -> bool {
+        let replicas = self.spec.replicas as usize;
+        self.config().monitor > UpdateConfig::default().monitor
+            || !self.starts_first()
+            || replicas <= self.parallelism(replicas)
+    }
+
+    /// Returns the time before which the rollout cannot complete, so that a version that fails soon
+    /// after its start is still rolled back.
+    pub(super) fn proven_at(&self) -> Option<Timestamp> {
+        self.proven_at
     }
 
     /// Returns true if the delay between steps has elapsed.
@@ -298,8 +333,18 @@ impl<'a> Update<'a> {
         } else {
             RolloutStatus::Completed
         };
-        is_done.then(|| end(status, None))
+        let is_proven = self.proven_at.is_none_or(|at| at <= self.now);
+        (is_done && is_proven).then(|| end(status, None))
     }
+}
+
+/// Returns the time at which a running replica's container started, by the leader's clock.
+fn container_start(replica: &Replica) -> Timestamp {
+    let seen = &replica.observed;
+    let took = seen.since.zip(seen.started_at);
+    let took = took.map_or(0, |(running, started)| running.0.saturating_sub(started.0));
+    // A node whose clock has jumped must not shorten the time.
+    Timestamp(replica.seen_at.0.saturating_sub(took)).max(replica.placed_at)
 }
 
 /// Returns [`STEP_LIMIT`], or the health check's start period plus its retries if that is longer.

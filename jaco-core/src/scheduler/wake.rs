@@ -48,10 +48,14 @@ fn rollout_times(deployment: &Deployment, now: Timestamp) -> Vec<Timestamp> {
         let update = Update::of(deployment, name, spec, now);
         let new = deployment.replicas_of(name);
         let new: Vec<_> = new.filter(|replica| !update.replaces(replica)).collect();
-        times.extend(new.iter().map(|replica| update.stable_at(replica)));
+        // The image may declare volumes, which this function cannot know.
+        for update in [update.clone().with_data(true), update.clone()] {
+            times.extend(new.iter().map(|replica| update.stable_at(replica)));
+            times.extend(update.next_step(&new));
+        }
+        times.extend(update.proven_at());
         times.extend(new.iter().filter_map(|replica| update.deadline(replica)));
         times.extend(update.image_deadlines());
-        times.extend(update.next_step(&new));
     }
     times
 }

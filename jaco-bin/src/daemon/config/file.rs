@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use jaco_core::certs::dns::DnsProviderSettings;
+use jaco_core::cluster::failure_detection::UNREACHABLE_AFTER;
 use jaco_core::node::trust::TrustedProxy;
 use jaco_core::node::workloads::Workloads;
 use serde::Deserialize;
@@ -145,7 +146,7 @@ impl Default for File {
             dns: DnsSection::default(),
             node_labels: BTreeMap::new(),
             node_status_interval: Value::from(0),
-            node_unreachable_after: "5s".to_owned(),
+            node_unreachable_after: format!("{}s", UNREACHABLE_AFTER.as_secs()),
             acme_email: String::new(),
             acme_ca: String::new(),
             acme_ca_root: PathBuf::new(),

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::cluster::failure_detection::{self, HOST_PROBE_TIMEOUT};
 use jaco_core::cluster::members::{self, CaughtUp, MembershipAction};
+use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::intervals::MEMBERSHIP_INTERVAL;
+use jaco_core::ports::consensus::ConsensusStatus;
 
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{LoopSpec, Reconciler, Wake, without_deadline};
@@ -42,7 +45,28 @@ impl Reconciler for MembershipLoop {
             // A membership change blocks until a quorum is reachable.
             without_deadline(execute(&self.member, action)).await;
         }
+        self.find_lost_hosts(&status).await;
         Ok(MEMBERSHIP_INTERVAL)
+    }
+}
+
+impl MembershipLoop {
+    /// Probes silent nodes, and marks those as unreachable whose hosts do not answer.
+    async fn find_lost_hosts(&self, status: &ConsensusStatus) {
+        let (consensus, state) = (&self.member.consensus, self.member.state());
+        let suspects = failure_detection::suspects(&state, status, self.unreachable_after);
+        let probes = (suspects.iter())
+            .map(|node| consensus.probe_member(&node.cluster_address, HOST_PROBE_TIMEOUT));
+        let probes = futures::future::join_all(probes).await;
+        for (node, probe) in suspects.into_iter().zip(probes) {
+            if failure_detection::is_lost(node, &consensus.status(), probe) {
+                let action = MembershipAction::SetCondition {
+                    node: node.name.clone(),
+                    condition: NodeCondition::Unreachable,
+                };
+                without_deadline(execute(&self.member, action)).await;
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runtime driver: starts and removes this node's containers to match the state, and reports their
 //! status.
 
+mod early_checks;
 mod last_lines;
 mod tasks;
 
@@ -67,6 +68,7 @@ impl Reconciler for RuntimeLoop {
         let observed = tasks.runtime.observe(&member.cluster).await?;
         probe(shared, state, &desired, &observed).await;
         dispatch(tasks, &desired, &observed, &busy);
+        early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);
         if let Some(index) =
             containers::cleanup_report_index(state, &member.name, &desired, &observed)
