@@ -193,6 +193,10 @@ drill-restore: deps build ## Lose a cluster of three and restore it from a backu
 bench-apply: deps release ## Time from apply to running containers, compared with Docker Swarm
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) apply
 
+.PHONY: bench-rollout
+bench-rollout: deps release ## A rolling update of three replicas, compared with Docker Swarm
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) rollout
+
 .PHONY: bench-backup
 bench-backup: deps release ## Backups of a 20 GB volume, compared with restic (needs 45 GB of disk)
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) backup
@@ -211,6 +215,11 @@ bench-scale: deps release ## Commands, memory and a restart with 1,000 replicas 
 bench-failover: deps release ## Loss of the leader and of a host, compared with Docker Swarm (ROUNDS=10)
 	@JACO_BENCH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) failover
+
+.PHONY: soak-busy
+soak-busy: deps release ## Count elections and lost nodes while no CPU time is left (ROUNDS=10)
+	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
+		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) soak-busy
 
 .PHONY: soak-rollout
 soak-rollout: deps release ## Updates, scaling, drains, leader kills under load (ROUNDS=10)

@@ -10,7 +10,9 @@ mod ingress;
 mod limits;
 mod mesh;
 mod parity;
+mod rollout;
 mod scale;
+mod soak_busy;
 mod soak_hostile_clients;
 mod soak_ingress;
 mod soak_rollout;
@@ -51,8 +53,12 @@ enum Action {
     Conformance,
     /// Container settings, compared key by key with docker-compose.
     Parity,
+    /// A rolling update of three replicas, compared with Docker Swarm.
+    Rollout,
     /// Commands, memory and a restart with a thousand replicas.
     Scale,
+    /// False alarms of failure detection at full CPU load.
+    SoakBusy,
     /// The ingress under changes, with long-lived and hostile clients.
     SoakIngress,
     /// Updates, scaling, drains and leader kills under load.
@@ -85,7 +91,9 @@ fn main() -> Result<()> {
         Action::Mesh => mesh::main(),
         Action::Conformance => conformance::main(),
         Action::Parity => parity::main(),
+        Action::Rollout => rollout::main(),
         Action::Scale => scale::main(),
+        Action::SoakBusy => soak_busy::main(),
         Action::SoakIngress => soak_ingress::main(),
         Action::SoakRollout => soak_rollout::main(),
         Action::SoakHostileClients => soak_hostile_clients::main(),

@@ -79,15 +79,19 @@ fn run(row: &str, host: &Host, words: &[&str], environment: &[(&str, &str)]) -> 
     Ok(())
 }
 
-/// Prints the median and the maximum resident memory of the daemons.
+/// Prints the median and the maximum resident memory of the daemons: all of it, and the part that
+/// is not mapped from files, which the kernel cannot reclaim.
 fn memory(row: &str, bed: &Bed) -> Result<()> {
-    let held = bed.hosts().iter().map(|host| -> Result<f64> {
-        let pid = host.daemon().pid().context("a daemon has exited")?;
-        Ok(memory_of(pid, "VmRSS")? as f64 / f64::from(1 << 20))
-    });
-    let mut held = held.collect::<Result<Vec<_>>>()?;
-    let worst = held.iter().copied().fold(0.0, f64::max);
-    Row::new(row, median(&mut held), "MiB").worst(worst).print();
+    for (suffix, field) in [("", "VmRSS"), ("_anonymous", "RssAnon")] {
+        let held = bed.hosts().iter().map(|host| -> Result<f64> {
+            let pid = host.daemon().pid().context("a daemon has exited")?;
+            Ok(memory_of(pid, field)? as f64 / f64::from(1 << 20))
+        });
+        let mut held = held.collect::<Result<Vec<_>>>()?;
+        let worst = held.iter().copied().fold(0.0, f64::max);
+        let row = Row::new(&format!("{row}{suffix}"), median(&mut held), "MiB");
+        row.worst(worst).print();
+    }
     Ok(())
 }
 
