@@ -46,6 +46,7 @@ pub(super) fn run(port: u16, clients: usize, seconds: usize) -> Result<(f64, Sam
         p50: at(0.5),
         p99: at(0.99),
         cpu: 0.0,
+        user: 0.0,
     };
     Ok((total, sample))
 }

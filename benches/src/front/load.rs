@@ -72,10 +72,11 @@ pub(super) fn with_cpu_time(
     front: &Front,
     load: impl FnOnce() -> Result<(f64, Sample)>,
 ) -> Result<Sample> {
-    let before = front.cpu()?;
+    let before = (front.cpu()?, front.user_time()?);
     let (total, mut sample) = load()?;
-    let cpu: Duration = front.cpu()?.saturating_sub(before);
-    sample.cpu = cpu.as_secs_f64() * 1e6 / total.max(1.0);
+    let per_request = |time: Duration| time.as_secs_f64() * 1e6 / total.max(1.0);
+    sample.cpu = per_request(front.cpu()?.saturating_sub(before.0));
+    sample.user = per_request(front.user_time()?.saturating_sub(before.1));
     Ok(sample)
 }
 
@@ -109,6 +110,7 @@ pub(super) fn wrk(
         p50: microseconds(word_after(&text, "50%")?)?,
         p99: microseconds(word_after(&text, "99%")?)?,
         cpu: 0.0,
+        user: 0.0,
     };
     Ok((total, sample))
 }
@@ -145,6 +147,7 @@ fn h2load(url: &str, connections: usize, seconds: usize) -> Result<(f64, Sample)
         p50: 0.0,
         p99: 0.0,
         cpu: 0.0,
+        user: 0.0,
     };
     Ok((done, sample))
 }

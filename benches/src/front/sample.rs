@@ -11,4 +11,6 @@ pub struct Sample {
     pub p99: f64,
     /// The proxy's CPU time per request, in microseconds.
     pub cpu: f64,
+    /// The part of that time which is spent in user space.
+    pub user: f64,
 }

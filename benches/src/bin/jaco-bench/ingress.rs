@@ -112,7 +112,7 @@ fn fronts(files: &Path, backend: u16) -> Result<Vec<Front>> {
 /// The measurements of one proxy, by round.
 struct Figures {
     name: &'static str,
-    rounds: [Vec<f64>; 4],
+    rounds: [Vec<f64>; ROWS.len()],
 }
 
 impl Figures {
@@ -131,11 +131,12 @@ impl Figures {
     }
 }
 
-const ROWS: [(&str, &str); 4] = [
+const ROWS: [(&str, &str); 5] = [
     ("rps", "requests/s"),
     ("p50", "us"),
     ("p99", "us"),
     ("cpu", "us/request"),
+    ("user", "us/request"),
 ];
 
 fn measure(
@@ -166,6 +167,7 @@ fn measure(
             samples.iter().map(|sample| sample.p50).collect(),
             samples.iter().map(|sample| sample.p99).collect(),
             samples.iter().map(|sample| sample.cpu).collect(),
+            samples.iter().map(|sample| sample.user).collect(),
         ],
     });
     Ok(figures.collect())
