@@ -1,4 +1,4 @@
-//! Tests that only members that are gone are given up early, and never slow ones.
+//! Tests that timeouts are shortened for dead members only, and never for slow ones.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

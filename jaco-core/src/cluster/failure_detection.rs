@@ -1,4 +1,4 @@
-//! Tells a member that is gone from one that is slow. See `docs/concepts/cluster.md`.
+//! Decides whether a silent member is gone or slow. See `docs/concepts/cluster.md`.
 //!
 //! Silence alone has long timeouts, because a busy host is silent too. They are shortened only for
 //! a member that also fails to accept a TCP connection, which takes no CPU time of its daemon.

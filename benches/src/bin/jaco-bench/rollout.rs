@@ -14,7 +14,7 @@ const IMAGES: [&str; 2] = ["web:1", "web:2"];
 const CHECK: &str = "wget -q -O /dev/null http://127.0.0.1/health";
 const ROUTES: &str = "routes: [{domain: web.test, service: web, port: 80, tls: off}]\n";
 
-/// The ways in which JACO can tell that a replica is ready.
+/// The signals that show JACO that a replica is ready.
 #[derive(Clone, Copy)]
 enum ReadySignal {
     HealthCheck,

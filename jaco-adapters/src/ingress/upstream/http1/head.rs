@@ -114,13 +114,13 @@ fn convert(
     })
 }
 
-/// What the headers of a response say about its end and about the connection.
+/// The headers of a response that concern its end and its connection.
 #[derive(Default)]
 struct DeclaredFraming {
     length: Option<u64>,
     /// True if a length is not a number, or differs from another one.
     has_bad_length: bool,
-    /// Whether the last transfer coding is `chunked`, or `None` if there is none.
+    /// True if the last transfer coding is `chunked`, or `None` if there is none.
     is_chunked: Option<bool>,
     closes: bool,
     keeps_alive: bool,

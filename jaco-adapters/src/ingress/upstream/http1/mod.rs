@@ -1,7 +1,7 @@
 //! An HTTP/1.1 connection to an upstream (ADR 0030).
 //!
 //! The connection has no task of its own: the request that uses it also drives it. It is reused
-//! only if both messages ended exactly where their framing said.
+//! only if both messages ended exactly as declared.
 
 mod body;
 mod error;

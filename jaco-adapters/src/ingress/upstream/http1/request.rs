@@ -85,7 +85,7 @@ impl RequestWriter {
         text.extend_from_slice(b"\r\n");
     }
 
-    /// Lets a body that waits for `100 Continue` be read.
+    /// Releases a body that waits for `100 Continue`.
     pub(super) fn allow_body(&self) {
         if let Some((RequestBody::Upload(upload), _)) = &self.body {
             upload.allow();
