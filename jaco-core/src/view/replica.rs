@@ -202,7 +202,9 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
     let is_exhausted = is_exhausted && replica.phase == Phase::Active && !row.one_off;
     if is_exhausted && !explain::will_relocate(state, deployment, replica) {
         let last = row.message.take().unwrap_or_else(|| "it failed".to_owned());
-        row.code = Some(ErrorCode::RestartExhausted);
+        if let Some(code) = row.code.replace(ErrorCode::RestartExhausted) {
+            row.details.insert("last_code".to_owned(), code.to_string());
+        }
         row.message = Some(match replica.restarts.consecutive {
             0 => format!("not restarted: {last}"),
             restarts => format!("gave up after {restarts} restarts: {last}"),

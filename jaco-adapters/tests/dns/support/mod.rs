@@ -5,6 +5,7 @@ pub(crate) mod upstream;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
@@ -206,8 +207,9 @@ pub(crate) fn read_framed(stream: &mut TcpStream) -> Option<Message> {
 }
 
 pub(crate) fn question(name: &str, kind: RecordType) -> Message {
-    use std::hash::{BuildHasher, Hasher, RandomState};
-    let id = RandomState::new().build_hasher().finish() as u16;
+    // Replies are matched by ID, so two queries must not share one.
+    static NEXT_ID: AtomicU16 = AtomicU16::new(1);
+    let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let mut question = Message::new(id, MessageType::Query, OpCode::Query);
     question.metadata.recursion_desired = true;
     let mut name = Name::from_ascii(name).unwrap();
