@@ -16,8 +16,10 @@ pub fn each(corpus: &[&[u8]], take: impl FnMut(&[u8])) {
 /// Works like [`each`], with a different default number of inputs.
 pub(crate) fn each_of(default: u64, corpus: &[&[u8]], mut take: impl FnMut(&[u8])) {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let count = number("JACO_FUZZ").unwrap_or(default);
-    let seed = number("JACO_FUZZ_SEED");
+    let count = number("JACO_FUZZ");
+    // An ordinary test run is reproducible. Only a long run tries new inputs.
+    let seed = number("JACO_FUZZ_SEED").or(count.is_none().then_some(1));
+    let count = count.unwrap_or(default);
     let seed = seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     println!("JACO_FUZZ_SEED={seed} JACO_FUZZ={count}");
     let mut random = Random(seed | 1);
