@@ -73,11 +73,9 @@ pub(super) fn to_upstream(
     let coding = present
         .transfer_encoding
         .then(|| headers.get(TRANSFER_ENCODING));
-    let chunked = match coding.flatten() {
-        None => false,
-        Some(coding) if coding.as_bytes().eq_ignore_ascii_case(b"chunked") => true,
-        Some(_) => return Err(UNKNOWN_CODING),
-    };
+    if (coding.flatten()).is_some_and(|it| !it.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+        return Err(UNKNOWN_CODING);
+    }
     let trailers =
         present.other && (headers.get_all(TE).iter()).any(|it| has_token(it, "trailers"));
     present.remove_from(headers);
@@ -85,8 +83,9 @@ pub(super) fn to_upstream(
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONNECTION, HeaderValue::from_static("te"));
     }
-    if chunked {
-        headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    if present.transfer_encoding {
+        // The connection to the upstream frames the body anew.
+        headers.remove(TRANSFER_ENCODING);
     }
     if let Some(host) = forwarded.host {
         headers.insert(HOST, host);
@@ -177,10 +176,7 @@ fn appended(headers: &HeaderMap, client: &HeaderValue) -> HeaderValue {
 }
 
 /// Converts the headers of an HTTP/2 request to their HTTP/1.1 equivalents.
-pub(super) fn from_http2(headers: &mut HeaderMap, has_body: bool) {
-    if has_body && !headers.contains_key(CONTENT_LENGTH) {
-        headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-    }
+pub(super) fn from_http2(headers: &mut HeaderMap) {
     // In HTTP/2 each cookie may have its own line (RFC 9113, 8.2.3).
     if headers.get_all(COOKIE).iter().nth(1).is_some() {
         let lines: Vec<&[u8]> = headers

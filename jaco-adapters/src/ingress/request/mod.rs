@@ -173,7 +173,7 @@ async fn forward(
     if let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut()) {
         entry.request_id = Some(forwarded.request_id.clone());
     }
-    let upgrade = convert_headers(head, forwarded, upload.is_some())?;
+    let upgrade = convert_headers(head, forwarded)?;
     if route.strip_path {
         headers::set_stripped_prefix(&mut head.headers, &route.path);
     }
@@ -263,10 +263,9 @@ fn describe_client<'a>(
 fn convert_headers(
     head: &mut Parts,
     forwarded: Forwarded<'_>,
-    has_body: bool,
 ) -> Result<Option<HeaderValue>, ProxyError> {
     if head.version == Version::HTTP_2 {
-        headers::from_http2(&mut head.headers, has_body);
+        headers::from_http2(&mut head.headers);
     }
     let upgrade = headers::requested_upgrade(&head.headers);
     headers::to_upstream(&mut head.headers, forwarded)?;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use hyper::header::{CONNECTION, HOST, HeaderMap, TRANSFER_ENCODING};
+use hyper::header::{CONNECTION, HOST, HeaderMap};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Scheme};
 use hyper::{Method, Request, Uri};
@@ -31,7 +31,6 @@ impl RequestHead {
     pub(crate) fn for_http2(&self, body: RequestBody) -> Request<RequestBody> {
         let mut headers = self.headers.clone();
         headers.remove(CONNECTION);
-        headers.remove(TRANSFER_ENCODING);
         let host = headers.remove(HOST);
         let mut target = self.uri.clone().into_parts();
         target.scheme = Some(Scheme::HTTP);
