@@ -5,15 +5,14 @@
 //! including the DNS queries of containers, and an accept in our own nftables table does not
 //! override that.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::process::Stdio;
 
 use jaco_core::cluster::addresses;
 use jaco_core::node::mesh::{EngineRule, INTERFACE};
 use jaco_core::ports::HostError;
 
-use crate::command::command;
+use crate::command::{command, output_with_input};
 
 /// Comment that identifies our rules, both to operators and to this module.
 const COMMENT: &str = "jaco";
@@ -39,6 +38,7 @@ const CHAINS: [[&str; 2]; 3] = [
 /// Every accept rule is bound to an interface, so an address alone grants no access. The order of
 /// the rules does not matter, because no rule accepts what another drops.
 pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError> {
+    let mut changes: BTreeMap<&str, String> = BTreeMap::new();
     for [table, chain] in CHAINS {
         let ways: &[&[&str]] = match chain {
             "PREROUTING" => &[&["-i", INTERFACE]],
@@ -77,16 +77,26 @@ pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError>
         }
         let found = our_rules(table, chain).await?;
         let known: BTreeSet<Vec<&str>> = wanted.iter().map(|rule| sorted(rule)).collect();
-        for stale in found.iter().filter(|rule| !known.contains(&sorted(rule))) {
-            iptables(table, &["-D", chain], stale).await?;
-        }
         let present: BTreeSet<Vec<&str>> = found.iter().map(|rule| sorted(rule)).collect();
-        for missing in wanted
-            .iter()
-            .filter(|rule| !present.contains(&sorted(rule)))
-        {
-            iptables(table, &["-I", chain, "1"], missing).await?;
-        }
+        let stale = found.iter().filter(|it| !known.contains(&sorted(it)));
+        let missing = wanted.iter().filter(|it| !present.contains(&sorted(it)));
+        let stale = stale.map(|rule| format!("-D {chain} {}\n", rule.join(" ")));
+        let missing = missing.map(|rule| format!("-I {chain} 1 {}\n", rule.join(" ")));
+        changes
+            .entry(table)
+            .or_default()
+            .extend(stale.chain(missing));
+    }
+    commit(&changes).await
+}
+
+/// Applies the commands for each table as one transaction.
+async fn commit(changes: &BTreeMap<&str, String>) -> Result<(), HostError> {
+    let changed = changes.iter().filter(|(_, commands)| !commands.is_empty());
+    let script = changed.map(|(table, commands)| format!("*{table}\n{commands}COMMIT\n"));
+    let script: String = script.collect();
+    if !script.is_empty() {
+        run("iptables-restore", &["--noflush"], &script).await?;
     }
     Ok(())
 }
@@ -95,13 +105,13 @@ pub(super) async fn ensure(engine_rules: &[EngineRule]) -> Result<(), HostError>
 /// engine does at startup. Returns true if anything was missing.
 pub(super) async fn ensure_chain(table: &str, chain: &str) -> Result<bool, HostError> {
     let mut was_missing = false;
-    if iptables(table, &["-S", chain], &[]).await.is_err() {
-        iptables(table, &["-N", chain], &[]).await?;
+    if iptables(table, &["-S", chain]).await.is_err() {
+        iptables(table, &["-N", chain]).await?;
         was_missing = true;
     }
-    let jump = ["FORWARD", "-j", chain].map(str::to_owned);
-    if chain == USER_CHAIN && iptables(table, &["-C"], &jump).await.is_err() {
-        iptables(table, &["-I"], &jump).await?;
+    let jump = |verb| [verb, "FORWARD", "-j", chain];
+    if chain == USER_CHAIN && iptables(table, &jump("-C")).await.is_err() {
+        iptables(table, &jump("-I")).await?;
         was_missing = true;
     }
     Ok(was_missing)
@@ -109,7 +119,7 @@ pub(super) async fn ensure_chain(table: &str, chain: &str) -> Result<bool, HostE
 
 /// Lists our rules in a chain.
 async fn our_rules(table: &str, chain: &str) -> Result<Vec<Vec<String>>, HostError> {
-    let listing = iptables(table, &["-S", chain], &[]).await?;
+    let listing = iptables(table, &["-S", chain]).await?;
     let marked = listing.lines().filter_map(|line| {
         let rule: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let is_ours = rule.windows(2).any(|pair| pair == ["--comment", COMMENT]);
@@ -177,15 +187,15 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-async fn iptables(table: &str, verb: &[&str], rule: &[String]) -> Result<String, HostError> {
-    let output = command("iptables")
-        .args(["-w", "5", "-t", table])
-        .args(verb)
-        .args(rule)
-        .stdin(Stdio::null())
-        .output()
-        .await
-        .map_err(|error| HostError::Unavailable(format!("iptables: {error}")))?;
+async fn iptables(table: &str, words: &[&str]) -> Result<String, HostError> {
+    run("iptables", &[&["-t", table], words].concat(), "").await
+}
+
+async fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, HostError> {
+    let mut command = command(program);
+    let output = output_with_input(command.args(["-w", "5"]).args(arguments), input.as_bytes());
+    let output = output.await;
+    let output = output.map_err(|error| HostError::Unavailable(format!("{program}: {error}")))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

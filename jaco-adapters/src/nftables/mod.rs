@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::node::firewall::{Ruleset, TABLE};
 use jaco_core::ports::{Firewall, HostError};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -70,18 +70,8 @@ impl Firewall for Nftables {
 }
 
 async fn run(arguments: &[&str], input: &[u8]) -> Result<Vec<u8>, HostError> {
-    let mut child = command(arguments)
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(|error| unavailable(&error))?;
-    let call = async {
-        if let Some(mut stdin) = child.stdin.take() {
-            // Ignore write errors: a command that exits early reports its own error.
-            let _ = stdin.write_all(input).await;
-        }
-        child.wait_with_output().await
-    };
+    let mut command = command(arguments);
+    let call = crate::command::output_with_input(&mut command, input);
     let output = tokio::time::timeout(NFT_COMMAND_TIMEOUT, call)
         .await
         .map_err(|_| HostError::Failed("nft timed out".to_owned()))?

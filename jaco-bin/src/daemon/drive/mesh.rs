@@ -31,7 +31,7 @@ impl Reconciler for MeshLoop {
     const SPEC: LoopSpec = LoopSpec {
         reads: Reads::CurrentState,
         retry_after: MESH_RETRY_AFTER,
-        // A pass may run iptables several times for every bridge.
+        // A pass may wait several times for the lock of iptables.
         deadline: TASK_DEADLINE,
         ..LoopSpec::new("mesh", "mesh")
     };
@@ -62,8 +62,12 @@ impl Reconciler for MeshLoop {
         if let Some(wanted) = self.desired(state).await
             && self.applied.as_ref() != Some(&wanted)
         {
-            self.applied = None;
+            let before = self.applied.take().map(|applied| applied.engine_rules);
             self.apply(&wanted, true).await?;
+            // Most changes only move replicas, and reading the rules takes several programs.
+            if before.as_ref() != Some(&wanted.engine_rules) {
+                self.host.ensure_engine_rules(&wanted.engine_rules).await?;
+            }
             self.applied = Some(wanted);
         }
         Ok(self.resync.left())
@@ -94,9 +98,6 @@ impl MeshLoop {
                 RouteAction::Remove(to) if is_current => self.host.remove_route(to).await?,
                 RouteAction::Remove(_) => {}
             }
-        }
-        if is_current {
-            self.host.ensure_engine_rules(&wanted.engine_rules).await?;
         }
         Ok(())
     }
