@@ -36,7 +36,36 @@ async fn container_spec_is_visible_inside_container() {
     )
     .await;
     health_is_seen(&fixture, Some(Healthcheck::Disabled), None).await;
+    exposed_ports_come_from_the_image(&fixture).await;
+    cached_inspection_ends_with_a_restart(&fixture).await;
     assert_cleaned_up(&fixture);
+}
+
+async fn exposed_ports_come_from_the_image(fixture: &Fixture) {
+    fixture.bed.host(1).load_image("web:1").unwrap();
+    for (image, expected) in [("web:1", &[80][..]), ("sleep:1", &[])] {
+        let spec = ContainerSpec {
+            image: fixture.bed.image(image),
+            ..ContainerSpec::default()
+        };
+        let id = fixture.run("exposing", spec).await;
+        let exposed = fixture.runtime.exposed_ports(&id).await.unwrap();
+        assert_eq!(Vec::from_iter(exposed), expected);
+        fixture.remove_all().await;
+    }
+}
+
+/// A restart leaves the container listed as running, so only its events show the change.
+async fn cached_inspection_ends_with_a_restart(fixture: &Fixture) {
+    let runtime: &dyn ContainerRuntime = &fixture.runtime;
+    let id = fixture.run("restarted", fixture.running()).await;
+    let mut events = runtime.watch(&fixture.cluster).await.unwrap();
+    let started_at = async || runtime.observe(&fixture.cluster).await.unwrap()[0].started_at;
+    let before = started_at().await;
+    fixture.bed.host(1).docker_text(&["restart", &id]).unwrap();
+    events.changed().await.unwrap();
+    assert!(started_at().await > before);
+    fixture.remove_all().await;
 }
 
 async fn files_have_their_content_mode_and_owner(fixture: &Fixture) {

@@ -1,14 +1,18 @@
 //! Tests how long a rollout watches a new version, and the health checks that it runs early.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, Phase, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::id::NodeName;
-use jaco_core::manifest::spec::{Healthcheck, ServiceSpec, UpdateOrder};
+use jaco_core::manifest::spec::{
+    Healthcheck, NetworkMode, Protocol, PublishedPort, ServiceSpec, UpdateOrder,
+};
 use jaco_core::node::containers::{self, DesiredReplica};
-use jaco_core::node::early_check::{EarlyCheck, is_due};
+use jaco_core::node::early_check::{EarlyCheck, exposed_probes, is_due, needs_exposed_ports};
+use jaco_core::node::health::{PROBES_IN_A_ROW, assess};
 use jaco_core::node::report::{self, LocalReportInputs};
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
@@ -251,4 +255,53 @@ fn passed_early_check_holds_until_docker_disagrees() {
         state_after(&unhealthy, Some(passed)),
         ReplicaState::Degraded
     );
+}
+
+#[test]
+fn exposed_ports_are_probed_only_where_nothing_else_shows_readiness() {
+    let mut first = Cluster::of(1);
+    let spec = deployment("d", [("web", service(2, "b"))]);
+    first.deploy(spec).unwrap();
+    let on_host = updating(1, 1, |it| {
+        it.network_mode = NetworkMode::Host;
+        it.networks.clear();
+    });
+    let published = updating(1, 2, |it| {
+        it.ports.push(PublishedPort {
+            host: 8080,
+            container: 80,
+            protocol: Protocol::Tcp,
+            proxy_protocol: false,
+            is_local: false,
+        });
+    });
+    let database = updating(1, 1, |it| it.container.mounts.push(data_mount()));
+    for mut cluster in [first, on_host, published, database] {
+        assert!(!needs_exposed_ports(&new_replica(&mut cluster).0));
+    }
+    let (wanted, _) = new_replica(&mut updating(1, 2, |_| {}));
+    assert!(needs_exposed_ports(&wanted));
+}
+
+#[test]
+fn replica_runs_once_all_exposed_ports_are_open_or_after_five_seconds() {
+    let mut cluster = updating(1, 2, |_| {});
+    let (wanted, mut container) = new_replica(&mut cluster);
+    container.health = None;
+    let state = |exposed: std::ops::Range<u16>, open: u16, millis: u64| {
+        let mut probes = exposed_probes(&exposed.collect());
+        for _ in 0..PROBES_IN_A_ROW {
+            (probes.iter_mut()).for_each(|(port, history)| history.note(*port <= open));
+        }
+        let (service, now) = (wanted.service().unwrap(), Timestamp(cluster.now.0 + millis));
+        let routed = BTreeSet::new();
+        let seen = assess(&wanted.replica, service, &container, &routed, &probes, now);
+        assert_eq!(seen.cause, None, "a closed exposed port is no fault");
+        seen.state
+    };
+    assert_eq!(state(80..82, 81, 400), ReplicaState::Running);
+    for (exposed, open) in [(80..82, 80), (80..80, 80), (80..1080, 1080)] {
+        assert_eq!(state(exposed.clone(), open, 4_900), ReplicaState::Starting);
+        assert_eq!(state(exposed, open, 5_000), ReplicaState::Running);
+    }
 }

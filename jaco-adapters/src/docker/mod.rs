@@ -18,6 +18,7 @@ mod guard;
 mod helpers;
 mod hooks;
 mod images;
+mod inspections;
 mod launch;
 mod lifecycle;
 mod logs;
@@ -33,8 +34,9 @@ mod volumes;
 mod watch;
 mod worker;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::Engine as EngineFacts;
@@ -48,6 +50,7 @@ use jaco_core::ports::container_runtime::{
     RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
+use parking_lot::Mutex;
 
 pub use guard::{GUARD_COMMAND, run_guard};
 pub use helpers::WORKER_COMMAND;
@@ -56,12 +59,15 @@ pub use launch::DockerHelpers;
 use attached::Attached;
 use engine::DockerEngine;
 use files::FileStore;
+use inspections::InspectionCache;
 use lifecycle::Lifecycle;
 
 /// A client for one Docker Engine, with API 1.41 or later.
 #[derive(Debug)]
 pub struct DockerRuntime {
     lifecycle: Lifecycle,
+    /// The cache of the current event stream.
+    inspections: Mutex<Weak<InspectionCache>>,
 }
 
 impl DockerRuntime {
@@ -75,6 +81,7 @@ impl DockerRuntime {
                 files: FileStore::new(files_dir),
                 attached: Attached::default(),
             },
+            inspections: Mutex::default(),
         }
     }
 
@@ -90,7 +97,8 @@ impl ContainerRuntime for DockerRuntime {
     }
 
     async fn observe(&self, cluster: &ClusterId) -> Result<Vec<ObservedContainer>, RuntimeError> {
-        Ok(observe::observe(self.engine(), cluster).await?)
+        let cache = self.inspections.lock().upgrade().unwrap_or_default();
+        Ok(observe::observe(self.engine(), cluster, &cache).await?)
     }
 
     async fn has_image(&self, image: &str) -> Result<bool, RuntimeError> {
@@ -155,6 +163,10 @@ impl ContainerRuntime for DockerRuntime {
         hooks::check_health(self.engine(), container_id).await
     }
 
+    async fn exposed_ports(&self, container_id: &str) -> Result<BTreeSet<u16>, RuntimeError> {
+        Ok(observe::exposed_ports(self.engine(), container_id).await?)
+    }
+
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError> {
         Ok(usage::usage(self.engine(), container_id).await?)
     }
@@ -172,7 +184,9 @@ impl ContainerRuntime for DockerRuntime {
     }
 
     async fn watch(&self, cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError> {
-        let events = watch::subscribe(self.engine(), cluster).await?;
+        let cache = Arc::new(InspectionCache::default());
+        let events = watch::subscribe(self.engine(), cluster, Arc::clone(&cache)).await?;
+        *self.inspections.lock() = Arc::downgrade(&cache);
         Ok(Box::new(events))
     }
 }

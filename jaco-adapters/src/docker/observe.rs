@@ -1,6 +1,6 @@
 //! Converts the engine's reports into `jaco_core` types.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use bollard::Docker;
@@ -19,6 +19,7 @@ use jaco_core::time::Timestamp;
 
 use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
+use super::inspections::InspectionCache;
 
 /// Default value of a health check's `retries`.
 const DEFAULT_RETRIES: i64 = 3;
@@ -92,12 +93,14 @@ pub(super) async fn list(
 pub(super) async fn observe(
     engine: &DockerEngine,
     cluster: &ClusterId,
+    cache: &InspectionCache,
 ) -> Result<Vec<ObservedContainer>, DockerFailure> {
     let docker = engine.client().await?.docker;
     let list = list(engine, cluster).await?;
+    cache.expire(Instant::now());
     let inspections = list
         .into_iter()
-        .map(|summary| inspect(engine, &docker, summary));
+        .map(|summary| inspect(engine, &docker, cache, summary));
     let mut seen: Vec<_> = stream::iter(inspections)
         .buffer_unordered(MAX_INSPECTIONS)
         .try_filter_map(async |container| Ok(container))
@@ -111,26 +114,50 @@ pub(super) async fn observe(
 async fn inspect(
     engine: &DockerEngine,
     docker: &Docker,
+    cache: &InspectionCache,
     summary: ContainerSummary,
 ) -> Result<Option<ObservedContainer>, DockerFailure> {
     let id = summary.id.clone().unwrap_or_default();
+    if is_listed_as(&summary, ContainerStateStatusEnum::RUNNING)
+        && let Some(seen) = cache.get(&id)
+    {
+        return Ok(Some(seen));
+    }
+    let (began, paused) = (cache.begin(&id), ContainerStateStatusEnum::PAUSED);
     let inspection = docker.inspect_container(&id, None::<InspectContainerOptions>);
     match engine.within(SHORT_TIMEOUT, inspection).await {
-        Ok(container) => Ok(Some(observed(container))),
+        Ok(container) => {
+            let seen = observed(container);
+            cache.finish(began, &seen);
+            Ok(Some(seen))
+        }
         Err(failure) if failure.is_not_found() => Ok(None),
         // One unparsable container from a newer engine must not hide all the others.
         Err(DockerFailure::Unreadable(reason)) => Ok(Some(from_summary(summary, reason))),
         // An engine that hangs on a paused container still lists it.
-        Err(DockerFailure::Unreachable(reason)) if is_paused(&summary) => {
+        Err(DockerFailure::Unreachable(reason)) if is_listed_as(&summary, paused) => {
             Ok(Some(from_summary(summary, reason)))
         }
         Err(failure) => Err(failure),
     }
 }
 
-fn is_paused(summary: &ContainerSummary) -> bool {
+fn is_listed_as(summary: &ContainerSummary, status: ContainerStateStatusEnum) -> bool {
     let state = summary.state.as_ref();
-    state.is_some_and(|state| state.as_ref() == ContainerStateStatusEnum::PAUSED.as_ref())
+    state.is_some_and(|state| state.as_ref() == status.as_ref())
+}
+
+/// Returns the TCP ports that a container exposes.
+pub(super) async fn exposed_ports(
+    engine: &DockerEngine,
+    id: &str,
+) -> Result<BTreeSet<u16>, DockerFailure> {
+    let docker = engine.client().await?.docker;
+    let inspection = docker.inspect_container(id, None::<InspectContainerOptions>);
+    let config = engine.within(SHORT_TIMEOUT, inspection).await?.config;
+    let exposed = config.and_then(|it| it.exposed_ports).unwrap_or_default();
+    let tcp = |port: &String| port.trim_end_matches("/tcp").parse().ok();
+    Ok(exposed.iter().filter_map(tcp).collect())
 }
 
 fn observed(container: ContainerInspectResponse) -> ObservedContainer {

@@ -1,6 +1,7 @@
 //! Converts the engine's event stream into wake-ups.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -16,6 +17,7 @@ use tokio::task::AbortHandle;
 
 use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
+use super::inspections::InspectionCache;
 
 /// Events that can change an observation. Excludes the exec events that health checks produce every
 /// few seconds.
@@ -43,12 +45,13 @@ pub(super) struct DockerEvents {
 pub(super) async fn subscribe(
     engine: &DockerEngine,
     cluster: &ClusterId,
+    cache: Arc<InspectionCache>,
 ) -> Result<DockerEvents, DockerFailure> {
     let options = options(cluster);
     let docker = engine.client().await?.docker;
     engine.within(SHORT_TIMEOUT, docker.ping()).await?;
     let (sender, wakes) = mpsc::channel(1);
-    let reader = tokio::spawn(read(docker, options, sender)).abort_handle();
+    let reader = tokio::spawn(read(docker, options, cache, sender)).abort_handle();
     Ok(DockerEvents { wakes, reader })
 }
 
@@ -71,17 +74,22 @@ fn options(cluster: &ClusterId) -> EventsOptions {
 async fn read(
     docker: Docker,
     options: EventsOptions,
+    cache: Arc<InspectionCache>,
     wakes: mpsc::Sender<Result<(), RuntimeError>>,
 ) {
     let mut events = Box::pin(docker.events(Some(options)));
     let end = loop {
         match events.next().await {
-            // If the channel is full, the pending wake-up covers this event too.
-            Some(Ok(_)) => drop(wakes.try_send(Ok(()))),
+            Some(Ok(event)) => {
+                cache.invalidate(&event.actor.and_then(|it| it.id).unwrap_or_default());
+                // If the channel is full, the pending wake-up covers this event too.
+                drop(wakes.try_send(Ok(())));
+            }
             Some(Err(error)) => break DockerFailure::from(error),
             None => break DockerFailure::Unreachable("the event stream ended".to_owned()),
         }
     };
+    drop(cache);
     drop(wakes.send(Err(end.into())).await);
 }
 

@@ -1,20 +1,25 @@
-//! Runs the health check of a new replica ahead of Docker, which waits a whole `interval` before
-//! its first check. See `docs/concepts/rollouts.md`.
+//! Finds out early that a new replica is ready: by running its health check ahead of Docker, which
+//! waits a whole `interval`, or by probing the ports that its image exposes. See
+//! `docs/concepts/rollouts.md`.
 //!
 //! This applies only to stateless replicas in a rollout. A database can pass its check in the
 //! middle of its first start, and then restart.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::containers::DesiredReplica;
-use super::health::PROBE_INTERVAL;
+use super::health::{self, PROBE_INTERVAL, ProbeHistory, Probes};
 use crate::cluster::deployment::{Phase, ReplicaState};
 use crate::cluster::rollout::Rollout;
+use crate::manifest::spec::NetworkMode;
 use crate::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::time::Timestamp;
 
 /// Maximum delay between two checks.
 const MAX_DELAY: Duration = Duration::from_secs(2);
+/// An image that exposes more ports than this is unlikely to listen on all of them.
+const MAX_EXPOSED_PORTS: usize = 16;
 
 /// The state of a container's last early check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,24 +44,40 @@ pub fn is_due(
     last: Option<EarlyCheck>,
     now: Timestamp,
 ) -> bool {
-    let (replica, rollouts) = (&wanted.replica, &wanted.deployment.rollouts);
-    let is_eligible = wanted.service().is_some_and(|service| {
-        let has_data = service.is_stateful() || !replica.observed.volumes.is_empty();
-        // With `start_interval`, the user has chosen how often to check.
-        !has_data && service.container.start_interval.is_none()
-    });
+    // With `start_interval`, the user has chosen how often to check.
+    let is_eligible = (wanted.service()).is_some_and(|it| it.container.start_interval.is_none());
     let uptime = now.since(container.started_at.unwrap_or(now));
     let has_waited = match last {
         None => true,
         Some(EarlyCheck::Failed(at)) => now >= at + (uptime / 4).clamp(PROBE_INTERVAL, MAX_DELAY),
         Some(_) => false,
     };
-    awaits_check(container)
-        && is_eligible
-        && has_waited
-        && rollouts
-            .get(&replica.service)
-            .is_some_and(Rollout::is_moving)
+    awaits_check(container) && is_eligible && has_waited && delays_rollout(wanted)
+}
+
+/// Returns true if the ports that a replica's image exposes are the only sign that it is ready. On
+/// a shared network stack, another program could be listening on them.
+pub fn needs_exposed_ports(wanted: &DesiredReplica) -> bool {
+    let (replica, service) = (&wanted.replica, wanted.service());
+    service.is_some_and(|service| service.network_mode == NetworkMode::Networks)
+        && health::probed_ports(wanted.deployment.spec_of(replica), replica).is_empty()
+        && delays_rollout(wanted)
+}
+
+/// Returns the initial probe history of a container that exposes these TCP ports.
+pub fn exposed_probes(exposed: &BTreeSet<u16>) -> Probes {
+    let ports = exposed
+        .iter()
+        .filter(|_| exposed.len() <= MAX_EXPOSED_PORTS);
+    ports.map(|port| (*port, ProbeHistory::default())).collect()
+}
+
+/// Returns true for a stateless replica that a rollout is waiting for.
+fn delays_rollout(wanted: &DesiredReplica) -> bool {
+    let (replica, rollouts) = (&wanted.replica, &wanted.deployment.rollouts);
+    wanted.service().is_some_and(|it| !it.is_stateful())
+        && replica.observed.volumes.is_empty()
+        && (rollouts.get(&replica.service)).is_some_and(Rollout::is_moving)
         && replica.phase == Phase::Active
         && replica.state() != ReplicaState::Running
 }

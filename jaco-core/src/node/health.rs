@@ -161,7 +161,12 @@ fn running(
         None => {}
     }
     let probe = |port: &u16| probes.get(port).copied().unwrap_or_default();
-    if !ports.is_empty() && ports.iter().all(|port| probe(port).is_settled()) {
+    // Without routed or published ports, any probes are of those that the image exposes. They are
+    // not reported if they stay closed.
+    let mut awaited = ports
+        .iter()
+        .chain(probes.keys().filter(|_| ports.is_empty()));
+    if awaited.clone().next().is_some() && awaited.all(|port| probe(port).is_settled()) {
         return (ReplicaState::Running, None);
     }
     let up_for = container

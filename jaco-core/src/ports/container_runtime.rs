@@ -1,6 +1,6 @@
 //! The container engine on this node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 
@@ -89,6 +89,12 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {
         let _ = container_id;
         Ok(false)
+    }
+
+    /// Returns the TCP ports that a container's image declares with `EXPOSE`.
+    async fn exposed_ports(&self, container_id: &str) -> Result<BTreeSet<u16>, RuntimeError> {
+        let _ = container_id;
+        Ok(BTreeSet::new())
     }
 
     /// Returns the CPU and memory counters of a running container.

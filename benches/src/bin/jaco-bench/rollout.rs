@@ -11,6 +11,7 @@ use jaco_testkit::bed::{Bed, Host};
 use jaco_testkit::project::Project;
 
 const IMAGES: [&str; 2] = ["web:1", "web:2"];
+const WITHOUT_PORTS: &str = "sleep:1";
 const CHECK: &str = "wget -q -O /dev/null http://127.0.0.1/health";
 const ROUTES: &str = "routes: [{domain: web.test, service: web, port: 80, tls: off}]\n";
 
@@ -19,6 +20,7 @@ const ROUTES: &str = "routes: [{domain: web.test, service: web, port: 80, tls: o
 enum ReadySignal {
     HealthCheck,
     Port,
+    ExposedPort,
     Uptime,
 }
 
@@ -38,6 +40,7 @@ pub(crate) fn main() -> Result<()> {
     for (name, signal, swarm) in [
         ("health_check", ReadySignal::HealthCheck, checked),
         ("port", ReadySignal::Port, unchecked),
+        ("exposed_port", ReadySignal::ExposedPort, unchecked),
         ("uptime", ReadySignal::Uptime, unchecked),
     ] {
         let mut ours = jaco(&bed, signal, rounds)?;
@@ -65,12 +68,17 @@ fn jaco(bed: &Bed, signal: ReadySignal, rounds: usize) -> Result<Vec<f64>> {
     let (routes, keys) = match signal {
         ReadySignal::HealthCheck => (ROUTES, format!("test: '{CHECK}', interval: 1s")),
         ReadySignal::Port => (ROUTES, "disable: true".to_owned()),
-        ReadySignal::Uptime => ("", "disable: true".to_owned()),
+        ReadySignal::ExposedPort | ReadySignal::Uptime => ("", "disable: true".to_owned()),
     };
     let settings = format!("deployment: bench\n{routes}services: [{{name: web, replicas: 3}}]\n");
     project.write("jaco.yaml", &settings)?;
+    let idle = bed.image(WITHOUT_PORTS);
     let apply = |image: &str| {
-        let compose = format!("services:\n  web: {{image: '{image}', healthcheck: {{{keys}}}}}\n");
+        let version = match signal {
+            ReadySignal::Uptime => format!("image: '{idle}', environment: {{VERSION: '{image}'}}"),
+            _ => format!("image: '{image}'"),
+        };
+        let compose = format!("services:\n  web: {{{version}, healthcheck: {{{keys}}}}}\n");
         project.write("compose.yaml", &compose)?;
         (bed.host(1)).jaco_text(&["apply", &project.path("jaco.yaml"), "--wait"])
     };

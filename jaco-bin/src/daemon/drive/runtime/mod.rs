@@ -3,10 +3,10 @@
 
 mod early_checks;
 mod last_lines;
+mod probes;
 mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,18 +18,13 @@ use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
 use jaco_core::node::intervals::{CONTAINERS_INTERVAL, ENGINE_RETRY_AFTER, RESYNC_INTERVAL};
 use jaco_core::node::report::{self, ReplicaActivity};
 use jaco_core::node::supervision::TASK_DEADLINE;
-use jaco_core::node::{health, mesh};
 use jaco_core::ports::container_runtime::{ObservedContainer, RuntimeEvents};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
-use tokio::net::TcpStream;
 
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler, Wake};
 
 pub(super) use tasks::{ReplicaTasks, RuntimeState};
-
-/// A port that does not accept a connection within this time is considered closed.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 pub(super) struct RuntimeLoop {
     pub(super) tasks: Arc<ReplicaTasks>,
@@ -43,7 +38,7 @@ impl Reconciler for RuntimeLoop {
         reads: Reads::CurrentState,
         min_interval: CONTAINERS_INTERVAL,
         retry_after: ENGINE_RETRY_AFTER,
-        // A pass inspects every container.
+        // A pass may inspect every container.
         deadline: TASK_DEADLINE,
         ..LoopSpec::new("runtime", "runtime")
     };
@@ -66,7 +61,7 @@ impl Reconciler for RuntimeLoop {
         let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
         let observed = tasks.runtime.observe(&member.cluster).await?;
-        probe(shared, state, &desired, &observed).await;
+        probes::run(tasks, state, &desired, &observed).await;
         dispatch(tasks, &desired, &observed, &busy);
         early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);
@@ -161,56 +156,6 @@ fn dispatch(
                 }
             }
         }
-    }
-}
-
-/// Probes the ports of replicas that have not yet accepted a connection on every port.
-async fn probe(
-    shared: &RuntimeState,
-    state: &ClusterState,
-    desired: &BTreeMap<ReplicaId, DesiredReplica>,
-    observed: &[ObservedContainer],
-) {
-    let mut targets: Vec<(String, Ipv4Addr, u16)> = Vec::new();
-    for container in observed {
-        let Some(wanted) = desired.get(&container.replica) else {
-            continue;
-        };
-        let address = mesh::dial_address(state, &wanted.deployment, &wanted.replica);
-        let Some(address) = address else {
-            continue;
-        };
-        if !health::needs_probe(&wanted.replica, container) {
-            continue;
-        }
-        let ports =
-            health::probed_ports(wanted.deployment.spec_of(&wanted.replica), &wanted.replica);
-        targets.extend(
-            ports
-                .into_iter()
-                .map(|port| (container.id.clone(), address, port)),
-        );
-    }
-    let probes = targets
-        .into_iter()
-        .map(|(container, address, port)| async move {
-            let dial = TcpStream::connect(SocketAddrV4::new(address, port));
-            let answered = matches!(tokio::time::timeout(PROBE_TIMEOUT, dial).await, Ok(Ok(_)));
-            (container, port, answered)
-        });
-    let answers = futures::future::join_all(probes).await;
-    let mut local = shared.local.lock();
-    local
-        .probes
-        .retain(|id, _| observed.iter().any(|container| container.id == *id));
-    for (container, port, answered) in answers {
-        local
-            .probes
-            .entry(container)
-            .or_default()
-            .entry(port)
-            .or_default()
-            .note(answered);
     }
 }
 

@@ -1,0 +1,115 @@
+//! A cache of the inspections of running containers, so that the start of one container does not
+//! cost an inspection of all the others.
+//!
+//! The event stream owns the cache and invalidates it. Without a stream, nothing is cached.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
+use parking_lot::Mutex;
+
+/// Maximum age of an entry. The engine drops events if their reader is slow.
+const TTL: Duration = Duration::from_secs(10);
+
+/// The last inspection of each container, by ID.
+#[derive(Debug, Default)]
+pub(super) struct InspectionCache(Mutex<HashMap<String, Inspection>>);
+
+#[derive(Debug)]
+struct Inspection {
+    began: Instant,
+    /// `None` while the inspection is in progress, and if its result cannot be reused.
+    seen: Option<ObservedContainer>,
+}
+
+impl InspectionCache {
+    pub(super) fn get(&self, id: &str) -> Option<ObservedContainer> {
+        self.0.lock().get(id)?.seen.clone()
+    }
+
+    /// Records that an inspection begins, and returns the time to pass to [`Self::finish`].
+    pub(super) fn begin(&self, id: &str) -> Instant {
+        let began = Instant::now();
+        let inspection = Inspection { began, seen: None };
+        self.0.lock().insert(id.to_owned(), inspection);
+        began
+    }
+
+    /// Stores a result, unless the container had an event or another inspection in the meantime.
+    pub(super) fn finish(&self, began: Instant, seen: &ObservedContainer) {
+        // An unchecked container becomes unhealthy without an event.
+        let is_stable = seen.status == ContainerStatus::Running
+            && seen.health != Some(HealthStatus::Unchecked)
+            && seen.error.is_empty();
+        let mut all = self.0.lock();
+        if let Some(inspection) = all.get_mut(&seen.id).filter(|it| it.began == began) {
+            inspection.seen = is_stable.then(|| seen.clone());
+        }
+    }
+
+    pub(super) fn invalidate(&self, id: &str) {
+        self.0.lock().remove(id);
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        self.0.lock().retain(|_, it| now < it.began + TTL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn running() -> ObservedContainer {
+        ObservedContainer {
+            id: "a".to_owned(),
+            replica: "shop-web-1".into(),
+            spec_hash: String::new(),
+            generation: 1,
+            status: ContainerStatus::Running,
+            health: None,
+            started_at: None,
+            finished_at: None,
+            exit_code: 0,
+            oom_killed: false,
+            error: String::new(),
+        }
+    }
+
+    #[test]
+    fn entry_lasts_until_an_event_or_its_ttl() {
+        let cache = InspectionCache::default();
+        let began = cache.begin("a");
+        cache.finish(began, &running());
+        cache.invalidate("b");
+        cache.expire(began + TTL / 2);
+        assert_eq!(cache.get("a"), Some(running()));
+        cache.expire(began + TTL);
+        assert_eq!(cache.get("a"), None);
+        cache.finish(cache.begin("a"), &running());
+        cache.invalidate("a");
+        assert_eq!(cache.get("a"), None);
+    }
+
+    #[test]
+    fn result_that_may_predate_an_event_is_not_stored() {
+        let cache = InspectionCache::default();
+        let began = cache.begin("a");
+        cache.invalidate("a");
+        cache.finish(began, &running());
+        assert_eq!(cache.get("a"), None);
+    }
+
+    #[test]
+    fn states_that_change_without_an_event_are_not_stored() {
+        let cache = InspectionCache::default();
+        let (mut created, mut unchecked) = (running(), running());
+        created.status = ContainerStatus::Created;
+        unchecked.health = Some(HealthStatus::Unchecked);
+        for seen in [created, unchecked] {
+            cache.finish(cache.begin("a"), &seen);
+            assert_eq!(cache.get("a"), None);
+        }
+    }
+}
