@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -26,6 +27,20 @@ impl Timestamp {
             .unix_timestamp_nanos();
         u64::try_from(nanos / 1_000_000).ok().map(Self)
     }
+
+    pub(crate) fn to_jiff(self) -> Option<jiff::Timestamp> {
+        jiff::Timestamp::from_millisecond(i64::try_from(self.0).ok()?).ok()
+    }
+
+    pub(crate) fn from_jiff(at: jiff::Timestamp) -> Option<Self> {
+        u64::try_from(at.as_millisecond()).ok().map(Self)
+    }
+}
+
+/// Returns the time zone with exactly this IANA name. Its rules are compiled in, not the host's.
+pub(crate) fn time_zone(name: &str) -> Option<TimeZone> {
+    let zone = TimeZoneDatabase::bundled().get(name).ok();
+    zone.filter(|zone| zone.iana_name() == Some(name))
 }
 
 impl Add<Duration> for Timestamp {

@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveTime, TimeZone, Weekday};
-use chrono_tz::Tz;
+use jiff::ToSpan;
+use jiff::civil::{Date, Time};
+use jiff::fmt::strtime;
+use jiff::tz::TimeZone;
 
-use crate::time::Timestamp;
+use crate::time::{Timestamp, time_zone};
 
 /// The formats of a date. `03/04/2026` is absent, since it is ambiguous.
-const DATES: [&str; 5] = ["%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d %B %Y", "%B %d %Y"];
+const DATES: [&str; 7] = [
+    "%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%d %B %Y", "%d %b %Y", "%B %d %Y", "%b %d %Y",
+];
 
 /// The first and the last instant that a text refers to. They differ for a day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,30 +31,25 @@ impl TypedTime {
             return Some(Self::instant(at));
         }
         let zoned = text.rsplit_once(' ');
-        let zoned = zoned.and_then(|(rest, zone)| Some((rest, zone.parse().ok()?)));
-        let (text, zone) = zoned.unwrap_or((text, Tz::UTC));
-        let utc = DateTime::from_timestamp_millis(i64::try_from(now.0).ok()?)?;
-        let local = utc.with_timezone(&zone).naive_local();
-        let at = |date: NaiveDate, time: NaiveTime| {
-            // If daylight saving time skips this hour, use the next one.
-            let typed = date.and_time(time);
-            let later = typed.checked_add_signed(chrono::Duration::hours(1))?;
-            let resolve = |time| zone.from_local_datetime(&time).earliest();
-            let millis = resolve(typed).or(resolve(later))?.timestamp_millis();
-            u64::try_from(millis).ok().map(Timestamp)
+        let zoned = zoned.and_then(|(rest, zone)| Some((rest, time_zone(zone)?)));
+        let (text, zone) = zoned.unwrap_or((text, TimeZone::UTC));
+        let local = zone.to_datetime(now.to_jiff()?);
+        // If daylight saving time skips this hour, the next one is used.
+        let at = |date: Date, time: Time| {
+            Timestamp::from_jiff(zone.to_timestamp(date.to_datetime(time)).ok()?)
         };
         let text = text.to_lowercase().replace(',', " ");
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         if let Some(date) = day(&text, local.date()) {
             return Some(Self {
-                first: at(date, NaiveTime::MIN)?,
-                last: at(date.succ_opt()?, NaiveTime::MIN)? - Duration::from_millis(1),
+                first: at(date, Time::MIN)?,
+                last: at(date.tomorrow().ok()?, Time::MIN)? - Duration::from_millis(1),
             });
         }
         let (date, time) = text.rsplit_once([' ', 't']).unwrap_or(("", &text));
         let time = time_of_day(time.trim_end_matches('z'))?;
         let date = match date {
-            "" if time > local.time() => local.date().pred_opt()?,
+            "" if time > local.time() => local.date().yesterday().ok()?,
             "" => local.date(),
             date => day(date, local.date())?,
         };
@@ -93,29 +92,30 @@ fn age(text: &str) -> Option<Duration> {
     }
 }
 
-fn day(text: &str, today: NaiveDate) -> Option<NaiveDate> {
-    if let Ok(weekday) = text.parse::<Weekday>() {
-        let days = today.weekday().days_since(weekday);
-        return today.checked_sub_days(Days::new(days.into()));
+fn day(text: &str, today: Date) -> Option<Date> {
+    let weekday = |format: &str| strtime::parse(format, text).ok()?.weekday();
+    if let Some(weekday) = ["%A", "%a"].into_iter().find_map(weekday) {
+        let days = today.weekday().since(weekday);
+        return today.checked_sub(days.days()).ok();
     }
     let date = |text: &str| {
-        let parse = |format: &&str| NaiveDate::parse_from_str(text, format).ok();
+        let parse = |format: &&str| Date::strptime(format, text).ok();
         // `%Y` also accepts two digits, which would turn `march 13` into a day of the year 3.
         let mut dates = DATES.iter().filter_map(parse);
         dates.find(|date| date.year() >= 1970)
     };
-    let in_year = |year: i32| date(&format!("{text} {year}")).filter(|date| *date <= today);
+    let in_year = |year: i16| date(&format!("{text} {year}")).filter(|date| *date <= today);
     match text {
         "today" => Some(today),
-        "yesterday" => today.pred_opt(),
+        "yesterday" => today.yesterday().ok(),
         _ => date(text)
             .or_else(|| in_year(today.year()))
             .or_else(|| in_year(today.year() - 1)),
     }
 }
 
-fn time_of_day(text: &str) -> Option<NaiveTime> {
-    let parse = |format| NaiveTime::parse_from_str(text, format).ok();
+fn time_of_day(text: &str) -> Option<Time> {
+    let parse = |format: &str| Time::strptime(format, text).ok();
     ["%H:%M", "%H:%M:%S%.f"].into_iter().find_map(parse)
 }
 
@@ -152,6 +152,7 @@ mod tests {
             ("today", "2026-03-18T00:00"),
             ("Yesterday 14:30", "2026-03-17T14:30"),
             ("saturday", "2026-03-14T00:00"),
+            ("Wed 9:00:00.000", "2026-03-18T09:00"),
             ("09:15", "2026-03-18T09:15"),
             ("23:00", "2026-03-17T23:00"),
             ("09:15 Europe/Berlin", "2026-03-18T08:15"),

@@ -110,6 +110,11 @@ fn schedule_respects_time_zone_and_daylight_saving() {
         next("30 3 * * *", berlin, "2026-07-01T04:00:00Z"),
         "2026-07-02T01:30:00Z"
     );
+    // Paraguay has not changed its clocks since October 2024.
+    assert_eq!(
+        next("0 12 * * *", "America/Asuncion", "2026-07-01T04:00:00Z"),
+        "2026-07-01T15:00:00Z"
+    );
     // 02:30 is skipped on this day, and occurs twice when daylight saving time ends.
     let in_the_gap = next("30 2 * * *", berlin, "2026-03-29T00:00:00Z");
     assert_eq!(&in_the_gap[..13], "2026-03-29T01");

@@ -9,6 +9,7 @@ mod reseal;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::path::Path;
 use std::sync::Arc;
 
 use jaco_core::ports::Sealer;
@@ -26,6 +27,15 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
+
+/// Size of redb's cache in bytes. With its default of 1 GiB it would keep the whole log, of which
+/// only the end is read again.
+const CACHE_BYTES: usize = 512 << 10;
+
+/// Opens the file of a log, or creates it.
+pub(super) fn open_database(file: &Path) -> Result<Database, redb::DatabaseError> {
+    Database::builder().set_cache_size(CACHE_BYTES).create(file)
+}
 
 /// A handle to the log. Clones share the file.
 #[derive(Clone)]

@@ -27,7 +27,6 @@ use jaco_core::ports::{Clock, MemberLog, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Config, SnapshotPolicy};
-use redb::Database;
 use rustls::ClientConfig;
 
 pub use consensus::RaftConsensus;
@@ -44,6 +43,7 @@ use crate::transport::proto::internal::raft_server::RaftServer;
 use consensus::RaftShared;
 use disk::{LOG_FILE, RaftStorage};
 use inquiries::Inquiry;
+use log_store::open_database;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
@@ -71,7 +71,7 @@ pub async fn open(
         reason: error,
     };
     std::fs::create_dir_all(dir).map_err(|error| log(error.to_string()))?;
-    let db = Database::create(dir.join(LOG_FILE)).map_err(|error| log(error.to_string()))?;
+    let db = open_database(&dir.join(LOG_FILE)).map_err(|error| log(error.to_string()))?;
     let store = LogStore::new(db, Arc::clone(&sealer)).map_err(|error| log(error.to_string()))?;
     let machine = StateMachine::open(dir, sealer).map_err(|error| log(error.to_string()))?;
     let machine = machine.metered(Arc::clone(&meter));

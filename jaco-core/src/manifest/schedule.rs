@@ -1,12 +1,11 @@
 //! Cron schedules of services (`schedule` in `jaco.yaml`).
 
-use chrono::{DateTime, Utc};
-use chrono_tz::Tz;
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
+use jiff::civil::DateTime;
 use serde::{Deserialize, Serialize};
 
-use crate::time::Timestamp;
+use crate::time::{Timestamp, time_zone};
 
 /// The schedule of a service. Such a service has no replicas, and gets a container for each run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,11 +42,9 @@ impl Schedule {
 
 /// Returns the next occurrence of a cron expression in a time zone. See [`Schedule::next`].
 pub(crate) fn next(cron: &str, timezone: &str, after: Timestamp) -> Option<Timestamp> {
-    let (cron, zone) = (parse(cron).ok()?, timezone.parse::<Tz>().ok()?);
-    let after = DateTime::from_timestamp_millis(i64::try_from(after.0).ok()?)?;
-    let next = cron.find_next_occurrence(&after.with_timezone(&zone), false);
-    let next = next.ok()?.with_timezone(&Utc).timestamp_millis();
-    u64::try_from(next).ok().map(Timestamp)
+    let after = after.to_jiff()?.to_zoned_datetime(time_zone(timezone)?);
+    let next = parse(cron).ok()?.find_next_occurrence(&after, false);
+    Timestamp::from_jiff(next.ok()?.timestamp())
 }
 
 /// The reason why a cron expression is rejected.
@@ -68,7 +65,7 @@ pub(crate) fn check(cron: &str) -> Result<(), InvalidCron> {
         // Reject dates that never occur, such as February 30.
         Ok(parsed)
             if parsed
-                .find_next_occurrence(&DateTime::UNIX_EPOCH, false)
+                .find_next_occurrence(&DateTime::constant(1970, 1, 1, 0, 0, 0, 0), false)
                 .is_err() =>
         {
             Err(InvalidCron::NeverDue {

@@ -10,7 +10,7 @@ use std::path::Path;
 use jaco_core::ports::Sealer;
 use redb::{Database, ReadableDatabase, ReadableTable};
 
-use super::{LOG, LogStore, META, record_name};
+use super::{LOG, LogStore, META, open_database, record_name};
 
 const PARTIAL: &str = "log.partial";
 
@@ -38,7 +38,7 @@ impl LogStore {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let fresh = Database::create(partial).map_err(io::Error::other)?;
+        let fresh = open_database(partial).map_err(io::Error::other)?;
         let mut written = BTreeMap::new();
         copy(&self.db.read(), &fresh, &*self.sealer, &mut written).map_err(io::Error::other)?;
         let mut db = self.db.write();

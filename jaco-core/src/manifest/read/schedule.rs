@@ -1,9 +1,8 @@
 //! Decodes `schedule` of `jaco.yaml`.
 
-use chrono_tz::Tz;
-
 use super::{View, choice, string};
 use crate::manifest::schedule::{Concurrency, Schedule, check};
+use crate::time::time_zone;
 
 const CONCURRENCIES: &[(&str, Concurrency)] = &[
     ("forbid", Concurrency::Forbid),
@@ -43,8 +42,8 @@ fn cron(view: View<'_>) -> Option<String> {
 
 fn timezone(view: View<'_>) -> Option<String> {
     let text = string(view)?;
-    match text.parse::<Tz>() {
-        Ok(_) => Some(text),
-        Err(_) => view.expected("a time zone such as Europe/Berlin"),
+    match time_zone(&text) {
+        Some(_) => Some(text),
+        None => view.expected("a time zone such as Europe/Berlin"),
     }
 }
