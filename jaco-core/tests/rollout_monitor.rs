@@ -296,7 +296,7 @@ fn replica_runs_once_all_exposed_ports_are_open_or_after_five_seconds() {
         let (service, now) = (wanted.service().unwrap(), Timestamp(cluster.now.0 + millis));
         let routed = BTreeSet::new();
         let seen = assess(&wanted.replica, service, &container, &routed, &probes, now);
-        assert_eq!(seen.cause, None, "a closed exposed port is no fault");
+        assert_eq!(seen.cause, None, "closed exposed ports are not reported");
         seen.state
     };
     assert_eq!(state(80..82, 81, 400), ReplicaState::Running);

@@ -84,7 +84,7 @@ pub(super) fn to_upstream(
         headers.insert(CONNECTION, HeaderValue::from_static("te"));
     }
     if present.transfer_encoding {
-        // The connection to the upstream frames the body anew.
+        // The connection to the upstream chooses its own framing.
         headers.remove(TRANSFER_ENCODING);
     }
     if let Some(host) = forwarded.host {
