@@ -56,20 +56,29 @@ fn shown(from: &Host, address: Ipv4Addr) -> String {
     serial.trim_start_matches('0').to_lowercase()
 }
 
-/// Kills the leader and restarts it after a new election. The domain is pointed at a live host
-/// first, because a failed validation would back off for 15 minutes.
-fn change_leader(bed: &Bed) {
+/// Points the domain from `old` to `new`, and lets the validations that have reached `old` end. A
+/// failed one would back off for 15 minutes.
+fn move_domain(bed: &Bed, old: &Host, new: &Host) {
+    bed.acme().set_addresses(DOMAIN, &[new.address()]).unwrap();
+    poll_until(SOON, "no validation is in progress", || {
+        let filter = format!("sport = :80 and dst {}", bed.acme().resolver());
+        let open = old.run(Command::new("ss").args(["-Htn", "state", "established", &filter]));
+        let open = open.unwrap();
+        assert!(open.status.success(), "{open:?}");
+        open.stdout.is_empty()
+    })
+    .unwrap();
+}
+
+/// Kills the leader and restarts it after a new election. `by_uptime` has the host that has run
+/// longest first, because one that has just restarted may not know the challenge yet.
+fn change_leader<'a>(bed: &'a Bed, by_uptime: &mut Vec<&'a Host>) {
     let old = bed.host(leader(bed).unwrap());
-    let others = || {
-        bed.hosts()
-            .iter()
-            .filter(|host| host.index() != old.index())
-    };
-    let living = others().next().unwrap().address();
+    by_uptime.retain(|host| host.index() != old.index());
+    move_domain(bed, old, by_uptime[0]);
     old.kill_daemon().unwrap();
-    bed.acme().set_addresses(DOMAIN, &[living]).unwrap();
     poll_until(SOON, "another leader", || {
-        others().any(|host| {
+        by_uptime.iter().any(|host| {
             let status = cluster_status(host).unwrap_or_default();
             let leader = status["leader"].as_str();
             leader.is_some_and(|leader| leader != old.name())
@@ -77,6 +86,7 @@ fn change_leader(bed: &Bed) {
     })
     .unwrap();
     old.start_daemon().unwrap();
+    by_uptime.push(old);
     poll_until(SOON, "three voters", || voters(bed) == Some(3)).unwrap();
 }
 
@@ -106,13 +116,13 @@ fn domain_is_promoted_once_across_leader_crashes() {
             .host(1)
             .jaco_json(&["apply", &project.path("jaco.yaml")]);
         applied.unwrap();
-        let mut states = BTreeSet::new();
+        let (mut states, mut by_uptime) = (BTreeSet::new(), bed.hosts().iter().collect());
         let reached = poll_until(SOON, "the certificate", || {
             let row = row(&bed);
             let state = row["state"].as_str().unwrap_or_default().to_owned();
             let new = !state.is_empty() && states.insert(state.clone());
             if new && state != "issued" {
-                change_leader(&bed);
+                change_leader(&bed, &mut by_uptime);
             }
             state == "issued"
         });
@@ -131,9 +141,9 @@ fn domain_is_promoted_once_across_leader_crashes() {
         );
         (states, watching.join().unwrap())
     });
-    for state in ["staging", "pending_prod", "issued"] {
-        assert!(states.contains(state), "{states:?}");
-    }
+    // A state can begin and end while the previous leader restarts.
+    let was_interrupted = states.contains("staging") || states.contains("pending_prod");
+    assert!(was_interrupted, "{states:?}");
     let row = row(&bed);
     let serial = row["serial"]
         .as_str()
