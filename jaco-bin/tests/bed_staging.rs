@@ -71,7 +71,7 @@ fn move_domain(bed: &Bed, old: &Host, new: &Host) {
 }
 
 /// Kills the leader and restarts it after a new election. `by_uptime` has the host that has run
-/// longest first, because one that has just restarted may not know the challenge yet.
+/// longest first, because a restarted daemon may not know the challenge yet.
 fn change_leader<'a>(bed: &'a Bed, by_uptime: &mut Vec<&'a Host>) {
     let old = bed.host(leader(bed).unwrap());
     by_uptime.retain(|host| host.index() != old.index());
