@@ -12,7 +12,7 @@ BIN := target/debug
 RELEASE := target/release
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # The last released commit.
-RELEASED := e4f6e08
+RELEASED := 41f3bcd
 ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
 CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
