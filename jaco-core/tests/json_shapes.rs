@@ -177,7 +177,7 @@ fn cluster_status_keeps_its_shape() {
 
 #[test]
 fn node_list_keeps_its_shape() {
-    check("node_list", &cluster::nodes(&shop().state));
+    check("node_list", &cluster::inventory(&shop().state));
 }
 
 #[test]

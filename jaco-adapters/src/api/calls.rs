@@ -14,8 +14,8 @@ calls! {
         join = ClusterClient::join(JoinRequest) -> view::receipt::NodeJoined;
         /// Returns the cluster and its members.
         cluster_status = ClusterClient::status(ReadRequest) -> view::cluster::ClusterStatus;
-        /// Lists the nodes with their resources.
-        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeList;
+        /// Lists the nodes with their resources and versions.
+        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeInventory;
         /// Lists the shared networks.
         networks = ClusterClient::networks(ReadRequest) -> view::network::SharedNetworks;
         /// Creates a shared network.

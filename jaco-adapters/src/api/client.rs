@@ -100,8 +100,8 @@ impl GetQuery {
 ///
 /// ```no_run
 /// # use jaco_adapters::api::client::{CallError, Client};
-/// # use jaco_core::view::cluster::NodeList;
-/// async fn read(client: &Client) -> Result<NodeList, CallError> {
+/// # use jaco_core::view::cluster::NodeInventory;
+/// async fn read(client: &Client) -> Result<NodeInventory, CallError> {
 ///     client.nodes(Default::default()).await
 /// }
 /// ```

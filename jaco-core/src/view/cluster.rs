@@ -71,11 +71,29 @@ pub enum Suffrage {
 
 /// The output of `jaco node list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeInventory {
+    pub nodes: Vec<InventoryRow>,
+}
+
+/// A node in the output of `jaco node list`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct InventoryRow {
+    #[serde(flatten)]
+    pub node: NodeRow,
+    /// The JACO version that the node last reported, or `None` before its first report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+}
+
+/// The state and resources of all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeList {
     pub nodes: Vec<NodeRow>,
 }
 
-/// A node in the output of `jaco node list`.
+/// The state and resources of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
     pub hostname: NodeName,
@@ -232,6 +250,21 @@ impl ClusterStatus {
 /// Returns the hex SHA-256 of a state.
 pub fn hash(state: &ClusterState) -> String {
     sha256_hex(&serde_json::to_vec(state).unwrap_or_default())
+}
+
+/// Returns every node with its resources and its JACO version.
+pub fn inventory(state: &ClusterState) -> NodeInventory {
+    let rows = nodes(state).nodes.into_iter().map(|row| {
+        let node = state.nodes.get(&row.hostname);
+        let report = node.and_then(|node| node.report.as_ref());
+        let version = report.map(|report| report.version.clone());
+
+        InventoryRow { node: row, version }
+    });
+
+    NodeInventory {
+        nodes: rows.collect(),
+    }
 }
 
 /// Returns every node with its resources.

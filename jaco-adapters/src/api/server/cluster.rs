@@ -15,7 +15,7 @@ use jaco_core::ports::control_plane::{AdmissionRequest, JoinRequest, JoinTokenRe
 use jaco_core::view;
 use jaco_core::view::backup::ScheduledBackups;
 use jaco_core::view::check::NetworkCheck;
-use jaco_core::view::cluster::{ClusterStatus, NodeList};
+use jaco_core::view::cluster::{ClusterStatus, NodeInventory};
 use jaco_core::view::doctor::Diagnosis;
 use jaco_core::view::image::ImageList;
 use jaco_core::view::keys::NodeExposure;
@@ -140,10 +140,10 @@ impl Cluster for Api {
         }))
     }
 
-    async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeList> {
+    async fn nodes(&self, request: Request<proto::ReadRequest>) -> JsonReply<NodeInventory> {
         let (caller, request) = self.authenticated(request)?;
         let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&view::cluster::nodes(&state))
+        answer(&view::cluster::inventory(&state))
     }
 
     async fn drain_node(

@@ -5,7 +5,7 @@ mod remove;
 
 use std::time::{Duration, Instant};
 
-use jaco_core::view::cluster::{ClusterStatus, NodeList, NodeRow, Usage};
+use jaco_core::view::cluster::{ClusterStatus, NodeInventory, NodeRow, Usage};
 use serde_json::json;
 
 use super::confirm::confirm;
@@ -160,10 +160,11 @@ async fn join(context: &Context, peer: String, token: String) -> Result<(), Fail
 async fn list(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
-    let list: NodeList =
+    let list: NodeInventory =
         with_retries(|| client.nodes(messages::ReadRequest { consistent })).await?;
     context.printer.document(&list, |list| {
-        let rows = list.nodes.iter().map(|node| {
+        let rows = list.nodes.iter().map(|entry| {
+            let node = &entry.node;
             let labels = node
                 .labels
                 .iter()
@@ -174,6 +175,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
                 upper(&node.status),
                 upper(&node.mesh),
                 upper(&node.isolation),
+                entry.version.as_deref().unwrap_or("-"),
                 node.engine,
                 cores(node.cpu),
                 gibibytes(node.memory),
@@ -188,6 +190,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
                 "STATUS",
                 "MESH",
                 "ISOLATION",
+                "VERSION",
                 "ENGINE",
                 "CPU",
                 "MEMORY",

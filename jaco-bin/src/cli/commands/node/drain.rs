@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jaco_core::cluster::node::NodeStatus;
-use jaco_core::view::cluster::{NodeList, NodeRow};
+use jaco_core::view::cluster::{NodeInventory, NodeRow};
 use jaco_core::view::receipt::NodeDraining;
 
 use crate::cli::commands::volume_copies;
@@ -52,8 +52,8 @@ pub(super) async fn set(
 async fn find_node(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Failure> {
     let client = client(&context.global)?;
     let request = messages::ReadRequest { consistent: true };
-    let list: NodeList = with_retries(|| client.nodes(request)).await?;
-    let mut nodes = list.nodes.into_iter();
+    let list: NodeInventory = with_retries(|| client.nodes(request)).await?;
+    let mut nodes = list.nodes.into_iter().map(|row| row.node);
     Ok(nodes.find(|node| node.hostname.as_str() == hostname))
 }
 
