@@ -6,6 +6,7 @@ mod bed_selftest;
 mod fakes;
 mod import_cycles;
 mod links;
+mod open_types;
 mod simulation;
 mod wording;
 mod workspace_rules;
