@@ -41,6 +41,7 @@ mod bed_registry;
 mod bed_released;
 mod bed_rollout;
 mod bed_runs;
+mod bed_second_day;
 mod bed_security;
 mod bed_shared;
 mod bed_smoke;

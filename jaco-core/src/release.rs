@@ -16,6 +16,10 @@ pub const SIGNATURE: &str = "SHA256SUMS.minisig";
 pub struct Version([u32; 3]);
 
 impl Version {
+    pub(crate) const fn new(major: u32, minor: u32, patch: u32) -> Self {
+        Self([major, minor, patch])
+    }
+
     /// Returns true if nodes with these versions are compatible, which requires equal or
     /// consecutive minor versions.
     pub fn works_with(self, other: Self) -> bool {

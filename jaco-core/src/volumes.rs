@@ -13,6 +13,7 @@ use std::sync::Arc;
 use crate::cluster::ClusterState;
 use crate::cluster::apply::volume_users;
 use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::lost_volumes;
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::volumes::{VolumeId, of_service};
 use crate::error::{Error, ErrorCode};
@@ -94,6 +95,23 @@ pub fn only_recorded(
         node,
         engine_name: volume.engine_name,
         used_by: Vec::new(),
+    })
+}
+
+/// Returns the specified volume if it was lost with a removed node, which the row names.
+pub fn lost(state: &ClusterState, wanted: &Wanted) -> Option<VolumeRow> {
+    let deployment = state.deployments.get(&wanted.deployment)?;
+
+    lost_volumes::all(state, deployment).find_map(|(volume, node)| {
+        let key = lost_volumes::display_key(deployment.spec(), volume);
+        let is_wanted = is_same_path(key, &wanted.key) && wanted.node.is_none();
+        is_wanted.then(|| VolumeRow {
+            deployment: wanted.deployment.clone(),
+            volume: key.to_owned(),
+            node: node.clone(),
+            engine_name: volume.to_owned(),
+            used_by: Vec::new(),
+        })
     })
 }
 

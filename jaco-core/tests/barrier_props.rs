@@ -113,7 +113,7 @@ proptest! {
 }
 
 #[test]
-fn barrier_waits_two_seconds_if_service_is_down() {
+fn only_replica_may_finish_its_requests_in_a_rollout() {
     let with_data = |hash| {
         let mut spec = service(1, hash);
         spec.container.mounts = vec![data_mount()];
@@ -124,8 +124,8 @@ fn barrier_waits_two_seconds_if_service_is_down() {
     for node in ["n1", "n2", "n3"] {
         publish(&mut cluster, node, &[&replica]);
     }
-    assert!(stopped(&cluster, Duration::from_millis(1_999)).is_empty());
-    assert_eq!(stopped(&cluster, barrier::BARRIER_TIMEOUT).len(), 1);
+    assert!(stopped(&cluster, GRACE - Duration::from_millis(1)).is_empty());
+    assert_eq!(stopped(&cluster, GRACE).len(), 1);
 }
 
 #[test]

@@ -139,8 +139,15 @@ fn check_addresses(state: &ClusterState) {
             assert_eq!(before, None, "{address} of {} on {network}", replica.id);
         }
     }
-    let known: usize = state.subnets.values().map(|subnet| subnet.used.len()).sum();
-    assert_eq!(known, holders.len());
+    let known = state
+        .subnets
+        .values()
+        .flat_map(|subnet| subnet.used.values());
+    let is_kept = |holder: &jaco_core::id::ReplicaId| holder.as_str().contains('/');
+    assert_eq!(
+        known.filter(|holder| !is_kept(holder)).count(),
+        holders.len()
+    );
     let bases: Vec<_> = state.subnets.values().map(|subnet| subnet.base).collect();
     let mut unique = bases.clone();
     unique.sort();

@@ -99,6 +99,13 @@ fn clients(cluster: &Cluster) -> Vec<Arc<Replica>> {
     here.cloned().collect()
 }
 
+/// Returns true if a service's name leads to a replica. All replicas here have started.
+fn is_named(cluster: &Cluster, replica: &Replica) -> bool {
+    let deployment = &cluster.state.deployments[&replica.deployment];
+    let mut replicas = deployment.replicas_of(&replica.service);
+    replica.is_serving() || !replicas.any(|other| other.is_serving())
+}
+
 /// Computes naively every name that the client can resolve, with its addresses.
 fn expected(cluster: &Cluster, client: &Replica) -> BTreeMap<String, BTreeSet<Ipv4Addr>> {
     let deployment = &cluster.state.deployments[&client.deployment];
@@ -125,11 +132,14 @@ fn expected(cluster: &Cluster, client: &Replica) -> BTreeMap<String, BTreeSet<Ip
                 let Some(address) = holder.and_then(|holder| holder.addresses.get(network)) else {
                     continue;
                 };
-                let own = [replica.id.to_string()];
-                for name in of_service.iter().chain(&own) {
+                let is_client = holder.is_some_and(|holder| holder.id == client.id);
+                for name in &of_service {
                     let known = names.entry(name.clone()).or_default();
-                    known.extend(replica.is_serving().then_some(*address));
+                    known.extend(is_named(cluster, replica).then_some(*address));
+                    known.extend(client.address().filter(|_| is_client));
                 }
+                let own = names.entry(replica.id.to_string()).or_default();
+                own.insert(*address);
             }
             for name in of_service {
                 names.entry(name).or_default();
@@ -212,7 +222,7 @@ proptest! {
                         DnsAnswer::Pointer(name) => {
                             prop_assert!(shared, "{name} was revealed");
                             let back = ask(&zones, &client, name).unwrap();
-                            prop_assert_eq!(back.contains(address), replica.is_serving());
+                            prop_assert!(back.contains(address));
                         }
                         answer => prop_assert!(!shared && answer == DnsAnswer::NxDomain),
                     }
@@ -237,7 +247,8 @@ proptest! {
             }
             for name in SERVICES {
                 let serving = cluster.state.replicas().filter(of_scope);
-                let serving = serving.filter(|r| r.service.as_str() == name && r.is_serving());
+                let serving = serving.filter(|r| r.service.as_str() == name);
+                let serving = serving.filter(|replica| is_named(&cluster, replica));
                 let serving: BTreeSet<_> = serving.map(|r| r.addresses[&scope.network]).collect();
                 let question = Question { name, kind: QueryKind::A };
                 // The host itself is such a client.

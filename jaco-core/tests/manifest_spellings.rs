@@ -113,7 +113,7 @@ fn equivalent_spellings_resolve_identically() {
         "",
     ]);
     same(&[
-        "restart: always\ncontainer_name: x\nexpose: [1]\nlinks: [a]\nbuild: {any: thing}",
+        "restart: always\ncontainer_name: web\nexpose: [1]\nlinks: [a]\nbuild: {any: thing}",
         "",
     ]);
 }

@@ -338,8 +338,10 @@ fn losing_a_node_keeps_its_incidents_open() {
 #[test]
 fn failed_rollout_and_exhausted_replica_are_notified() {
     let mut world = World::new();
-    let spec = |hash| deployment("shop", [("web", service(1, hash))]);
-    world.cluster.deploy(spec("1")).unwrap();
+    let mut limited = service(1, "1");
+    limited.restart.max_attempts = 3;
+    let spec = deployment("shop", [("web", limited)]);
+    world.cluster.deploy(spec).unwrap();
     world.cluster.settle();
     let shop = DeploymentName::new("shop");
     let rollout = |status, at| Rollout {
@@ -374,7 +376,7 @@ fn failed_rollout_and_exhausted_replica_are_notified() {
     let replica = Arc::make_mut(replica.unwrap());
     replica.observed.state = ReplicaState::Failed;
     replica.restarts.consecutive = 3;
-    replica.fled_from = Some(NodeName::new("n5"));
+    replica.restarts.total = 3;
     world.pass(OPEN_AFTER + CHECK_INTERVAL * 2);
     let notified = [
         "begun rollout_failed shop",

@@ -414,7 +414,9 @@ fn completed_job_is_not_rerun_after_node_loss() {
 #[test]
 fn restarts_back_off_until_the_budget_is_exhausted() {
     let mut cluster = Cluster::of(1);
-    web(&mut cluster, service(1, "a"));
+    let mut limited = service(1, "a");
+    limited.restart.max_attempts = restart::RESTART_BUDGET;
+    web(&mut cluster, limited);
     cluster.schedule();
     let mut waits = Vec::new();
     for _ in 0..restart::RESTART_BUDGET {
@@ -431,8 +433,9 @@ fn restarts_back_off_until_the_budget_is_exhausted() {
     report(&mut cluster, &replica, ReplicaState::Failed);
     cluster.now = cluster.now + Duration::from_secs(3_600);
     assert!(!cluster.schedule(), "the restart budget is exhausted");
-    web(&mut cluster, service(2, "a"));
-    assert!(cluster.schedule(), "an apply resets the restart count");
+    web(&mut cluster, service(1, "a"));
+    let retried = &replicas_of(&cluster.state, "d", "web")[0];
+    assert_eq!(retried.state(), ReplicaState::Pending);
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn backups_from_newer_versions_are_rejected() {
     let state = Cluster::of(1).state;
     let mut meta = BackupMeta::of(&state, 1, "9.0.0").unwrap();
     meta.check_format().unwrap();
-    meta.format += 1;
+    meta.format = jaco_core::cluster::format::NEWEST_FORMAT + 1;
     assert_eq!(
         meta.check_format().unwrap_err().code,
         ErrorCode::BackupInvalid

@@ -1,4 +1,4 @@
-//! Tests that a replica that fails only on its node is relocated once before JACO gives up on it.
+//! Tests that a replica that fails only on its node is relocated once.
 
 use std::collections::BTreeSet;
 
@@ -35,18 +35,13 @@ fn execute_with_failures(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
     }
 }
 
-/// Advances the cluster minute by minute until it is stable.
+/// Advances the cluster minute by minute for an hour. Failed replicas are restarted without end.
 fn run(cluster: &mut Cluster, bad: &BTreeSet<NodeName>) {
-    let mut quiet = 0;
-    for _ in 0..400 {
-        quiet = if cluster.schedule() { 0 } else { quiet + 1 };
-        if quiet > 5 {
-            return;
-        }
+    for _ in 0..60 {
+        cluster.schedule();
         execute_with_failures(cluster, bad);
         cluster.now.0 += 60_000;
     }
-    panic!("the cluster did not converge");
 }
 
 fn bad(nodes: &[usize]) -> BTreeSet<NodeName> {

@@ -15,7 +15,11 @@ fn of(cluster: &Cluster) -> &Deployment {
 fn run(cluster: &mut Cluster) {
     let mut idle = 0;
     for _ in 0..500 {
-        idle = if cluster.schedule() { 0 } else { idle + 1 };
+        // Failed replicas are restarted without end, so only rollouts count as activity.
+        cluster.schedule();
+        let mut rollouts = of(cluster).rollouts.values();
+        let is_moving = rollouts.any(|rollout| rollout.is_moving());
+        idle = if is_moving { 0 } else { idle + 1 };
         if idle > 70 {
             return;
         }

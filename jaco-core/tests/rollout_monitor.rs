@@ -49,6 +49,32 @@ fn updating(nodes: usize, replicas: u32, adjust: impl Fn(&mut ServiceSpec)) -> C
     cluster
 }
 
+/// Returns a cluster that is updating a service with a volume, which may be new in this update.
+fn with_volume(was_used: bool) -> Cluster {
+    let mut cluster = Cluster::of(1);
+    for (hash, has_volume) in [("a", was_used), ("b", true)] {
+        cluster.settle();
+        cluster.now.0 += 60_000;
+
+        let mut web = service(1, hash);
+        web.container.mounts.extend(has_volume.then(data_mount));
+        let mut spec = deployment("d", [("web", web)]);
+        let volume = jaco_core::manifest::spec::VolumeSpec::of("d", "data");
+        spec.volumes.insert("data".to_owned(), volume);
+        cluster.deploy(spec).unwrap();
+    }
+    cluster
+}
+
+#[test]
+fn replica_on_a_used_volume_is_checked_at_once() {
+    let mut cluster = with_volume(true);
+    let (wanted, container) = new_replica(&mut cluster);
+
+    assert!(is_due(&wanted, &container, None, cluster.now));
+    assert!(needs_exposed_ports(&wanted));
+}
+
 /// The course of a rollout, in milliseconds since its start.
 struct Course {
     first_retired: Option<u64>,
@@ -205,12 +231,12 @@ fn early_checks_are_repeated_less_and_less_often() {
 }
 
 #[test]
-fn first_deployments_databases_and_start_intervals_are_left_to_docker() {
+fn first_starts_and_start_intervals_are_left_to_docker() {
     let mut first = Cluster::of(1);
     let mut spec = service(2, "b");
     checked(&mut spec);
     first.deploy(deployment("d", [("web", spec)])).unwrap();
-    let database = updating(1, 1, |it| it.container.mounts.push(data_mount()));
+    let database = with_volume(false);
     let chosen = updating(1, 2, |it| {
         it.container.start_interval = Some(Duration::from_secs(1));
     });
@@ -275,7 +301,7 @@ fn exposed_ports_are_probed_only_where_nothing_else_shows_readiness() {
             is_local: false,
         });
     });
-    let database = updating(1, 1, |it| it.container.mounts.push(data_mount()));
+    let database = with_volume(false);
     for mut cluster in [first, on_host, published, database] {
         assert!(!needs_exposed_ports(&new_replica(&mut cluster).0));
     }

@@ -135,7 +135,7 @@ fn backups_and_tests_follow_their_schedules() {
 }
 
 #[test]
-fn empty_volume_of_a_removed_node_is_not_backed_up() {
+fn lost_volume_is_neither_used_nor_backed_up() {
     let (mut cluster, node) = hourly();
     cluster.now = cluster.now + HOUR;
     assert_eq!(work(&mut cluster, &node), "BT");
@@ -146,6 +146,9 @@ fn empty_volume_of_a_removed_node_is_not_backed_up() {
     });
     cluster.settle();
     cluster.now = cluster.now + HOUR;
-    let node = cluster.state.replicas().next().unwrap().node.clone();
-    assert_eq!(work(&mut cluster, &node), "!");
+
+    assert_eq!(cluster.state.replicas().count(), 0);
+    for node in cluster.state.nodes.clone().keys() {
+        assert_eq!(work(&mut cluster, node), "");
+    }
 }

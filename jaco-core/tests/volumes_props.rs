@@ -266,7 +266,8 @@ fn service_is_placed_with_preexisting_data() {
         is_compromised: false,
     });
     cluster.settle();
-    assert_eq!(nodes_of(&cluster, "db").len(), 1);
+    assert!(cluster.state.volumes.is_empty());
+    assert!(nodes_of(&cluster, "db").is_empty());
 }
 
 #[test]

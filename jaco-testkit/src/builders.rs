@@ -125,6 +125,18 @@ impl Cluster {
         });
     }
 
+    /// Applies a node's report that it runs this version of JACO.
+    pub fn report_version(&mut self, name: &str, version: &str) {
+        let report = NodeReport {
+            version: version.to_owned(),
+            ..node_report(name, capacity())
+        };
+        self.must(Command::NodeReport {
+            node: NodeName::new(name),
+            report: Box::new(report),
+        });
+    }
+
     /// Applies a deployment spec.
     pub fn deploy(&mut self, spec: DeploymentSpec) -> Applied {
         let command = Command::Apply {
@@ -252,7 +264,7 @@ pub fn node_report(name: &str, capacity: Resources) -> NodeReport {
         failed_upgrade: None,
         engine: Some(engine),
         labels: BTreeMap::from([("name".to_owned(), name.to_owned())]),
-        version: "test".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         mesh: Some(mesh_end(name)),
         isolation: Isolation::Verified,
     }

@@ -24,6 +24,9 @@ use crate::transport::links::{Links, code, failed, io_failed, mtu};
 /// Directory of the kernel's IPv4 sysctls.
 const SETTINGS: &str = "/proc/sys/net/ipv4";
 
+/// The sysctl that passes bridged IPv4 packets through netfilter.
+const BRIDGE_NETFILTER: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
+
 /// The network configuration of this host's kernel.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LinuxNetwork;
@@ -100,10 +103,19 @@ impl HostNetwork for LinuxNetwork {
 
     async fn ensure_engine_rules(&self, engine_rules: &[EngineRule]) -> Result<(), HostError> {
         set("ip_forward", "1")?;
+        // A former address of a service can be forwarded only if nftables sees bridged packets.
+        if has_bridge_netfilter() {
+            set_at(Path::new(BRIDGE_NETFILTER), "1")?;
+        }
         // Use loose mode, because packets from a remote replica may arrive before its route exists.
         set(&format!("conf/{INTERFACE}/rp_filter"), "2")?;
         engine_rules::ensure(engine_rules).await
     }
+}
+
+/// Returns true if the kernel module `br_netfilter` is loaded or built in.
+pub fn has_bridge_netfilter() -> bool {
+    Path::new(BRIDGE_NETFILTER).exists()
 }
 
 /// Returns true if this user cannot open the lock file that iptables-legacy needs for every call.

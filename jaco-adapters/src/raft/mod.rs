@@ -98,8 +98,29 @@ pub async fn open(
         term_began: parking_lot::Mutex::new((0, Instant::now())),
     });
     tokio::spawn(Arc::clone(&shared).follow_leader());
+    tokio::spawn(save_new_formats(shared.raft.clone(), shared.state.clone()));
     tokio::spawn(election::watch_leader(Arc::clone(&shared)));
     Ok(RaftConsensus { shared, disk })
+}
+
+/// Takes a snapshot whenever the format of the state changes. An older version then refuses to
+/// start, instead of replaying the log by its own rules.
+async fn save_new_formats(
+    raft: openraft::Raft<Types, StateMachine>,
+    mut states: tokio::sync::watch::Receiver<Arc<jaco_core::cluster::ClusterState>>,
+) {
+    let mut saved = jaco_core::cluster::state::STATE_FORMAT;
+    loop {
+        let changed = states.wait_for(|state| state.format != saved).await;
+        let Ok(format) = changed.map(|state| state.format) else {
+            return;
+        };
+        saved = format;
+
+        if raft.trigger().snapshot().await.is_err() {
+            return;
+        }
+    }
 }
 
 fn millis(duration: Duration) -> u64 {

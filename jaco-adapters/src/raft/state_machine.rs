@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures::StreamExt;
-use jaco_core::cluster::state::STATE_FORMAT;
+use jaco_core::cluster::format::{self, NEWEST_FORMAT};
 use jaco_core::cluster::{ClusterState, Command, Entry as CoreEntry, apply};
 use jaco_core::ports::{Measured, Meter, Sealer};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -166,9 +166,9 @@ impl StateMachine {
 /// Parses the state in a snapshot and checks its format.
 pub(super) fn read_state(data: &[u8]) -> io::Result<ClusterState> {
     let state: ClusterState = serde_json::from_slice(data).map_err(io::Error::other)?;
-    if state.format != STATE_FORMAT {
+    if !format::is_supported(state.format) {
         let message = format!(
-            "the state has format {}, but this version supports only {STATE_FORMAT}",
+            "the state has format {}, but this version supports at most {NEWEST_FORMAT}",
             state.format
         );
         return Err(io::Error::other(message));

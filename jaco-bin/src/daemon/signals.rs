@@ -73,6 +73,13 @@ impl Signals {
         }
     }
 
+    /// Waits until the firewall forwards addresses as of `index`, unless it is not working.
+    pub(super) async fn forwards_ready(&self, index: u64) {
+        let mut verified = self.isolated_at.subscribe();
+        let reached = verified.wait_for(|at| at.is_none_or(|at| at >= index));
+        let _ = without_deadline(reached).await;
+    }
+
     /// Waits until the firewall has isolated containers for the first time.
     pub(super) async fn wait_for_isolation(&self) {
         let mut verified = self.isolated_at.subscribe();

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use jaco_testkit::bed::http::Request;
-use jaco_testkit::bed::{Bed, Host};
+use jaco_testkit::bed::{Bed, Host, SOON};
 
 /// HTTP clients on every host, and the failures that they saw.
 #[derive(Default)]
 pub struct Clients {
+    /// True if the ingress may hold requests for longer than the usual timeout.
+    may_be_held: bool,
     over: AtomicBool,
     served: AtomicUsize,
     failures: Mutex<Vec<String>>,
@@ -24,7 +26,11 @@ impl Clients {
     }
 
     pub fn ask(&self, host: &Host, path: &str) {
-        self.send(host, &Request::get("web.example.com", path));
+        let mut request = Request::get("web.example.com", path);
+        if self.may_be_held {
+            request = request.timeout(SOON);
+        }
+        self.send(host, &request);
     }
 
     /// Sends a slow POST request, which the ingress cannot retry on another replica.
@@ -57,7 +63,19 @@ impl Clients {
 
 /// Runs `work` while clients send requests through every host, and asserts that none fails.
 pub fn under_load(bed: &Bed, work: impl FnOnce(&Clients)) {
-    let clients = Clients::default();
+    run(bed, Clients::default(), work);
+}
+
+/// Does the same as [`under_load`] for a service that stops before its replacement starts.
+pub fn under_held_load(bed: &Bed, work: impl FnOnce(&Clients)) {
+    let clients = Clients {
+        may_be_held: true,
+        ..Clients::default()
+    };
+    run(bed, clients, work);
+}
+
+fn run(bed: &Bed, clients: Clients, work: impl FnOnce(&Clients)) {
     thread::scope(|scope| {
         for host in bed.hosts() {
             scope.spawn(|| clients.visit(host));

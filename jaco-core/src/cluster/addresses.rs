@@ -1,6 +1,10 @@
 //! Address management: the pool is split into one /24 per deployment and network, and each replica
 //! gets one address per network. See `docs/concepts/networking.md`.
 //!
+//! From format 2 on, the address of a removed replica stays with its service, because clients may
+//! have resolved the service's name only once. Nodes forward it to a live replica
+//! (`node::forwarding`), until a new replica of that service on the same node takes it over.
+//!
 //! Invariants (`tests/cluster_props.rs`): no two scopes share a /24; no two replicas share an
 //! address; a released address is not reused for [`ADDRESS_COOLDOWN`].
 
@@ -11,7 +15,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{DeploymentName, NetworkName, ReplicaId};
+use crate::id::{DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::serde_text::as_text;
 use crate::time::Timestamp;
 
@@ -113,7 +117,8 @@ as_text!(Scope, "not deployment/network");
 pub struct Subnet {
     /// The address that ends in `.0`.
     pub base: Ipv4Addr,
-    /// The replica that holds each address, by last octet.
+    /// The replica that holds each address, by last octet. An address that a service keeps has
+    /// `<deployment>/<service>/<node>` in place of a replica id.
     pub used: BTreeMap<u8, ReplicaId>,
     /// Recently released addresses by last octet, with the time from which each can be reused.
     pub resting: BTreeMap<u8, Timestamp>,
@@ -125,31 +130,111 @@ impl Subnet {
         gateway(self.base)
     }
 
-    /// Returns the number of addresses available at `now`.
+    /// Returns the number of addresses available at `now`, including those that services keep.
     pub fn free(&self, now: Timestamp) -> usize {
         let resting = self.resting.values().filter(|until| **until > now).count();
-        ADDRESSES_PER_NETWORK.saturating_sub(self.used.len() + resting)
+        let held = self.used.len() - self.kept_octets().count();
+        ADDRESSES_PER_NETWORK.saturating_sub(held + resting)
+    }
+
+    /// Returns the addresses without a replica that services keep.
+    pub(crate) fn kept(&self) -> impl Iterator<Item = (Ipv4Addr, AddressKeeper)> {
+        self.kept_octets()
+            .map(|(last, keeper)| (self.host(last), keeper))
+    }
+
+    fn kept_octets(&self) -> impl Iterator<Item = (u8, AddressKeeper)> {
+        let holders = self.used.iter();
+        holders.filter_map(|(last, holder)| Some((*last, AddressKeeper::parse(holder)?)))
     }
 
     fn host(&self, last: u8) -> Ipv4Addr {
         sibling(self.base, last)
     }
 
-    pub(super) fn allocate(&mut self, replica: &ReplicaId, now: Timestamp) -> Option<Ipv4Addr> {
+    /// Assigns an address to a replica of `keeper`: one that it has kept, or else an unused one.
+    /// Only a full subnet gives away an address that is kept for something else.
+    pub(super) fn allocate(
+        &mut self,
+        replica: &ReplicaId,
+        keeper: &AddressKeeper,
+        now: Timestamp,
+    ) -> Option<Ipv4Addr> {
         self.resting.retain(|_, until| *until > now);
-        let free = |last: &u8| !self.used.contains_key(last) && !self.resting.contains_key(last);
-        let last = (2..=254).find(free)?;
+        let is_rested = |last: &u8| !self.resting.contains_key(last);
+
+        let kept = self.kept_octets().filter(|(last, _)| is_rested(last));
+        let closest = kept.min_by_key(|(_, other)| {
+            (
+                other.deployment != keeper.deployment,
+                other.service != keeper.service,
+                other.node != keeper.node,
+            )
+        });
+        let unused = (2..=254).find(|last| !self.used.contains_key(last) && is_rested(last));
+
+        let last = match closest {
+            Some((last, other)) if other == *keeper || unused.is_none() => last,
+            _ => unused?,
+        };
         self.used.insert(last, replica.clone());
         Some(self.host(last))
     }
 
-    pub(super) fn release(&mut self, replica: &ReplicaId, now: Timestamp) {
+    /// Takes the address from a replica, and leaves it with `keeper` if there is one.
+    pub(super) fn release(
+        &mut self,
+        replica: &ReplicaId,
+        keeper: Option<&AddressKeeper>,
+        now: Timestamp,
+    ) {
         let freed = self.used.iter().filter(|(_, holder)| *holder == replica);
         let freed: Vec<u8> = freed.map(|(last, _)| *last).collect();
+
         for last in freed {
             self.used.remove(&last);
+            self.used.extend(keeper.map(|keeper| (last, keeper.id())));
             self.resting.insert(last, now + ADDRESS_COOLDOWN);
         }
+    }
+
+    /// Frees the kept addresses whose keeper satisfies `is_gone`.
+    pub(super) fn release_kept(&mut self, is_gone: impl Fn(&AddressKeeper) -> bool) {
+        self.used.retain(|_, holder| {
+            !AddressKeeper::parse(holder).is_some_and(|keeper| is_gone(&keeper))
+        });
+    }
+}
+
+/// The service for which an address is kept, and the node on which it was last used.
+///
+/// The address returns only to that node. Containers there have the old container's MAC address in
+/// their ARP caches, and would not find the new one on another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AddressKeeper {
+    pub(crate) deployment: DeploymentName,
+    pub(crate) service: ServiceName,
+    pub(crate) node: NodeName,
+}
+
+impl AddressKeeper {
+    /// Returns the form that [`Subnet::used`] stores. No replica id contains a slash.
+    fn id(&self) -> ReplicaId {
+        ReplicaId::new(format!(
+            "{}/{}/{}",
+            self.deployment, self.service, self.node
+        ))
+    }
+
+    fn parse(holder: &ReplicaId) -> Option<Self> {
+        let (deployment, rest) = holder.as_str().split_once('/')?;
+        let (service, node) = rest.split_once('/')?;
+
+        Some(Self {
+            deployment: deployment.into(),
+            service: service.into(),
+            node: node.into(),
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
 use super::token::JoinToken;
 use crate::error::{Error, ErrorCode};
@@ -85,9 +86,9 @@ pub fn check_version(state: &ClusterState, name: &NodeName, version: &str) -> Re
     let Ok(own) = version.parse::<Version>() else {
         return Ok(());
     };
-    let reports = state.nodes.values().filter_map(|node| node.report.as_ref());
-    let mut members = reports.filter_map(|report| report.version.parse::<Version>().ok());
-    let Some(other) = members.find(|member| !own.works_with(*member)) else {
+    let lacks_format = state.has_format_2() && own < FORMAT_2_SINCE;
+    let mut members = state.member_versions().filter_map(|(_, version)| version);
+    let Some(other) = members.find(|member| lacks_format || !own.works_with(*member)) else {
         return Ok(());
     };
     let message = format!(

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::{replace_members, revoke_all_tokens};
 use super::command::NewNode;
-use super::state::{ClusterState, STATE_FORMAT};
+use super::format;
+use super::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{ClusterId, Identity, MemberId};
 use crate::time::Timestamp;
@@ -26,7 +27,7 @@ pub use RESTORE_TERM_OFFSET as TERMS_AHEAD;
 /// The metadata of a backup. It is stored unencrypted so that operators can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMeta {
-    /// The [`STATE_FORMAT`] of the backed-up state.
+    /// The [format](super::format) of the backed-up state.
     pub format: u32,
     /// The JACO version that created the backup.
     pub version: String,
@@ -67,7 +68,7 @@ impl BackupMeta {
     ///
     /// `backup_invalid`.
     pub fn check_format(&self) -> Result<(), Error> {
-        if self.format == STATE_FORMAT {
+        if format::is_supported(self.format) {
             return Ok(());
         }
         let version = &self.version;

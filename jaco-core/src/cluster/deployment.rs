@@ -164,6 +164,11 @@ impl Deployment {
         }
     }
 
+    /// Returns true while a rollout of `service` is in progress.
+    pub(crate) fn is_rolling_out(&self, service: &ServiceName) -> bool {
+        self.rollouts.get(service).is_some_and(Rollout::is_moving)
+    }
+
     /// Returns the revision before the current one, if it is still kept.
     pub fn previous(&self) -> Option<u64> {
         self.revisions

@@ -274,6 +274,13 @@ impl Replica {
         service.may_complete() && self.has_completed()
     }
 
+    /// Returns true if the replica is wanted and its container is starting or running, whatever its
+    /// health.
+    pub(crate) fn is_started(&self) -> bool {
+        use ReplicaState::{Degraded, Running, Starting};
+        self.phase == Phase::Active && matches!(self.state(), Starting | Running | Degraded)
+    }
+
     /// Returns true if the replica should receive traffic from the ingress and appear in DNS.
     pub fn is_serving(&self) -> bool {
         self.phase == Phase::Active && self.state() == ReplicaState::Running

@@ -36,7 +36,7 @@ use crate::id::{
 use crate::images::registries::RegistryCredentials;
 use crate::time::Timestamp;
 
-/// The version of the state format. A node refuses to start with a format that it does not support.
+/// The format in which every state begins. See [`super::format`] for later ones.
 pub const STATE_FORMAT: u32 = 1;
 
 /// Maximum tolerated clock skew between members.
@@ -45,7 +45,7 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(5);
 /// The replicated state of one cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// The [`STATE_FORMAT`] of the version that wrote the state.
+    /// The [format](super::format) of the state, which selects the rules for applying entries.
     pub format: u32,
     /// Index of the last applied entry.
     pub index: u64,

@@ -1,12 +1,65 @@
-//! Decides which proposals from a newer member an older leader rejects during an upgrade.
+//! Decides which commands are refused while members run different versions.
 //!
 //! [`Command::is_optional_record`] lists the audit records that are skipped instead.
 
 use serde_json::Value;
 
 use super::command::Command;
+use super::format::FORMAT_2_SINCE;
+use super::state::ClusterState;
 use crate::access::{Author, entry};
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
+use crate::manifest::spec::ServiceKind;
+use crate::release::Version;
+
+/// Checks that no member, up or down, is older than the version that a command needs.
+///
+/// # Errors
+///
+/// `validation_failed`, with that version and the members that lack it.
+pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(), Error> {
+    let Some((feature, needed)) = required_version(state, command) else {
+        return Ok(());
+    };
+
+    let older = state.member_versions().filter_map(|(name, version)| {
+        let version = version.filter(|version| *version < needed)?;
+        Some(format!("{name} runs {version}"))
+    });
+    let older: Vec<String> = older.collect();
+    if older.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{feature} needs JACO {needed} on every node, but {}; run `jaco cluster upgrade` first",
+        older.join(", ")
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message)
+        .with("field", "version")
+        .with("required_version", needed))
+}
+
+/// Returns the feature of a command that earlier versions lack, and the first version that has it.
+fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static str, Version)> {
+    let feature = match command.plain() {
+        Command::Apply { spec, .. } => spec.services.values().find_map(|service| {
+            let extras = service.extras();
+            let group = extras.group.map(|_| "`group`");
+            group.or(extras.shares_volumes.then_some("`volumes: shared`"))
+        })?,
+        Command::Restart {
+            deployment,
+            service: Some(service),
+        } => {
+            let spec = state.deployments.get(deployment)?.spec();
+            let is_job = spec.services.get(service)?.kind == ServiceKind::Job;
+            is_job.then_some("restarting a job")?
+        }
+        _ => return None,
+    };
+    Some((feature, FORMAT_2_SINCE))
+}
 
 /// Returns true if a leader must reject this author's commands unless it fully supports them.
 ///

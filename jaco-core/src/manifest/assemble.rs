@@ -8,14 +8,16 @@ use super::compose::{
     Compose, ComposeService, DeploySection, default_rollback, platform_architecture,
 };
 use super::contents::ContentSource;
+use super::extras::ServiceExtras;
 use super::findings::Findings;
-use super::jaco::{Jaco, Override, PlacementValue, RouteEntry};
+use super::jaco::{Jaco, Located, Override, PlacementValue, RouteEntry};
 use super::position::At;
 use super::route_rules::{Redirect, RouteRules};
 use super::size::Size;
 use super::spec::{
     Attribute, Condition, Constraint, DeploymentSpec, MountSource, NetworkAttachment, NetworkMode,
-    NetworkSpec, Placement, Resources, RouteSpec, ServiceKind, ServiceSpec, VolumeSpec,
+    NetworkSpec, Placement, Resources, RestartPolicy, RouteSpec, ServiceKind, ServiceSpec,
+    VolumeSpec,
 };
 use super::spec_hash::spec_hash;
 use super::validate::{self, Rules};
@@ -59,11 +61,13 @@ pub(crate) fn assemble(
     let replicas = replicas_at(&jaco, &compose);
     let start = document?.at;
     let volumes = std::mem::take(&mut jaco.volumes);
+    let sharing = volume_sharing(&jaco);
     let mut spec = deployment(jaco, compose, contents, |size| {
         findings.charge_budget(size, start)
     })?;
     spec.policies = volumes.policies(&spec);
     validate::volumes::check(&volumes, &spec, findings);
+    validate::volumes::check_sharing(&sharing, &spec, findings);
     if findings.has_violations() {
         return None;
     }
@@ -74,17 +78,27 @@ pub(crate) fn assemble(
     for (name, service) in &spec.services {
         if service.replicas > 1
             && spec.has_data_per_replica(service)
+            && !sharing.contains_key(name)
             && let Some((at, path)) = replicas.get(name)
         {
             let message = format!(
                 "each of the {} replicas of {name} gets its own, initially empty volume; they do \
-                 not share data",
+                 not share data. Choose `volumes: shared` or `volumes: per-node` in jaco.yaml",
                 service.replicas
             );
             findings.notice(*at, path, message);
         }
     }
     Some(spec)
+}
+
+/// Returns the `volumes` key of each service that has one.
+fn volume_sharing(jaco: &Jaco) -> BTreeMap<ServiceName, Located<bool>> {
+    let chosen = jaco.overrides.iter().filter_map(|entry| {
+        let sharing = entry.shares_volumes.clone()?;
+        Some((ServiceName::new(&entry.service.value), sharing))
+    });
+    chosen.collect()
 }
 
 /// Returns the location and key path at which each service's replica count is set.
@@ -251,7 +265,7 @@ fn engine_volumes(
 fn awaited_jobs(services: &[ComposeService]) -> BTreeSet<ServiceName> {
     let mut only_completion: BTreeMap<&str, bool> = BTreeMap::new();
     for dependency in services.iter().flat_map(|service| &service.depends_on) {
-        let completion = dependency.value.condition == Condition::ServiceCompletedSuccessfully;
+        let completion = dependency.value.spec.condition == Condition::ServiceCompletedSuccessfully;
         *only_completion.entry(&dependency.name).or_insert(true) &= completion;
     }
     let jobs = only_completion.into_iter().filter(|(_, only)| *only);
@@ -320,6 +334,7 @@ fn service(
             .then(|| (name.to_string(), interface))
     });
     composed.container.tuning.interface_names = interfaces.collect();
+    let extras = extras(&composed, entry.as_ref());
     let own_replicas = entry.as_ref().and_then(|entry| entry.replicas.as_ref());
     let composed_replicas = composed.deploy.replicas.map(|(replicas, _)| replicas);
     let deploy = composed.deploy;
@@ -367,18 +382,48 @@ fn service(
         depends_on: composed
             .depends_on
             .into_iter()
-            .map(|dependency| (ServiceName::new(&dependency.name), dependency.value))
+            .map(|dependency| (ServiceName::new(&dependency.name), dependency.value.spec))
             .collect(),
         update: deploy.update,
         rollback: deploy.rollback.unwrap_or_else(default_rollback),
-        restart: deploy.restart,
+        restart: deploy.restart.unwrap_or_else(|| default_restart(is_job)),
         pull_policy: composed.pull_policy,
         spec_hash: crate::id::SpecHash::new(""),
         manifest_hash: None,
         disposable,
     };
     service.spec_hash = hash(&service, declared);
+
+    // These do not affect the container, so they are added after the hash.
+    service.set_extras(&extras);
+    let alias = composed.container_name;
+    let alias = alias.filter(|alias| alias != composed.name.as_str());
+    for attachment in service.networks.values_mut() {
+        attachment.aliases.extend(alias.clone());
+    }
     service
+}
+
+fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
+    let sharing = entry.and_then(|entry| entry.shares_volumes.as_ref());
+    let dependencies = service.depends_on.iter();
+
+    ServiceExtras {
+        group: entry.and_then(|entry| entry.group.clone()),
+        shares_volumes: sharing.is_some_and(|sharing| sharing.value),
+        restarts_with: dependencies
+            .filter(|dependency| dependency.value.restart)
+            .map(|dependency| ServiceName::new(&dependency.name))
+            .collect(),
+    }
+}
+
+/// Returns the policy of a service that sets none. A job then runs once, as with docker compose.
+fn default_restart(is_job: bool) -> RestartPolicy {
+    RestartPolicy {
+        max_attempts: if is_job { 0 } else { RestartPolicy::UNLIMITED },
+        ..RestartPolicy::default()
+    }
 }
 
 fn hash(service: &ServiceSpec, declared: &ClusterResources) -> crate::id::SpecHash {

@@ -48,6 +48,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("hostname", ""), ("domainname", ""), ("extra_hosts", ""), ("dns", ""), ("dns_search", ""),
     ("dns_opt", ""), ("init", ""), ("shm_size", ""), ("ipc", ""), ("pid", ""), ("uts", ""),
     ("userns_mode", ""), ("cgroup", ""), ("cgroup_parent", ""),
+    ("container_name", "a name in the service's networks; containers are named after replicas"),
     ("network_mode", "none, host, service:<name>, or container:<container_name of a service>"),
     ("privileged", "needs the label jaco.io/allow-privileged and the right privileged"),
     ("security_opt", "only no-new-privileges needs neither label nor right"),
@@ -72,10 +73,6 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
 /// Ignored service keys, each with the reason.
 pub const IGNORED_SERVICE_KEYS: &Notes = &[
     ("build", "use `jaco apply --build` to build images"),
-    (
-        "container_name",
-        "containers are reached by their service name",
-    ),
     ("expose", "all ports are reachable within its networks"),
     ("attach", "logs are read with `jaco logs`"),
     ("develop", "it is for local development"),

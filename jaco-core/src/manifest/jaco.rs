@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES};
+use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES, is_name};
 use super::contents::{BindKind, ContentSource};
 use super::paths::without_slash;
 pub(crate) use super::read::Located;
@@ -64,6 +64,9 @@ pub(crate) struct Override {
     pub(crate) allow_privileged: bool,
     /// Mount paths of anonymous volumes that do not need to be kept.
     pub(crate) disposable: BTreeSet<String>,
+    pub(crate) group: Option<String>,
+    /// True for `volumes: shared`, false for `volumes: per-node`.
+    pub(crate) shares_volumes: Option<Located<bool>>,
 }
 
 /// The values of `placement`.
@@ -81,6 +84,8 @@ const PLACEMENTS: &[(&str, PlacementValue)] = &[
     ("hosts", PlacementValue::Hosts),
     ("global", PlacementValue::Global),
 ];
+
+const VOLUME_SHARING: &[(&str, bool)] = &[("shared", true), ("per-node", false)];
 
 const BINDS: &[(&str, BindKind)] = &[("config", BindKind::Config), ("data", BindKind::Data)];
 
@@ -359,6 +364,8 @@ fn service(view: View<'_>) -> Option<Override> {
             .take_or_default("disposable", list(container_path))
             .into_iter()
             .collect(),
+        group: fields.take("group", group_name),
+        shares_volumes: fields.take("volumes", located(choice(VOLUME_SHARING))),
         service: service?,
     };
     // `assemble` decodes this in place of the compose file's `ports`.
@@ -367,6 +374,11 @@ fn service(view: View<'_>) -> Option<Override> {
     fields.take("binds", map(choice(BINDS)));
     fields.close_without_extensions();
     Some(entry)
+}
+
+fn group_name(view: View<'_>) -> Option<String> {
+    let name = Some(string(view)?).filter(|name| is_name(name));
+    name.or_else(|| view.expected("1 to 63 letters, digits, `.`, `_` or `-`"))
 }
 
 /// Decodes an absolute path in a container, normalized like a mount target.

@@ -16,6 +16,7 @@ mod contents;
 mod document;
 pub mod dotenv;
 mod encoding;
+pub mod extras;
 mod findings;
 pub mod host_access;
 pub mod interpolate;

@@ -138,8 +138,8 @@ pub(crate) const ATTACHMENT: Section = Section {
 
 pub(crate) const DEPENDENCY: Section = Section {
     paths: &["services.*.depends_on.*"],
-    honoured: "condition required",
-    ignored: &[("restart", "the scheduler restarts containers")],
+    honoured: "condition required restart",
+    ignored: &[],
     refused: &[],
 };
 

@@ -54,6 +54,28 @@ impl DeploymentSpec {
         privileged.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns true if all replicas of a service run on the node of its volumes: because
+    /// `jaco.yaml` sets `volumes: shared`, or because another service mounts one of them.
+    ///
+    /// A service that runs once on each of several nodes neither shares volumes nor ties others.
+    pub fn shares_volumes(&self, service: &ServiceSpec) -> bool {
+        let has_several_users = |key: &str| {
+            let users = self.mounting(key).filter(|(_, user)| !user.spans_nodes());
+            users.count() > 1
+        };
+        let is_plain = |key: &&str| self.volumes.get(*key).is_some_and(VolumeSpec::is_plain);
+        let mut keys = service.volume_keys().filter(is_plain).peekable();
+
+        keys.peek().is_some()
+            && !service.spans_nodes()
+            && (service.extras().shares_volumes || keys.any(has_several_users))
+    }
+
+    /// Returns true if a service may run on several nodes, each with its own volumes.
+    pub(crate) fn splits_volumes(&self, service: &ServiceSpec) -> bool {
+        service.spans_nodes() || service.replicas > 1 && !self.shares_volumes(service)
+    }
+
     /// Returns true if each replica of a service writes to its own, unshared volume. Volumes with a
     /// driver or options do not count, since they may be shared.
     pub fn has_data_per_replica(&self, service: &ServiceSpec) -> bool {
@@ -61,6 +83,7 @@ impl DeploymentSpec {
             |volume: &VolumeSpec| volume.driver.is_none() && volume.driver_opts.is_empty();
         let mut mounts = service.container.mounts.iter().filter(|it| !it.read_only);
         service.is_stateful()
+            && !self.shares_volumes(service)
             && mounts.any(|mount| match &mount.source {
                 MountSource::Volume { key, .. } => self.volumes.get(key).is_some_and(is_local),
                 _ => false,
@@ -153,6 +176,15 @@ impl ServiceSpec {
             MountSource::Volume { key, .. } => Some(key.as_str()),
             _ => None,
         })
+    }
+
+    /// Returns true if the placement puts each of several replicas on a different node.
+    pub(crate) fn spans_nodes(&self) -> bool {
+        match self.placement {
+            Placement::Global => true,
+            Placement::Hosts(_) => self.replicas > 1,
+            Placement::Spread | Placement::Pack => false,
+        }
     }
 
     /// Pins the service's image to `digest`. Must be called only once, on a freshly parsed spec.
@@ -394,10 +426,11 @@ pub enum FailureAction {
 /// The restart policy from `restart` and `deploy.restart_policy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
-    /// Maximum number of restarts. Applies to jobs, and to services that restart only on failure.
+    /// Maximum number of restarts, or [`RestartPolicy::UNLIMITED`].
     pub max_attempts: u32,
+    /// The minimum time between a failure and the restart.
     pub delay: Duration,
-    /// Applies to long-running services only. Jobs are always restarted on failure.
+    /// A job is restarted only after a failure, even with [`RestartCondition::Always`].
     #[serde(default, skip_serializing_if = "RestartCondition::is_always")]
     pub condition: RestartCondition,
 }
@@ -422,10 +455,15 @@ impl RestartCondition {
     }
 }
 
+impl RestartPolicy {
+    /// The value of `max_attempts` if the manifests give no number.
+    pub const UNLIMITED: u32 = u32::MAX;
+}
+
 impl Default for RestartPolicy {
     fn default() -> Self {
         Self {
-            max_attempts: 3,
+            max_attempts: Self::UNLIMITED,
             delay: Duration::ZERO,
             condition: RestartCondition::Always,
         }

@@ -19,6 +19,7 @@ use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::extras::EXTRAS_LABEL;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
 use crate::node::workloads::Workloads;
 use crate::ports::container_runtime::{
@@ -223,6 +224,7 @@ pub fn request(
     }
     let mut spec = service.container.clone();
     spec.image = spec.reference();
+    spec.labels.remove(EXTRAS_LABEL);
     let interfaces = service
         .container
         .tuning
@@ -276,6 +278,7 @@ fn labels(
 ) -> BTreeMap<String, String> {
     let replica = &wanted.replica;
     let mut labels = service.container.labels.clone();
+    labels.remove(EXTRAS_LABEL);
     let ours = [
         (CLUSTER_LABEL, cluster.to_string()),
         (DEPLOYMENT_LABEL, replica.deployment.to_string()),

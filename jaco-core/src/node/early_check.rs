@@ -2,8 +2,8 @@
 //! waits a whole `interval`, or by probing the ports that its image exposes. See
 //! `docs/concepts/rollouts.md`.
 //!
-//! This applies only to stateless replicas in a rollout. A database can pass its check in the
-//! middle of its first start, and then restart.
+//! This applies to stateless replicas in a rollout, and to those whose volumes are not new. A
+//! database can pass its check in the middle of its first start, and then restart.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use std::time::Duration;
 use super::containers::DesiredReplica;
 use super::health::{self, PROBE_INTERVAL, ProbeHistory, Probes};
 use crate::cluster::deployment::{Phase, ReplicaState};
-use crate::cluster::rollout::Rollout;
-use crate::manifest::spec::NetworkMode;
+use crate::cluster::volumes::of_service;
+use crate::manifest::spec::{NetworkMode, ServiceKind, ServiceSpec};
 use crate::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use crate::time::Timestamp;
 
@@ -52,7 +52,7 @@ pub fn is_due(
         Some(EarlyCheck::Failed(at)) => now >= at + (uptime / 4).clamp(PROBE_INTERVAL, MAX_DELAY),
         Some(_) => false,
     };
-    awaits_check(container) && is_eligible && has_waited && delays_rollout(wanted)
+    awaits_check(container) && is_eligible && has_waited && is_awaited(wanted)
 }
 
 /// Returns true if the ports that a replica's image exposes are the only sign that it is ready. On
@@ -61,7 +61,7 @@ pub fn needs_exposed_ports(wanted: &DesiredReplica) -> bool {
     let (replica, service) = (&wanted.replica, wanted.service());
     service.is_some_and(|service| service.network_mode == NetworkMode::Networks)
         && health::probed_ports(wanted.deployment.spec_of(replica), replica).is_empty()
-        && delays_rollout(wanted)
+        && is_awaited(wanted)
 }
 
 /// Returns the initial probe history of a container that exposes these TCP ports.
@@ -72,14 +72,42 @@ pub fn exposed_probes(exposed: &BTreeSet<u16>) -> Probes {
     ports.map(|port| (*port, ProbeHistory::default())).collect()
 }
 
-/// Returns true for a stateless replica that a rollout is waiting for.
-fn delays_rollout(wanted: &DesiredReplica) -> bool {
-    let (replica, rollouts) = (&wanted.replica, &wanted.deployment.rollouts);
-    wanted.service().is_some_and(|it| !it.is_stateful())
-        && replica.observed.volumes.is_empty()
-        && (rollouts.get(&replica.service)).is_some_and(Rollout::is_moving)
-        && replica.phase == Phase::Active
-        && replica.state() != ReplicaState::Running
+/// Returns true for a replica that clients or a rollout are waiting for, and whose first sign of
+/// health can be trusted.
+fn is_awaited(wanted: &DesiredReplica) -> bool {
+    let replica = &wanted.replica;
+    let Some(service) = wanted.service() else {
+        return false;
+    };
+    if replica.phase != Phase::Active || replica.state() == ReplicaState::Running {
+        return false;
+    }
+
+    if service.is_stateful() || !replica.observed.volumes.is_empty() {
+        has_used_volumes(wanted, service)
+    } else {
+        wanted.deployment.is_rolling_out(&replica.service)
+    }
+}
+
+/// Returns true if the last healthy revision had the same volumes, on as many nodes.
+fn has_used_volumes(wanted: &DesiredReplica, service: &ServiceSpec) -> bool {
+    let deployment = &wanted.deployment;
+    let healthy = deployment.ran_whole;
+    let Some(healthy) = healthy.and_then(|number| deployment.revisions.get(&number)) else {
+        return false;
+    };
+    let Some(before) = healthy.spec.services.get(&wanted.replica.service) else {
+        return false;
+    };
+
+    let spec = deployment.spec_of(&wanted.replica);
+    let used: BTreeSet<&str> = of_service(&healthy.spec, before).collect();
+    let adds_nodes = service.replicas > before.replicas && !spec.shares_volumes(service);
+
+    service.kind == ServiceKind::Service
+        && !adds_nodes
+        && of_service(spec, service).all(|volume| used.contains(volume))
 }
 
 /// Returns the container as healthy if its early check has passed and Docker has no result yet.

@@ -8,6 +8,7 @@
 
 mod control;
 mod expression;
+mod forwards;
 mod ruleset;
 
 use std::collections::BTreeMap;

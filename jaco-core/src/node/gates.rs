@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::id::ServiceName;
-use crate::manifest::spec::{Condition, NetworkMode, Placement, ServiceSpec};
+use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
 /// A dependency that a replica waits for, and its current status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -60,7 +60,10 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> De
     let active = || deployment.replicas_of(name).filter(is_active);
     let any = |wanted: &[ReplicaState]| active().any(|r| wanted.contains(&r.state()));
     let satisfied = match condition {
-        Condition::ServiceStarted => any(&[Running, Degraded, Completed]),
+        Condition::ServiceStarted => {
+            any(&[Running, Degraded, Completed])
+                || active().any(|replica| awaits_health_check(deployment, replica))
+        }
         Condition::ServiceHealthy => any(&[Running]),
         Condition::ServiceCompletedSuccessfully => is_complete(deployment, name, active()),
     };
@@ -70,6 +73,19 @@ fn gate(deployment: &Deployment, name: &ServiceName, condition: Condition) -> De
         state: states(deployment, name),
         satisfied,
     }
+}
+
+/// Returns true for a started container whose health check may need the services that depend on it.
+///
+/// In a rollout these are running already, and their replacements are safer if they wait.
+fn awaits_health_check(deployment: &Deployment, replica: &Replica) -> bool {
+    let service = deployment.service_of(replica);
+    let check = service.and_then(|service| service.container.healthcheck.as_ref());
+
+    matches!(check, Some(Healthcheck::Test { .. }))
+        && replica.state() == ReplicaState::Starting
+        && replica.observed.container_id.is_some()
+        && !deployment.is_rolling_out(&replica.service)
 }
 
 /// Returns true if all replicas of a job have completed. Replicas with a different spec hash do not

@@ -116,6 +116,13 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, String> {
         .collect()
 }
 
+/// Returns the name and text of the problem of a host that lacks `br_netfilter`.
+pub fn missing_bridge_netfilter() -> (String, String) {
+    let text = "the kernel module br_netfilter is not loaded, so a container that resolved a name \
+                once may lose its service in an update; run `modprobe br_netfilter`";
+    ("bridge_netfilter".to_owned(), text.to_owned())
+}
+
 /// Returns true if a problem name in a node's report refers to disk space.
 pub fn is_disk(limit: &str) -> bool {
     [DATA_DISK, ENGINE_DISK].contains(&limit)

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use crate::certs;
 use crate::cluster::certs::{Challenge, Issued};
-use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::state::ClusterState;
 use crate::id::{
     ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_domain,
@@ -306,6 +306,9 @@ fn add_routes(
 ) {
     for route in &deployment.spec().routes {
         let frontend = Frontend::Route(&route.domain, &route.path);
+        let serving = upstreams.behind(frontend, (&route.service, route.port));
+        let awaits_replica = serving.is_empty() && is_being_replaced(deployment, &route.service);
+
         table
             .domains
             .entry(route.domain.clone())
@@ -317,23 +320,45 @@ fn add_routes(
                 tls: route.tls,
                 deployment: deployment.name.clone(),
                 service: route.service.clone(),
-                upstreams: upstreams.behind(frontend, (&route.service, route.port)),
-                policy: policy(route, deployment, upstreams).map(Arc::new),
+                upstreams: serving,
+                policy: policy(route, deployment, upstreams, awaits_replica).map(Arc::new),
             });
     }
+}
+
+/// Returns true if a service that used to run is about to get a new replica. One that has failed,
+/// or waits for an image or another service outside a rollout, may not come at all.
+fn is_being_replaced(deployment: &Deployment, name: &ServiceName) -> bool {
+    let is_in_transit = |replica: &Arc<Replica>| {
+        let is_new = matches!(
+            replica.state(),
+            ReplicaState::Pending | ReplicaState::Starting
+        ) && replica.restarts.total == 0
+            && replica.observed.cause.is_none();
+        is_new || replica.phase != Phase::Active
+    };
+
+    let service = deployment.spec().services.get(name);
+    let is_wanted = service.is_some_and(|service| service.replicas > 0);
+    let has_run = deployment.ran_whole.is_some();
+
+    deployment.is_rolling_out(name)
+        || is_wanted && has_run && deployment.replicas_of(name).any(is_in_transit)
 }
 
 fn policy(
     route: &RouteSpec,
     deployment: &Deployment,
     upstreams: &DeploymentUpstreams<'_>,
+    awaits_replica: bool,
 ) -> Option<RoutePolicy> {
     let rules = &route.rules;
-    if rules.is_empty() && deployment.maintenance.is_none() {
+    if rules.is_empty() && deployment.maintenance.is_none() && !awaits_replica {
         return None;
     }
     let mut policy = RoutePolicy::new(&format!("{}{}", route.domain, route.path), rules.clone());
     policy.maintenance.clone_from(&deployment.maintenance);
+    policy.awaits_replica = awaits_replica;
     if let Some(canary) = &rules.canary {
         policy.canary = upstreams.of_service((&canary.service, canary.port));
     }

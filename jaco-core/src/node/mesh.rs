@@ -250,8 +250,15 @@ pub fn diff_peers(desired: &DesiredMesh, observed: &[Peer]) -> Vec<PeerAction> {
 
 /// Returns the actions that turn the observed routes into the desired ones.
 pub fn diff_routes(desired: &DesiredMesh, observed: &BTreeSet<Ipv4Addr>) -> Vec<RouteAction> {
-    let wanted = desired.routes();
-    let stale = observed.difference(&wanted).copied();
+    diff_addresses(&desired.routes(), observed)
+}
+
+/// Returns the actions that route exactly the `wanted` addresses into the mesh.
+pub fn diff_addresses(
+    wanted: &BTreeSet<Ipv4Addr>,
+    observed: &BTreeSet<Ipv4Addr>,
+) -> Vec<RouteAction> {
+    let stale = observed.difference(wanted).copied();
     let missing = wanted.difference(observed).copied();
     stale
         .map(RouteAction::Remove)

@@ -17,6 +17,7 @@ pub mod dns;
 pub mod early_check;
 pub mod firewall;
 pub mod forward;
+pub mod forwarding;
 pub mod gates;
 pub mod handshakes;
 pub mod health;

@@ -43,7 +43,8 @@ pub(super) fn is_met(state: &ClusterState, replica: &Replica, now: Timestamp) ->
 
 /// Returns the maximum time for which clients can delay the stop of a replica.
 fn use_limit(deployment: &Deployment, replica: &Replica) -> Duration {
-    if may_linger(deployment, replica) {
+    // The ingress holds new requests during a rollout, so those in progress have time to end.
+    if may_linger(deployment, replica) || deployment.is_rolling_out(&replica.service) {
         grace(deployment, replica)
     } else {
         grace(deployment, replica).min(BARRIER_TIMEOUT)

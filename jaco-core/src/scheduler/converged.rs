@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::one_off;
 use super::placement::static_rejection;
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::lost_volumes::has_removed_volumes;
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
@@ -75,7 +76,7 @@ fn is_at_rest(
     }
     let done = replica.is_done(service);
     if done && service.placement != Placement::Global {
-        return true;
+        return !has_removed_volumes(nodes.state, deployment, replica);
     }
     (done || replica.is_serving())
         && nodes.is_ready(&replica.node)

@@ -6,6 +6,7 @@ use super::placement::{Occupancy, PlacementRequest, Rejection, verdicts};
 use super::relocate;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
+use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
@@ -63,6 +64,13 @@ pub fn pending(
 ) -> Option<Cause> {
     if service.placement == Placement::Global || !is_short(deployment, name, service) {
         return None;
+    }
+    if let Some(message) = lost_volumes::obstacle(state, deployment, (name, service)) {
+        return Some(Cause {
+            code: None,
+            message,
+            details: BTreeMap::new(),
+        });
     }
     if let NetworkMode::Service(with) = &service.network_mode
         && let Some(other) = deployment.spec().services.get(with)

@@ -8,6 +8,7 @@ pub mod explain;
 pub mod floor;
 pub mod forecast;
 mod one_off;
+mod order;
 pub mod placement;
 mod plan;
 pub mod planner;
@@ -19,9 +20,11 @@ mod rollout;
 mod service;
 mod timetable;
 mod traces;
+pub(crate) mod turns;
 mod waiting;
 mod wake;
 
+pub use order::update_notices;
 pub use planner::{Planner, plan};
 
 use crate::cluster::command::Step;

@@ -1,5 +1,5 @@
-//! Relocation: a replica that fails only on its node is moved once before the scheduler gives up on
-//! it. See `docs/concepts/healing.md`.
+//! Relocation: a replica that fails only on its node is moved once.
+//! See `docs/concepts/healing.md`.
 //!
 //! Invariants (`tests/relocate_props.rs`): a replica is relocated at most once; replicas that fail
 //! on several nodes or are tied to their node are not moved.
@@ -10,21 +10,25 @@ use super::restart;
 use crate::cluster::deployment::{Phase, Replica, ReplicaState};
 use crate::id::ServiceName;
 use crate::manifest::spec::{
-    DeploymentSpec, NetworkMode, Placement, RestartCondition, ServiceKind, ServiceSpec,
+    DeploymentSpec, NetworkMode, Placement, RestartCondition, RestartPolicy, ServiceKind,
+    ServiceSpec,
 };
 
 /// Returns true if a replica should be relocated. `active` are all active replicas of its service,
 /// including itself.
 pub(super) fn is_due(replica: &Replica, service: &ServiceSpec, active: &[&Arc<Replica>]) -> bool {
-    let given_up = replica.phase == Phase::Active
+    let keeps_failing = replica.phase == Phase::Active
         && has_failed(replica)
-        && restart::is_exhausted(replica, service);
+        && replica.failures() >= restart::RESTART_BUDGET;
     let fails_elsewhere = |other: &&Arc<Replica>| {
         other.node != replica.node
             && other.spec_hash == replica.spec_hash
             && (has_failed(other) || other.failures() > 0)
     };
-    given_up
+
+    keeps_failing
+        // A new replica would have all its attempts again.
+        && service.restart.max_attempts == RestartPolicy::UNLIMITED
         && service.restart.condition != RestartCondition::Never
         && is_movable(service)
         && replica.fled_from.is_none()

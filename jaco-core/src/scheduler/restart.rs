@@ -4,21 +4,33 @@ use std::time::Duration;
 
 use crate::backoff::Backoff;
 use crate::cluster::deployment::{Phase, Replica, ReplicaState};
-use crate::manifest::spec::{RestartCondition, ServiceKind, ServiceSpec};
+use crate::manifest::spec::{RestartCondition, RestartPolicy, ServiceKind, ServiceSpec};
 use crate::time::Timestamp;
 
-/// Number of consecutive failures after which a replica is not restarted until the next apply.
+/// Number of consecutive failures after which a replica moves to another node, if it can. It is
+/// also the number of retries of a job that asks for them without giving a number.
 pub const RESTART_BUDGET: u32 = 3;
+
+/// The delays between restarts, after an immediate first one.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Returns the new generation if a restart is due.
 pub fn due(replica: &Replica, service: &ServiceSpec, now: Timestamp) -> Option<u64> {
+    (now >= due_at(replica, service)?).then_some(replica.generation + 1)
+}
+
+/// Returns the time of a replica's next restart, or `None` if it is not going to be restarted.
+pub(crate) fn due_at(replica: &Replica, service: &ServiceSpec) -> Option<Timestamp> {
     let is_down = has_ended(replica) && !replica.is_done(service);
     if replica.phase != Phase::Active || !is_down || is_exhausted(replica, service) {
         return None;
     }
-    let wait = wait(replica.failures());
-    let since = replica.restarts.last_at.unwrap_or_default();
-    (now >= since + wait).then_some(replica.generation + 1)
+
+    let backoff_ends = replica.restarts.last_at.unwrap_or_default() + wait(replica.failures());
+    if service.restart.delay.is_zero() {
+        return Some(backoff_ends);
+    }
+    Some(backoff_ends.max(replica.seen_at + service.restart.delay))
 }
 
 /// Returns true if the replica's container has failed, is degraded or has completed.
@@ -30,14 +42,18 @@ fn has_ended(replica: &Replica) -> bool {
 /// Returns true if a failed replica has used up its restarts.
 pub fn is_exhausted(replica: &Replica, service: &ServiceSpec) -> bool {
     let policy = &service.restart;
+    let restarts = replica.restarts.total;
+
     match (service.kind, policy.condition) {
-        (ServiceKind::Service, RestartCondition::Always) => replica.failures() >= RESTART_BUDGET,
-        (ServiceKind::Service, RestartCondition::OnFailure) => {
+        (_, RestartCondition::Never) => true,
+        // A rollout waits for its jobs, so they must fail in the end.
+        (ServiceKind::Job, _) if policy.max_attempts == RestartPolicy::UNLIMITED => {
+            restarts >= RESTART_BUDGET
+        }
+        (ServiceKind::Job, _) | (_, RestartCondition::OnFailure) => restarts >= policy.max_attempts,
+        (ServiceKind::Service, RestartCondition::Always) => {
             replica.failures() >= policy.max_attempts
         }
-        (ServiceKind::Service, RestartCondition::Never) => true,
-        // Jobs count all failures, even those after a long run.
-        (ServiceKind::Job, _) => replica.restarts.total >= policy.max_attempts,
     }
 }
 
@@ -45,11 +61,11 @@ pub fn is_exhausted(replica: &Replica, service: &ServiceSpec) -> bool {
 fn wait(consecutive: u32) -> Duration {
     match consecutive {
         0 => Duration::ZERO,
-        n => Backoff::new(Duration::from_secs(1), Duration::from_secs(64)).delay(n),
+        n => BACKOFF.delay(n),
     }
 }
 
-/// Returns the time of the next restart of any replica, for the driver's timer.
+/// Returns the time at which the back-off of any replica ends. It ignores `restart_policy.delay`.
 pub fn next_due<'a>(
     replicas: impl Iterator<Item = &'a Replica>,
     now: Timestamp,

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::order::{ReplicaData, stop_first_reason};
 use super::waiting::Dependencies;
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::id::ServiceName;
-use crate::manifest::spec::{
-    FailureAction, Healthcheck, Placement, ServiceKind, ServiceSpec, UpdateConfig, UpdateOrder,
-};
+use crate::manifest::spec::{FailureAction, Healthcheck, ServiceKind, ServiceSpec, UpdateConfig};
 use crate::time::Timestamp;
 
 /// Maximum duration of a rollout step, unless the service's health check needs longer.
@@ -31,8 +30,9 @@ pub(super) struct Update<'a> {
     name: &'a ServiceName,
     rollout: Option<&'a Rollout>,
     spec: &'a ServiceSpec,
-    /// True if the replicas have data on their nodes.
-    keeps_data: bool,
+    data: ReplicaData,
+    /// True while the rollout waits for that of another service.
+    awaits_turn: bool,
     dependencies: Dependencies,
     /// The time at which the first running replica of the new version will have been up for
     /// `monitor`, counted from the start of its container.
@@ -51,7 +51,8 @@ impl<'a> Update<'a> {
             name,
             rollout: deployment.rollouts.get(name),
             spec,
-            keeps_data: spec.is_stateful(),
+            data: ReplicaData::of(deployment, name, spec),
+            awaits_turn: false,
             dependencies: Dependencies::of(deployment, spec),
             proven_at: None,
             now,
@@ -65,9 +66,18 @@ impl<'a> Update<'a> {
         update
     }
 
-    /// Overrides `keeps_data`, since the image may declare volumes that the spec does not show.
+    /// Accounts for volumes that the image declares, which the spec does not show.
     pub(super) fn with_data(self, keeps_data: bool) -> Self {
-        Self { keeps_data, ..self }
+        let data = self.data.or_unnamed(keeps_data);
+        Self { data, ..self }
+    }
+
+    /// Sets whether another service goes first. Only replicas that do not serve are replaced then.
+    pub(super) fn awaiting_turn(self, awaits_turn: bool) -> Self {
+        Self {
+            awaits_turn,
+            ..self
+        }
     }
 
     fn config(&self) -> &'a UpdateConfig {
@@ -139,16 +149,9 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Returns true if the new replica starts before the old one stops. This is impossible for
-    /// jobs, stateful services and fixed hosts.
+    /// Returns true if the new replica starts before the old one stops.
     pub(super) fn starts_first(&self) -> bool {
-        let possible = !self.keeps_data
-            && self.spec.kind == ServiceKind::Service
-            && matches!(self.spec.placement, Placement::Spread | Placement::Pack);
-        match self.config().order {
-            Some(order) => order == UpdateOrder::StartFirst && possible,
-            None => possible,
-        }
+        stop_first_reason(self.spec, self.config().order, self.data).is_none()
     }
 
     /// Returns true if a replica is stable, so that the next step can follow.
@@ -202,9 +205,9 @@ impl<'a> Update<'a> {
         self.proven_at
     }
 
-    /// Returns true if the delay between steps has elapsed.
+    /// Returns true if it is this service's turn, and the delay between steps has elapsed.
     pub(super) fn may_step(&self, current: &[&Arc<Replica>]) -> bool {
-        self.next_step(current).is_none_or(|at| at <= self.now)
+        !self.awaits_turn && self.next_step(current).is_none_or(|at| at <= self.now)
     }
 
     /// Returns the time at which the delay after the last step ends.

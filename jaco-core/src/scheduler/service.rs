@@ -41,35 +41,69 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     let staying: Vec<_> = view.all_active().filter(stays).copied().collect();
     for replica in &staying {
         let spec = plan.deployment.service_of(replica).unwrap_or(view.spec);
-        if let Some(generation) = restart::due(replica, spec, plan.now) {
+        let is_relocated = relocate::is_due(replica, spec, &staying)
+            && view.may_relocate(replica)
+            && relocate(view, replica, plan);
+        if !is_relocated && let Some(generation) = restart::due(replica, spec, plan.now) {
             plan.restart(replica, generation);
-        } else if relocate::is_due(replica, spec, &staying) && view.may_relocate(replica) {
-            relocate(view, replica, plan);
         }
     }
+
     let missing = match view.spec.placement {
         // Each node has its own slot, and placement skips those that are taken.
         Placement::Global => view.wanted,
+        _ if view.keeps_data => view.missing(have),
         _ => view.missing(have).max(view.substitutes(have)),
     };
     let returning = drop_removed_replicas(view, missing, plan);
-    let placed = place_missing(view, missing - returning, plan);
+    let mut placed = place_missing(view, missing - returning, plan);
+    if view.keeps_data {
+        let count = view.substitutes(have).saturating_sub(missing);
+        placed += returning + place_next_to_outdated(view, count, plan);
+    }
+
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
     if stuck && view.in_flight() == 0 && have >= view.wanted {
         make_room(view, plan);
     }
 }
 
-/// Relocates a replica if another node can run it.
-fn relocate<'a>(view: &ServiceView<'a>, replica: &'a Replica, plan: &mut DeploymentPlan<'a, '_>) {
+/// Relocates a replica. Returns false if no other node can run it.
+fn relocate<'a>(
+    view: &ServiceView<'a>,
+    replica: &'a Replica,
+    plan: &mut DeploymentPlan<'a, '_>,
+) -> bool {
     if plan.addressable(view.spec) == 0 {
-        return;
+        return false;
     }
+
     let mut demand = plan.demand(view.name, view.spec, 1);
     demand.avoid = Some(&replica.node);
-    if let Some(to) = place(&demand, plan.occupancy).pop() {
-        plan.relocate(replica, view.spec, to);
+    let Some(to) = place(&demand, plan.occupancy).pop() else {
+        return false;
+    };
+
+    plan.relocate(replica, view.spec, to);
+    true
+}
+
+/// Places up to `count` replacements on the nodes of the outdated replicas, whose volumes they
+/// share for a while. Returns their number.
+fn place_next_to_outdated<'a>(
+    view: &ServiceView<'a>,
+    count: usize,
+    plan: &mut DeploymentPlan<'a, '_>,
+) -> usize {
+    let mut placed = 0;
+    for replica in view.without_substitute().into_iter().take(count) {
+        let demand = plan.demand(view.name, view.spec, 1);
+        if plan.addressable(view.spec) > 0 && place_at(&demand, &replica.node, plan.occupancy) {
+            plan.place(view.name, view.spec, replica.node.clone());
+            placed += 1;
+        }
     }
+    placed
 }
 
 /// Falls back to stop-first by retiring one outdated replica, since no node has room for both it

@@ -22,7 +22,8 @@ where
         let barriers = replicas().flat_map(|replica| barrier::deadlines(deployment, replica));
         let expiries = one_off::expiries(deployment);
         let steps = rollout_times(deployment, now);
-        let restart = restart::next_due(replicas(), now);
+        let restart = replicas()
+            .filter_map(|replica| restart::due_at(replica, deployment.service_of(replica)?));
         barriers
             .chain(expiries)
             .chain(steps)

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::cluster::Outcome;
 use crate::error::Error;
+use crate::manifest::extras::EXTRAS_LABEL;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// A difference between two revisions.
@@ -144,6 +145,12 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
     let flat = |service: &ServiceSpec| {
         let mut flat = fields(service);
         flat.extend(fields(&service.container));
+        flat.extend(fields(&service.extras()));
+
+        let mut labels = service.container.labels.clone();
+        labels.remove(EXTRAS_LABEL);
+        flat.insert("labels".to_owned(), serde_json::json!(labels));
+
         flat.remove("container");
         flat.remove("spec_hash");
         flat.remove("manifest_hash");

@@ -5,12 +5,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::cluster::crash::crash_loop;
-use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::incidents::ProblemKind;
 use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
 use crate::time::format_duration;
+
+/// Number of restarts in a row, which take half a minute, that count as a loop.
+const LOOP_RESTARTS: u32 = 6;
 
 /// A problem of one service.
 pub(super) struct FailingService {
@@ -32,16 +35,13 @@ pub(super) fn services(state: &ClusterState, deployment: &Deployment) -> Vec<Fai
 fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<FailingService> {
     let mut services: BTreeMap<&ServiceName, Vec<String>> = BTreeMap::new();
     for replica in deployment.replicas.values() {
-        let Some(crashes @ [first, .., last]) = crash_loop(&replica.crashes, state.clock) else {
+        let Some(text) = describe_loop(state, replica) else {
             continue;
         };
         // A replica that is no longer restarted is a different problem.
         let code = super::replica::row(state, deployment, replica).code;
         let has_ended = replica.has_completed() || code == Some(ErrorCode::RestartExhausted);
         if replica.phase == Phase::Active && !has_ended {
-            let (count, span) = (crashes.len(), format_duration(last.at.since(first.at)));
-            let (id, reason) = (&replica.id, &last.reason);
-            let text = format!("{id} crashed {count} times in {span}: {reason}");
             services.entry(&replica.service).or_default().push(text);
         }
     }
@@ -58,6 +58,25 @@ fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<FailingServ
         }
     });
     failing.collect()
+}
+
+fn describe_loop(state: &ClusterState, replica: &Replica) -> Option<String> {
+    let id = &replica.id;
+    if let Some(crashes @ [first, .., last]) = crash_loop(&replica.crashes, state.clock) {
+        let span = format_duration(last.at.since(first.at));
+        let count = crashes.len();
+        return Some(format!(
+            "{id} crashed {count} times in {span}: {}",
+            last.reason
+        ));
+    }
+
+    // A container that Docker refuses to start has no crashes.
+    let restarts = replica.failures();
+    let cause = replica.observed.cause.as_ref();
+    let reason = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
+    (restarts >= LOOP_RESTARTS && !replica.is_serving())
+        .then(|| format!("{id} does not run after {restarts} restarts{reason}"))
 }
 
 fn failing_job(deployment: &Deployment, service: &ServiceName) -> Option<FailingService> {

@@ -20,6 +20,9 @@ use crate::scheduler::placement::Rejection;
 use crate::scheduler::{explain, restart};
 use crate::time::Timestamp;
 
+/// The detail of a failed replica that counts its restarts since it last ran for ten seconds.
+pub(super) const RESTARTS_IN_A_ROW: &str = "restarts_in_a_row";
+
 /// A replica in the output of `jaco status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRow {
@@ -200,15 +203,18 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
     let is_exhausted =
         row.state == ReplicaState::Failed && deployment.service_of(replica).is_some_and(exhausted);
     let is_exhausted = is_exhausted && replica.phase == Phase::Active && !row.one_off;
-    if is_exhausted && !explain::will_relocate(state, deployment, replica) {
+    if is_exhausted {
         let last = row.message.take().unwrap_or_else(|| "it failed".to_owned());
         if let Some(code) = row.code.replace(ErrorCode::RestartExhausted) {
             row.details.insert("last_code".to_owned(), code.to_string());
         }
-        row.message = Some(match replica.restarts.consecutive {
+        row.message = Some(match replica.restarts.total {
             0 => format!("not restarted: {last}"),
             restarts => format!("gave up after {restarts} restarts: {last}"),
         });
+    } else if row.state == ReplicaState::Failed && replica.failures() > 0 {
+        let restarts = replica.failures().to_string();
+        row.details.insert(RESTARTS_IN_A_ROW.to_owned(), restarts);
     }
     row
 }

@@ -13,7 +13,7 @@ use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::Placement;
-use crate::scheduler::explain;
+use crate::scheduler::{explain, turns};
 use crate::time::Timestamp;
 
 /// The output of `jaco status`.
@@ -240,6 +240,11 @@ fn condition(
             // too.
             let service = details.entry(progress.service.to_string());
             service.or_insert_with(|| failures(state, deployment, &progress));
+        } else if let Some(other) =
+            turns::awaited_service(state, deployment, &progress.service, state.clock)
+        {
+            let service = details.entry(progress.service.to_string());
+            service.or_insert_with(|| format!("its rollout waits for {other}"));
         }
     }
     for (name, one_off) in deployment.one_offs.iter().filter(|(_, it)| !it.is_placed) {
@@ -364,6 +369,9 @@ pub use first_failure_reason as first_obstacle;
 /// Number of failed pull attempts after which a waiting client treats the image as missing.
 const MAX_PULL_ATTEMPTS: u64 = 3;
 
+/// Number of restarts in a row, about a minute of them, after which a client stops waiting.
+const MAX_RESTARTS: u64 = 7;
+
 /// Decides whether a client should keep waiting for a deployment.
 pub fn wait_outcome(status: &Status) -> WaitOutcome {
     let present = status.replicas.iter().filter(|row| row.counts());
@@ -373,6 +381,12 @@ pub fn wait_outcome(status: &Status) -> WaitOutcome {
         let number = |key| row.details.get(key)?.parse::<u64>().ok();
         // Ignore pull failures of older revisions, since a new revision retries immediately.
         let is_of_old = number("revision").is_some_and(|revision| Some(revision) < applied);
+        if let Some(restarts @ MAX_RESTARTS..) = number(replica::RESTARTS_IN_A_ROW) {
+            let id = &row.id;
+            return Some(format!(
+                "{id}: still failing after {restarts} restarts, which continue: {message}"
+            ));
+        }
         let is_stuck = match row.code? {
             ErrorCode::RestartExhausted => true,
             ErrorCode::ImagePullFailed => {

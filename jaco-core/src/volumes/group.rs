@@ -76,7 +76,7 @@ impl<'a> VolumeGroup<'a> {
         (self.names()).map(move |it| state.volume_copies.record(&self.spec.name, it))
     }
 
-    pub(super) fn services(&self) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceSpec)> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceSpec)> {
         let services = self.spec.services.iter();
         services.filter(|(_, it)| it.volume_keys().any(|key| self.volumes.contains_key(key)))
     }

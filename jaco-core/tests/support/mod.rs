@@ -1,6 +1,7 @@
 //! An in-memory project, and helpers that render violations as single lines.
 
 pub mod describe;
+pub mod shop;
 
 use std::collections::BTreeMap;
 

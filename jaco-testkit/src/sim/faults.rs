@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
+use jaco_core::cluster::volumes::VolumeId;
 
 use super::clock::SKEWS;
 use super::raft::Id;
@@ -46,6 +47,7 @@ impl Simulation {
             28 => self.nodes[id].is_disk_full = true,
             29..=31 => self.nodes[id].is_disk_full = false,
             32 | 33 => self.leap(),
+            34 => self.accept_losses(),
             _ => {}
         }
     }
@@ -131,6 +133,36 @@ impl Simulation {
             privileged: false,
         });
         for command in again.collect::<Vec<_>>() {
+            self.propose(command);
+        }
+    }
+
+    /// Lets the services whose volumes were lost with a removed node start without them.
+    pub(super) fn accept_losses(&mut self) {
+        let states = self.nodes.iter().map(|node| &node.state);
+        let Some(state) = states.max_by_key(|state| state.index) else {
+            return;
+        };
+
+        let mut commands = Vec::new();
+        for (deployment, records) in &state.volume_copies.records {
+            let lost = records
+                .iter()
+                .filter(|(_, record)| record.lost_with.is_some());
+            for (volume, _) in lost {
+                let Some(node) = state.nodes.keys().next() else {
+                    return;
+                };
+                let id = VolumeId {
+                    deployment: deployment.clone(),
+                    volume: volume.clone(),
+                    node: node.clone(),
+                };
+                commands.push(Command::VolumeHeld { id, is_held: false });
+            }
+        }
+
+        for command in commands {
             self.propose(command);
         }
     }

@@ -89,6 +89,7 @@ impl Simulation {
         while self.step < end {
             if self.step.is_multiple_of(RETRY_INTERVAL) {
                 self.try_again();
+                self.accept_losses();
             }
             self.tick()?;
             let looks = self.step.is_multiple_of(10) && !self.writer.is_waiting;

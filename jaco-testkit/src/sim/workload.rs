@@ -197,12 +197,14 @@ fn rolled(mut service: ServiceSpec, revision: u32) -> ServiceSpec {
         Some(UpdateOrder::StopFirst),
         Some(UpdateOrder::StartFirst),
     ];
+    // A service with a volume has one writer only unless it asks to start first.
+    let orders = &orders[..if service.is_stateful() { 2 } else { 3 }];
     let (pause, go_on) = (FailureAction::Pause, FailureAction::Continue);
     for (update, action) in [
         (&mut service.update, [FailureAction::Rollback, pause, go_on]),
         (&mut service.rollback, [pause; 3]),
     ] {
-        update.order = orders[at % 3];
+        update.order = orders[at % orders.len()];
         update.parallelism = [1, 2, 1, 0][at % 4];
         update.delay = Duration::from_secs([0, 0, 1][at / 2 % 3]);
         update.failure_action = action[at / 3 % 3];

@@ -131,11 +131,7 @@ async fn forward(
     }
     let path = target::matched_path(&head.uri)?;
     let mut route = find_route(table, host, &path, client.is_tls)?;
-    if let Some(hold) = route
-        .policy
-        .as_ref()
-        .and_then(|it| it.maintenance.as_ref()?.hold)
-    {
+    if let Some(hold) = route.policy.as_ref().and_then(|policy| policy.hold()) {
         let deadline = tokio::time::Instant::now() + hold;
         table = later_table.insert(Box::pin(rules::hold(context, (host, &path), deadline)).await);
         route = find_route(table, host, &path, client.is_tls)?;

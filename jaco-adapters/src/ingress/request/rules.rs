@@ -139,7 +139,7 @@ impl RoutedRequest<'_> {
     }
 }
 
-/// Returns the first table in which the route of a request is not under maintenance, or the newest
+/// Returns the first table in which the route of a request no longer holds requests, or the newest
 /// one once `deadline` has passed.
 pub(super) async fn hold(
     context: &WorkerContext,
@@ -154,7 +154,7 @@ pub(super) async fn hold(
             .routes
             .find(host, path)
             .and_then(|it| it.policy.as_ref());
-        if policy.is_none_or(|policy| policy.maintenance.is_none()) {
+        if policy.is_none_or(|policy| policy.hold().is_none()) {
             return table;
         }
         drop(table);

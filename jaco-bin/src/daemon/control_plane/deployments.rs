@@ -16,6 +16,7 @@ use jaco_core::manifest::{Bundle, parse};
 use jaco_core::ports::Clock;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
+use jaco_core::scheduler::update_notices;
 use jaco_core::view;
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::image::ImagePush;
@@ -90,7 +91,7 @@ impl DeploymentCalls for Daemon {
         let state = self.state(!options.dry_run).await?;
         caller.require(&state, Role::Deploy, Some(&spec.name))?;
         precheck::check_revision(&state, &spec, &caller.rights)?;
-        let (notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
+        let (mut notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
         found?;
         take_bytes(&mut bundle.contents);
         if !options.dry_run {
@@ -108,6 +109,7 @@ impl DeploymentCalls for Daemon {
             Ok((spec, changes))
         };
         let (spec, changes) = MANIFEST_PERMITS.run(compare).await?;
+        notices.extend(update_notices(&state, &spec));
         let privileged = caller.rights.allow_privileged;
         let command = Command::Apply {
             bundle: Arc::new(bundle),

@@ -130,6 +130,9 @@ impl VolumeCalls for Daemon {
         let (state, list) = (self.state(true).await?, self.volumes().await?);
         let row = match volumes::find(&state, &list, wanted) {
             Ok(row) => row.clone(),
+            Err(_) if let Some(lost) = volumes::lost(&state, wanted) => {
+                return self.accept_loss(caller, lost).await;
+            }
             Err(error) => volumes::only_recorded(&state, &list, wanted).ok_or(error)?,
         };
         let (id, volumes) = self
@@ -205,6 +208,21 @@ impl Daemon {
             }
         }
         Ok(())
+    }
+
+    /// Lets the services of a lost volume start without its data.
+    async fn accept_loss(&self, caller: &Caller, lost: VolumeRow) -> Result<VolumeRow, Error> {
+        // The log accepts only members, and the volume's own node is gone.
+        let here = VolumeRow {
+            node: self.require_member()?.member.name.clone(),
+            ..lost.clone()
+        };
+
+        let (id, _) = self
+            .grant_access(caller, &here, VolumeAccess::Remove)
+            .await?;
+        self.record_held(caller, id, false).await?;
+        Ok(lost)
     }
 
     /// Commits the fact that a node now holds a volume, or no longer holds it.

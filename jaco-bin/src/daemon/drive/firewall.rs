@@ -67,6 +67,8 @@ impl Reconciler for FirewallLoop {
         let Some(wanted) = firewall::desired(state, &local, |host| hosts.get(host).copied()) else {
             return Ok(RESYNC_INTERVAL);
         };
+        let wanted = wanted.with_forwards(state, &self.member.name);
+
         if std::mem::take(&mut self.is_suspect) || self.verified.as_ref() != Some(&wanted) {
             let isolation = firewall::isolation(&self.load(&wanted).await);
             self.signals.set_isolation(isolation.clone());
@@ -98,7 +100,9 @@ impl FirewallLoop {
         let local = self.configured.clone().without_known_leader();
         // With no networks there is nothing to filter, but the previous run's table may still be
         // loaded.
-        let open = firewall::desired(&state, &local, resolve).unwrap_or_default();
+        let open = firewall::desired(&state, &local, resolve);
+        let open = open.map(|table| table.with_forwards(&state, &self.member.name));
+        let open = open.unwrap_or_default();
         if let Err(error) = self.firewall.replace(&open).await {
             tracing::warn!(subsystem = "firewall", %error, "failed to open the control-plane \
                 ports");

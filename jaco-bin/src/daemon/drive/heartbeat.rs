@@ -135,6 +135,9 @@ impl HeartbeatLoop {
             clock_offset: self.signals.clock_offset.load(Ordering::Relaxed),
             ..wiring::host_limits(&self.config, disk)
         });
+        let missing = (!wiring::has_bridge_netfilter()).then(host::missing_bridge_netfilter);
+        self.host.problems.extend(missing);
+
         self.host.checked_at = Some(Instant::now());
     }
 }

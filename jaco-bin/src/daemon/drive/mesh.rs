@@ -1,10 +1,13 @@
 //! Mesh driver: keeps this node's WireGuard peers and routes in sync with replica placement.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::node::forwarding;
 use jaco_core::node::intervals::{MESH_RESTORE_TIMEOUT, MESH_RETRY_AFTER};
 use jaco_core::node::mesh::{self, DesiredMesh, PeerAction, RouteAction};
 use jaco_core::node::supervision::TASK_DEADLINE;
@@ -23,7 +26,14 @@ pub(super) struct MeshLoop {
     pub(super) hosts: Arc<Hosts>,
     pub(super) signals: Arc<Signals>,
     pub(super) resync: Resync,
-    pub(super) applied: Option<DesiredMesh>,
+    pub(super) applied: Option<MeshConfig>,
+}
+
+/// The peers of the mesh, and all addresses that are routed into it.
+#[derive(PartialEq, Eq)]
+pub(super) struct MeshConfig {
+    mesh: DesiredMesh,
+    routes: BTreeSet<Ipv4Addr>,
 }
 
 #[async_trait]
@@ -62,11 +72,13 @@ impl Reconciler for MeshLoop {
         if let Some(wanted) = self.desired(state).await
             && self.applied.as_ref() != Some(&wanted)
         {
-            let before = self.applied.take().map(|applied| applied.engine_rules);
+            let before = self.applied.take().map(|applied| applied.mesh.engine_rules);
             self.apply(&wanted, true).await?;
             // Most changes only move replicas, and reading the rules takes several programs.
-            if before.as_ref() != Some(&wanted.engine_rules) {
-                self.host.ensure_engine_rules(&wanted.engine_rules).await?;
+            if before.as_ref() != Some(&wanted.mesh.engine_rules) {
+                self.host
+                    .ensure_engine_rules(&wanted.mesh.engine_rules)
+                    .await?;
             }
             self.applied = Some(wanted);
         }
@@ -75,12 +87,17 @@ impl Reconciler for MeshLoop {
 }
 
 impl MeshLoop {
-    async fn desired(&self, state: &ClusterState) -> Option<DesiredMesh> {
+    async fn desired(&self, state: &ClusterState) -> Option<MeshConfig> {
         let hosts = self.hosts.addresses(state).await;
-        mesh::desired(state, &self.member.name, |host| hosts.get(host).copied())
+        let mesh = mesh::desired(state, &self.member.name, |host| hosts.get(host).copied())?;
+
+        let mut routes = mesh.routes();
+        routes.extend(forwarding::kept_routes(state, &self.member.name));
+        Some(MeshConfig { mesh, routes })
     }
 
-    async fn apply(&self, wanted: &DesiredMesh, is_current: bool) -> Result<(), HostError> {
+    async fn apply(&self, config: &MeshConfig, is_current: bool) -> Result<(), HostError> {
+        let wanted = &config.mesh;
         let end = self.mesh.ensure(wanted.address).await;
         let end = end.inspect_err(|_| self.signals.set_mesh(None))?;
         self.signals.set_mesh(Some(end));
@@ -92,7 +109,7 @@ impl MeshLoop {
                 PeerAction::Remove(_) => {}
             }
         }
-        for action in mesh::diff_routes(wanted, &self.host.routes().await?) {
+        for action in mesh::diff_addresses(&config.routes, &self.host.routes().await?) {
             match action {
                 RouteAction::Add(to) => self.host.add_route(to, wanted.address).await?,
                 RouteAction::Remove(to) if is_current => self.host.remove_route(to).await?,

@@ -36,6 +36,7 @@ impl Reconciler for PublishedLoop {
         if let Some(index) = awaited {
             self.signals.ingress_ready(index).await;
             self.signals.dns_ready(index).await;
+            self.signals.forwards_ready(index).await;
         }
         let in_use = barrier::in_use(
             state,

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use crate::cluster::addresses::{Scope, Subnet};
+use crate::cluster::addresses::{AddressKeeper, Scope, Subnet};
+use crate::cluster::deployment::Replica;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, MemberId, NetworkName, ReplicaId};
+use crate::manifest::spec::ServiceKind;
 use crate::time::Timestamp;
 
 /// Allocates the lowest free /24 to `scope` unless it already has one. Returns true if a subnet was
@@ -75,7 +77,7 @@ pub(super) fn release_subnet(state: &mut ClusterState, scope: &Scope) {
 /// `subnet_pool_exhausted` if any of the networks has no free address.
 pub(super) fn allocate(
     state: &mut ClusterState,
-    deployment: &DeploymentName,
+    keeper: &AddressKeeper,
     networks: impl Iterator<Item = NetworkName>,
     replica: &ReplicaId,
 ) -> Result<BTreeMap<NetworkName, Ipv4Addr>, Error> {
@@ -83,12 +85,12 @@ pub(super) fn allocate(
     let mut addresses = BTreeMap::new();
     let mut subnets = state.subnets.clone();
     for network in networks {
-        let scope = Scope::new(deployment, &network);
+        let scope = Scope::new(&keeper.deployment, &network);
         let subnet = subnets
             .get_mut(&scope)
             .ok_or_else(|| Error::internal(format!("network {scope} has no subnet")))?;
         let address = subnet
-            .allocate(replica, now)
+            .allocate(replica, keeper, now)
             .ok_or_else(|| exhausted(&scope, subnet))?;
         addresses.insert(network, address);
     }
@@ -104,19 +106,50 @@ fn exhausted(scope: &Scope, subnet: &Subnet) -> Error {
 }
 
 /// Releases all addresses of a replica and starts their cooldown.
-pub(super) fn release(
-    state: &mut ClusterState,
-    deployment: &DeploymentName,
-    networks: impl Iterator<Item = NetworkName>,
-    replica: &ReplicaId,
-) {
+pub(super) fn release(state: &mut ClusterState, replica: &Replica) {
     let now = state.clock;
-    for network in networks {
-        let scope = Scope::new(deployment, &network);
+    let keeper = AddressKeeper {
+        deployment: replica.deployment.clone(),
+        service: replica.service.clone(),
+        node: replica.node.clone(),
+    };
+
+    for network in replica.addresses.keys() {
+        let is_kept = state.has_format_2() && is_on_network(state, &keeper, network);
+        let scope = Scope::new(&replica.deployment, network);
         if let Some(subnet) = state.subnets.get_mut(&scope) {
-            subnet.release(replica, now);
+            subnet.release(&replica.id, is_kept.then_some(&keeper), now);
         }
     }
+}
+
+/// Frees the addresses kept for services of a deployment that are no longer on their network.
+pub(super) fn release_kept(state: &mut ClusterState, name: &DeploymentName) {
+    let subnets = state.subnets.clone();
+    let usable = subnets.iter();
+    let usable = usable.filter(|(scope, _)| scope.deployment == *name || scope.network.is_shared());
+
+    for (scope, subnet) in usable {
+        let is_gone = |keeper: &AddressKeeper| {
+            keeper.deployment == *name && !is_on_network(state, keeper, &scope.network)
+        };
+        if subnet.kept().any(|(_, keeper)| is_gone(&keeper)) {
+            let mut subnet = subnet.clone();
+            subnet.release_kept(is_gone);
+            state.subnets.insert(scope.clone(), subnet);
+        }
+    }
+}
+
+/// Returns true if the current revision has the keeper as a long-running service on `network`.
+fn is_on_network(state: &ClusterState, keeper: &AddressKeeper, network: &NetworkName) -> bool {
+    let deployment = state.deployments.get(&keeper.deployment);
+    let deployment = deployment.filter(|deployment| !deployment.deleting);
+    let service = deployment.and_then(|deployment| deployment.spec().services.get(&keeper.service));
+
+    service.is_some_and(|service| {
+        service.kind == ServiceKind::Service && service.networks.contains_key(network)
+    })
 }
 
 /// Returns a free mesh address for `member`. Member ids are never reused, so an address is reused

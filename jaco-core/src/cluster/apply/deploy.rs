@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use super::events::record;
 use super::records::{prune_revisions, release_unused_subnets};
-use super::{addresses, certs, rollouts};
+use super::{addresses, certs, retries, rollouts};
 use crate::access::Rights;
 use crate::access::entry::EntryCaller;
 use crate::cluster::addresses::Scope;
@@ -55,18 +55,29 @@ pub(super) fn apply(
     if let Some(existing) = existing.filter(|deployment| !deployment.deleting) {
         rules::check_bind_kinds(existing, bundle)?;
     }
-    if let Some(existing) =
-        existing.filter(|d| d.spec() == spec && !d.deleting && !rollouts::wants_retry(d))
-    {
+
+    let retries_failures = state.has_format_2();
+    let is_unchanged = |deployment: &&Arc<Deployment>| {
+        let wants_retry = rollouts::wants_retry(deployment)
+            || retries_failures && retries::has_failures(deployment);
+        deployment.spec() == spec && !deployment.deleting && !wants_retry
+    };
+    if let Some(existing) = existing.filter(is_unchanged) {
         return Ok(Outcome::Revision {
             deployment: spec.name.clone(),
             revision: existing.current,
             changed: false,
         });
     }
+
     audit_privileged(state, &caller.identity, spec);
     let what = (EventType::Apply, "apply");
-    create_revision(state, caller, what, bundle, spec, caller.granted())
+    let applied = create_revision(state, caller, what, bundle, spec, caller.granted())?;
+
+    if retries_failures {
+        retries::restart_failed(state, &spec.name);
+    }
+    Ok(applied)
 }
 
 /// Records an audit event if the deployment has privileged services.
@@ -239,9 +250,19 @@ pub(super) fn restart(
     // A restart reuses the same spec and grants, so it requires only the right to deploy.
     let what = (EventType::Apply, cause.as_str());
     let applied = create_revision(state, caller, what, bundle, spec, revision.granted)?;
+
     let now = state.clock;
     if let Some(deployment) = state.deployments.get_mut(name) {
         rollouts::restart(Arc::make_mut(deployment), &services, now);
+    }
+
+    if state.has_format_2() {
+        // Only a job that is named runs again, since it may be a migration.
+        let job = service.filter(|service| spec.services[*service].kind == ServiceKind::Job);
+        if let Some(job) = job {
+            retries::rerun_job(state, name, job);
+        }
+        rollouts::restart_dependents(state, name, job);
     }
     Ok(applied)
 }
@@ -278,6 +299,7 @@ pub(super) fn delete(
     let superseded = rollouts::abort(changed);
     state.deployments.insert(name.clone(), deployment);
     rollouts::superseded(state, name, &superseded);
+    addresses::release_kept(state, name);
     release_unused_subnets(state, name);
     certs::sync(state, name);
     record(state, identity, EventType::Delete, &[("deployment", name)]);
@@ -360,6 +382,9 @@ fn create_revision(
     let superseded = rollouts::begin(changed, state.clock);
     state.deployments.insert(name.clone(), deployment);
     rollouts::superseded(state, name, &superseded);
+    if state.has_format_2() {
+        rollouts::restart_dependents(state, name, None);
+    }
     prune_revisions(state, name);
     for network in spec.networks.keys() {
         let scope = Scope::new(name, network);
@@ -374,6 +399,7 @@ fn create_revision(
             record(state, identity, EventType::SubnetAllocated, payload);
         }
     }
+    addresses::release_kept(state, name);
     release_unused_subnets(state, name);
     certs::sync(state, name);
     let payload: &[(&str, &dyn std::fmt::Display)] = &[

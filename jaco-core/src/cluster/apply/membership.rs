@@ -321,6 +321,9 @@ pub(super) fn remove(
         return Err(Error::new(ErrorCode::NodeHostsPinnedReplicas, message)
             .with("replicas", pinned.join(", ")));
     }
+    if state.has_format_2() {
+        super::lost_volumes::record(state, name);
+    }
     remove_member(state, &node);
     record(
         state,

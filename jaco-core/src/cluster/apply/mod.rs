@@ -14,12 +14,15 @@ mod failed_runs;
 mod files;
 mod incidents;
 mod keys;
+mod lost_volumes;
 mod maintenance;
 mod membership;
+mod migration;
 mod networks;
 mod one_offs;
 mod records;
 mod registries;
+mod retries;
 mod rollouts;
 mod schedule;
 mod tokens;
@@ -74,6 +77,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Applied {
         return Ok(written.outcome.clone());
     }
     let command = entry.proposal.command.plain();
+    migration::migrate_before(&mut next, command);
     let outcome = run(&mut next, &caller, command)?;
     if caller.is_named {
         events::record_command(&mut next, &caller.identity, command);

@@ -1,6 +1,5 @@
 //! Record updates that several commands share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::events::record;
@@ -11,7 +10,7 @@ use crate::cluster::deployment::{Deployment, KEPT_REVISIONS, Replica};
 use crate::cluster::node::Node;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
-use crate::id::{DeploymentName, Identity, NetworkName, NodeName, ReplicaId};
+use crate::id::{DeploymentName, Identity, NodeName, ReplicaId};
 
 /// Updates a node.
 ///
@@ -84,8 +83,7 @@ pub(super) fn forget_replica(state: &mut ClusterState, name: &DeploymentName, id
         *counter = replica.generation.max(*counter);
     }
     record_drain_progress(state, &replica.node);
-    let held: BTreeMap<NetworkName, _> = replica.addresses.clone();
-    addresses::release(state, name, held.into_keys(), id);
+    addresses::release(state, &replica);
     release_unused_subnets(state, name);
     prune_revisions(state, name);
 }

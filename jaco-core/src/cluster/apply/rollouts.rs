@@ -122,6 +122,46 @@ pub(super) fn restart(deployment: &mut Deployment, services: &[ServiceName], now
     }
 }
 
+/// Restarts the services that set `depends_on.restart` for a service that is being replaced, or for
+/// the job `rerun`, and in turn those that depend on them. The scheduler keeps the order.
+pub(super) fn restart_dependents(
+    state: &mut ClusterState,
+    name: &DeploymentName,
+    rerun: Option<&ServiceName>,
+) {
+    let now = state.clock;
+    let Some(deployment) = state.deployments.get_mut(name).map(Arc::make_mut) else {
+        return;
+    };
+
+    loop {
+        let is_replaced = |service: &ServiceName| {
+            let wanted = deployment.spec().services.get(service);
+            let is_stale = |replica: &Arc<Replica>| {
+                replica.phase == Phase::Active
+                    && wanted.is_some_and(|wanted| wanted.spec_hash != replica.spec_hash)
+            };
+            rerun == Some(service)
+                || deployment.is_rolling_out(service)
+                || deployment.replicas_of(service).any(is_stale)
+        };
+
+        let services = deployment.spec().services.iter();
+        let dependents = services.filter(|(name, service)| {
+            service.kind == ServiceKind::Service
+                && service.extras().restarts_with.iter().any(is_replaced)
+                && !deployment.is_rolling_out(name)
+                && deployment.replicas_of(name).next().is_some()
+        });
+        let dependents: Vec<ServiceName> = dependents.map(|(name, _)| name.clone()).collect();
+
+        if dependents.is_empty() {
+            return;
+        }
+        restart(deployment, &dependents, now);
+    }
+}
+
 /// Returns the ports on which none of the service's serving replicas listens.
 fn silent_ports(deployment: &Deployment, service: &ServiceName) -> BTreeSet<u16> {
     let replicas = deployment.replicas_of(service);

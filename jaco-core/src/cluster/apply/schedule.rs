@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::events::record;
 use super::records::{change_replica, forget_replica, release_unused_subnets, update_node};
 use super::{addresses, deploy, one_offs, rollouts, usage, volumes};
+use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, Restarts};
@@ -201,8 +202,13 @@ fn place(
         return None;
     }
     let networks = wanted.networks.keys().cloned();
+    let keeper = AddressKeeper {
+        deployment: name.clone(),
+        service: service.clone(),
+        node: node.clone(),
+    };
     // If another step took the free address that the plan saw, the next plan reports the shortage.
-    let addresses = addresses::allocate(state, name, networks, &id).ok()?;
+    let addresses = addresses::allocate(state, &keeper, networks, &id).ok()?;
     let replica = Replica {
         id: id.clone(),
         deployment: name.clone(),

@@ -6,13 +6,15 @@
 use std::collections::BTreeSet;
 
 use super::host;
+use crate::access::entry::{EntryRequirement, need};
 use crate::access::{Rights, Role};
 use crate::certs::on_demand::DemandRoutes;
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
+use crate::cluster::version_skew;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Domain, wildcard_of};
-use crate::manifest::spec::DeploymentSpec;
+use crate::id::{DeploymentName, Domain, ServiceName, wildcard_of};
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// Maximum number of published ports across all deployments. Every node listens on each of them,
 /// which takes them out of the roughly 28,000 ports that Linux has for outgoing connections.
@@ -22,6 +24,31 @@ pub const MAX_CLUSTER_PORTS: usize = 5_000;
 pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) -> Result<(), Error> {
     let may_deploy = |name: &DeploymentName| rights.has(Role::Deploy, Some(name));
     let find = |name: &DeploymentName| state.deployments.get(name).filter(|_| may_deploy(name));
+    if let Command::Scale {
+        deployment,
+        service,
+        replicas,
+    } = command
+        && let Some(deployment) = find(deployment)
+    {
+        check_copied_volumes(deployment.spec(), service, *replicas)?;
+    }
+
+    if let Command::Restart {
+        deployment,
+        service: Some(service),
+    } = command
+        && let Some(deployment) = find(deployment)
+    {
+        check_unscheduled(deployment.spec(), service)?;
+    }
+
+    if let EntryRequirement::Role(role, deployment) = need(command)
+        && rights.has(role, deployment)
+    {
+        version_skew::check_members(state, command)?;
+    }
+
     let checked = match command {
         Command::Apply { spec, .. } => {
             may_deploy(&spec.name).then(|| check_revision(state, spec, rights))
@@ -51,6 +78,52 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         _ => None,
     };
     checked.unwrap_or(Ok(()))
+}
+
+/// Rejects a scale that would split a volume with a standby copy over several nodes.
+fn check_copied_volumes(
+    spec: &DeploymentSpec,
+    name: &ServiceName,
+    replicas: u32,
+) -> Result<(), Error> {
+    let Some(service) = spec.services.get(name) else {
+        return Ok(());
+    };
+    let scaled = ServiceSpec {
+        replicas,
+        ..service.clone()
+    };
+    if replicas <= service.replicas || !spec.splits_volumes(&scaled) {
+        return Ok(());
+    }
+
+    let has_standby = |key: &&str| {
+        let policy = spec.policies.get(*key);
+        policy.is_some_and(|policy| policy.standby.is_some())
+    };
+    let Some(key) = service.volume_keys().find(has_standby) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "each replica of {name} would get its own volume \"{key}\", which ends its standby copy; \
+         set `volumes: shared` for {name} in jaco.yaml, and apply it first"
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"))
+}
+
+/// Rejects the restart of a scheduled service, which has no replicas.
+fn check_unscheduled(spec: &DeploymentSpec, name: &ServiceName) -> Result<(), Error> {
+    let service = spec.services.get(name);
+    if service.is_none_or(|service| service.schedule.is_none()) {
+        return Ok(());
+    }
+
+    let message = format!(
+        "{name} runs on a schedule; start a run with `jaco run --now {}/{name}`",
+        spec.name
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "service"))
 }
 
 /// Checks a spec that a caller with these rights is about to deploy.

@@ -17,6 +17,14 @@ pub(crate) struct Attachment {
     pub(crate) interface_name: Option<String>,
 }
 
+/// An entry of `depends_on`.
+#[derive(Clone, Copy)]
+pub(crate) struct DependsOn {
+    pub(crate) spec: Dependency,
+    /// True if the service is restarted after this dependency has been replaced.
+    pub(crate) restart: bool,
+}
+
 /// Decodes `networks`: a list of names, or a mapping from names to settings.
 pub(super) fn networks(view: View<'_>) -> Option<Vec<Positioned<Attachment>>> {
     let mut networks = Vec::new();
@@ -66,7 +74,7 @@ pub(super) fn network_mode(view: View<'_>) -> Option<NetworkMode> {
 }
 
 /// Decodes `depends_on`: a list of services, or a mapping from services to conditions.
-pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Positioned<Dependency>>> {
+pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Positioned<DependsOn>>> {
     let mut dependencies = BTreeMap::new();
     named(view, |name, view| {
         let dependency = match view.node.as_mapping() {
@@ -78,12 +86,15 @@ pub(super) fn depends_on(view: View<'_>) -> Option<Vec<Positioned<Dependency>>> 
     Some(dependencies.into_values().collect())
 }
 
-const STARTED: Dependency = Dependency {
-    condition: Condition::ServiceStarted,
-    required: true,
+const STARTED: DependsOn = DependsOn {
+    spec: Dependency {
+        condition: Condition::ServiceStarted,
+        required: true,
+    },
+    restart: false,
 };
 
-fn dependency(view: View<'_>) -> Option<Dependency> {
+fn dependency(view: View<'_>) -> Option<DependsOn> {
     let mut fields = view.fields()?;
     let condition = fields.take(
         "condition",
@@ -97,12 +108,14 @@ fn dependency(view: View<'_>) -> Option<Dependency> {
         ]),
     );
     let required = fields.take("required", boolean).unwrap_or(true);
+    let restart = fields.take_or_default("restart", boolean);
     fields.close_section(&nested_keys::DEPENDENCY);
-    let condition = condition.unwrap_or(Condition::ServiceStarted);
-    Some(Dependency {
-        condition,
+
+    let spec = Dependency {
+        condition: condition.unwrap_or(Condition::ServiceStarted),
         required,
-    })
+    };
+    Some(DependsOn { spec, restart })
 }
 
 /// Visits each name in a list of names, or in a mapping from names to settings.

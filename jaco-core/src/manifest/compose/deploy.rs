@@ -26,7 +26,8 @@ pub(crate) struct DeploySection {
     pub(crate) devices: Vec<GpuRequest>,
     pub(crate) update: UpdateConfig,
     pub(crate) rollback: Option<UpdateConfig>,
-    pub(crate) restart: RestartPolicy,
+    /// `None` if the service has neither `restart` nor `restart_policy`.
+    pub(crate) restart: Option<RestartPolicy>,
     pub(crate) constraints: Vec<Constraint>,
     /// Node labels over whose values the replicas are spread, in order of priority.
     pub(crate) spread_over: Vec<String>,
@@ -98,7 +99,7 @@ pub(super) fn deploy(view: View<'_>) -> Option<DeploySection> {
         rollback: fields.take("rollback_config", |view| {
             rollout(view, FailureAction::Pause)
         }),
-        restart: fields.take_or_default("restart_policy", restart_policy),
+        restart: fields.take("restart_policy", restart_policy),
         ..DeploySection::default()
     };
     fields.take("resources", |view| resources(view, &mut deploy));

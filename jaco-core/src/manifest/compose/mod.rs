@@ -31,8 +31,7 @@ use super::findings::Findings;
 use super::position::Positioned;
 use super::read::{Fields, Path, View, choice, list, string};
 use super::spec::{
-    ContainerSpec, Dependency, MountSource, NetworkMode, NetworkSpec, PublishedPort, PullPolicy,
-    VolumeSpec,
+    ContainerSpec, MountSource, NetworkMode, NetworkSpec, PublishedPort, PullPolicy, VolumeSpec,
 };
 use super::yaml::At;
 use crate::error::ErrorCode;
@@ -52,6 +51,7 @@ pub(crate) struct Compose {
 pub(crate) struct ComposeService {
     pub(crate) name: ServiceName,
     pub(crate) container: ContainerSpec,
+    pub(crate) container_name: Option<String>,
     /// The key with which it requests privileges, if it lacks the required label.
     pub(crate) unlabelled_privilege: Option<Positioned<()>>,
     pub(crate) deploy: DeploySection,
@@ -60,7 +60,7 @@ pub(crate) struct ComposeService {
     pub(crate) network_mode_at: Option<At>,
     pub(crate) networks: Vec<Positioned<attach::Attachment>>,
     pub(crate) ports: Vec<Positioned<PublishedPort>>,
-    pub(crate) depends_on: Vec<Positioned<Dependency>>,
+    pub(crate) depends_on: Vec<Positioned<attach::DependsOn>>,
     pub(crate) pull_policy: PullPolicy,
 }
 
@@ -124,7 +124,9 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
     let mut fields = view.fields()?;
     let mut deploy = fields.take_or_default("deploy", deploy::deploy);
     fields.take("scale", |view| deploy::scale(view, &mut deploy));
-    fields.take("restart", |view| deploy::restart(view, &mut deploy.restart));
+    fields.take("restart", |view| {
+        deploy::restart(view, deploy.restart.get_or_insert_default())
+    });
     let container = container::container(name, &mut fields, declared, &deploy);
     let unlabelled_privilege =
         container::unlabelled_privilege(name, &fields, &container, &declared.volumes);
@@ -133,6 +135,7 @@ fn service(name: &str, view: View<'_>, declared: &Declared<'_>) -> Option<Compos
     let service = ComposeService {
         name: ServiceName::new(name),
         container,
+        container_name: fields.take("container_name", string),
         unlabelled_privilege,
         network_mode_at: network_mode.as_ref().map(|_| network_mode_at),
         network_mode: network_mode.unwrap_or(NetworkMode::Networks),

@@ -353,7 +353,8 @@ impl<'a> Rules<'a> {
         for service in &self.compose.services {
             for dependency in &service.depends_on {
                 let known = self.services.contains_key(&*dependency.name)
-                    || (self.inactive.contains(&dependency.name) && !dependency.value.required);
+                    || (self.inactive.contains(&dependency.name)
+                        && !dependency.value.spec.required);
                 if !known {
                     self.unknown_service(&Located {
                         value: dependency.name.clone(),

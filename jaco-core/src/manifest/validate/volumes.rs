@@ -1,8 +1,12 @@
-//! Rules for the backups and standby copies of volumes, checked on the merged deployment.
+//! Rules for the sharing, backups and standby copies of volumes, checked on the merged deployment.
 
+use std::collections::BTreeMap;
+
+use crate::id::ServiceName;
 use crate::manifest::findings::{Findings, listed};
 use crate::manifest::paths::is_same_path;
-use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
+use crate::manifest::read::Located;
+use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_keys::VolumeSettings;
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
 
@@ -35,7 +39,11 @@ pub(in crate::manifest) fn check(
         let has_entry = settings.entries.keys().any(|name| is_same_path(key, name));
         let message = if !volume.is_plain() {
             format!("volume {key:?} is not backed up: it is external or has a driver")
-        } else if !has_entry && spec.mounting(key).any(|(_, service)| runs_twice(service)) {
+        } else if !has_entry
+            && spec
+                .mounting(key)
+                .any(|(_, service)| spec.splits_volumes(service))
+        {
             format!("each replica has its own volume {key:?}, and only the first is backed up")
         } else {
             continue;
@@ -44,8 +52,30 @@ pub(in crate::manifest) fn check(
     }
 }
 
-fn runs_twice(service: &ServiceSpec) -> bool {
-    service.replicas > 1 || service.placement == Placement::Global
+/// Checks that each `volumes: shared` and `volumes: per-node` can take effect.
+pub(in crate::manifest) fn check_sharing(
+    sharing: &BTreeMap<ServiceName, Located<bool>>,
+    spec: &DeploymentSpec,
+    findings: &Findings,
+) {
+    for (name, choice) in sharing {
+        let Some(service) = spec.services.get(name) else {
+            continue;
+        };
+
+        let message = match (choice.value, spec.shares_volumes(service)) {
+            (true, false) if service.spans_nodes() => format!(
+                "the placement of {name} puts each replica on another node, so they cannot share \
+                 a volume; use `volumes: per-node`"
+            ),
+            (false, true) => format!(
+                "another service mounts a volume of {name}, so its replicas share that volume; \
+                 remove `volumes: per-node`, or give {name} its own volume"
+            ),
+            _ => continue,
+        };
+        findings.invalid(choice.at, &choice.path, message);
+    }
 }
 
 fn mistake(name: &str, policy: &VolumePolicy, spec: &DeploymentSpec) -> Option<String> {
@@ -63,10 +93,13 @@ fn mistake(name: &str, policy: &VolumePolicy, spec: &DeploymentSpec) -> Option<S
             "volume {name:?} is external or has a driver; copy it with the driver's own tools"
         ));
     }
-    if let Some((service, _)) = spec.mounting(key).find(|(_, it)| runs_twice(it)) {
+    if let Some((service, _)) = spec
+        .mounting(key)
+        .find(|(_, user)| spec.splits_volumes(user))
+    {
         return Some(format!(
             "each replica of {service} has its own volume {name:?}; backup and standby require a \
-             single replica"
+             single replica, or `volumes: shared`"
         ));
     }
     let backup = policy.backup.as_ref()?;

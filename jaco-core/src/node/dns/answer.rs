@@ -71,10 +71,27 @@ impl Zones {
         let Some(addresses) = find(&zones, below.unwrap_or(&name)) else {
             return unknown(&zones, &name, below);
         };
+
+        let mut addresses = shuffled(addresses, random);
+        self.put_client_first(client, below.unwrap_or(&name), &mut addresses);
         if question.kind != QueryKind::A || addresses.is_empty() {
             return DnsAnswer::Empty;
         }
-        DnsAnswer::Addresses(shuffled(addresses, random))
+        DnsAnswer::Addresses(addresses)
+    }
+
+    /// Leads with the client's address if `name` is its own, so that it can listen on that name.
+    fn put_client_first(&self, client: Ipv4Addr, name: &str, addresses: &mut Vec<Ipv4Addr>) {
+        let Some(own) = self.own.get(&client) else {
+            return;
+        };
+        let short = name.strip_suffix(own.suffix.as_str()).unwrap_or(name);
+        if !own.names.contains(name) && !own.names.contains(short) {
+            return;
+        }
+
+        addresses.retain(|address| *address != client && !own.hidden.contains(address));
+        addresses.insert(0, client);
     }
 
     fn visible(&self, gateway: Ipv4Addr, client: Ipv4Addr) -> Vec<&Zone> {

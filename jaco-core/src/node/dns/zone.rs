@@ -8,7 +8,7 @@ use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
-use crate::manifest::spec::{NetworkMode, ServiceSpec};
+use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 use crate::node::blocks::Block;
 use crate::node::{bridges, containers};
 
@@ -26,10 +26,23 @@ pub struct Zones {
     /// The `dns` servers of a replica's service, by each of its addresses. They replace the node's
     /// upstreams.
     pub(super) upstreams: BTreeMap<Ipv4Addr, Vec<IpAddr>>,
+    /// The names of each replica on this node, by each of its addresses.
+    pub(super) own: BTreeMap<Ipv4Addr, OwnNames>,
     /// The pool from which subnets are allocated.
     pub(super) pool: Option<Pool>,
     /// The gateways of all subnets, including those from earlier pools.
     pub(super) subnets: BTreeSet<Ipv4Addr>,
+}
+
+/// The names under which a container always finds itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct OwnNames {
+    /// The suffix `.<deployment>`.
+    pub(super) suffix: String,
+    pub(super) names: BTreeSet<String>,
+    /// The addresses that these names omit. A single replica does not find the one that it is
+    /// replacing, which could otherwise answer its health check.
+    pub(super) hidden: BTreeSet<Ipv4Addr>,
 }
 
 /// The names of one network of one deployment.
@@ -37,8 +50,8 @@ pub struct Zones {
 pub(super) struct Zone {
     /// The suffix `.<deployment>`.
     pub(super) suffix: String,
-    /// Addresses by name, without the suffix or domain. The list is empty while no replica is
-    /// serving.
+    /// Addresses by name, without the suffix or domain. The list is empty while no replica has
+    /// started.
     pub(super) names: BTreeMap<String, Vec<Ipv4Addr>>,
     /// The deployments that own each short name. Empty unless the network is shared.
     pub(super) owners: BTreeMap<String, Vec<DeploymentName>>,
@@ -110,7 +123,10 @@ pub fn zones(state: &ClusterState, node: &NodeName) -> Zones {
     }
     for deployment in state.deployments.values() {
         let here = deployment.replicas.values().filter(|it| it.node == *node);
-        here.for_each(|replica| zones.add_upstreams(deployment, replica));
+        for replica in here {
+            zones.add_upstreams(deployment, replica);
+            zones.add_own_names(deployment, replica);
+        }
     }
     zones
 }
@@ -149,6 +165,33 @@ impl Zones {
             let addresses = replica.addresses.values();
             self.upstreams
                 .extend(addresses.map(|at| (*at, named.clone())));
+        }
+    }
+
+    fn add_own_names(&mut self, deployment: &Deployment, replica: &Arc<Replica>) {
+        let (Some(service), Some(holder)) =
+            (deployment.service_of(replica), holder(deployment, replica))
+        else {
+            return;
+        };
+
+        let mut hidden: BTreeSet<Ipv4Addr> = BTreeSet::new();
+        if service.replicas <= 1 && service.placement != Placement::Global {
+            let others = deployment.replicas_of(&replica.service);
+            let others = others.filter(|other| other.id != replica.id);
+            hidden.extend(others.flat_map(|other| other.addresses.values()));
+        }
+
+        for address in holder.addresses.values() {
+            let own = self.own.entry(*address).or_default();
+            own.suffix = format!(".{}", deployment.name);
+            own.hidden.extend(&hidden);
+            own.names.insert(short_name(replica.id.as_str()));
+
+            for network in holder.addresses.keys() {
+                let names = service_names(&replica.service, service, network);
+                own.names.extend(names.map(short_name));
+            }
         }
     }
 
@@ -225,13 +268,28 @@ impl Zone {
                 zone.name_service(name, service, network, None);
             }
         }
+
+        // Peers need each other's names to become healthy, so a service without a serving replica
+        // resolves to its started ones.
+        let replicas = deployment.replicas.values();
+        let serving = replicas.filter(|replica| replica.is_serving());
+        let served: BTreeSet<&ServiceName> = serving.map(|replica| &replica.service).collect();
         for replica in deployment.replicas.values() {
-            zone.add(deployment, replica, network);
+            let is_named =
+                replica.is_serving() || replica.is_started() && !served.contains(&replica.service);
+            zone.add(deployment, replica, network, is_named);
         }
         zone
     }
 
-    fn add(&mut self, deployment: &Deployment, replica: &Arc<Replica>, network: &NetworkName) {
+    /// Adds a replica. `is_named` is true if the names of its service resolve to it.
+    fn add(
+        &mut self,
+        deployment: &Deployment,
+        replica: &Arc<Replica>,
+        network: &NetworkName,
+        is_named: bool,
+    ) {
         let Some(service) = deployment.service_of(replica) else {
             return;
         };
@@ -241,9 +299,11 @@ impl Zone {
         let Some(&address) = holder.addresses.get(network) else {
             return;
         };
-        let serving = replica.is_serving().then_some(address);
-        self.name_service(&replica.service, service, network, serving);
-        self.name(replica.id.as_str(), serving);
+
+        let named = is_named.then_some(address);
+        self.name_service(&replica.service, service, network, named);
+        self.name(replica.id.as_str(), replica.is_started().then_some(address));
+
         if holder.id == replica.id {
             let id = replica.id.as_str().to_ascii_lowercase();
             let full = format!("{id}{}.{DOMAIN}", self.suffix);
@@ -258,24 +318,39 @@ impl Zone {
         network: &NetworkName,
         address: Option<Ipv4Addr>,
     ) {
-        self.name(name.as_str(), address);
-        if let Some(attachment) = service.networks.get(network) {
-            for alias in &attachment.aliases {
-                self.name(alias, address);
-            }
+        for name in service_names(name, service, network) {
+            self.name(name, address);
         }
     }
 
     fn name(&mut self, name: &str, address: Option<Ipv4Addr>) {
-        let name = name.to_ascii_lowercase();
-        let addresses = self
-            .names
-            .entry(below_domain(&name).unwrap_or(&name).to_owned());
-        let addresses = addresses.or_default();
+        let addresses = self.names.entry(short_name(name)).or_default();
         // Skip duplicates: an alias can be listed twice or equal the service name.
         let new = address.filter(|address| addresses.last() != Some(address));
         addresses.extend(new);
     }
+}
+
+/// Returns the names of a service in a network. A one-off container has only its own.
+fn service_names<'a>(
+    name: &'a ServiceName,
+    service: &'a ServiceSpec,
+    network: &NetworkName,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let attachment = service.networks.get(network);
+    let aliases = attachment
+        .into_iter()
+        .flat_map(|attachment| &attachment.aliases);
+    let hostname = service.container.hostname.iter();
+    let others = aliases.chain(hostname).filter(|_| !name.is_one_off());
+
+    std::iter::once(name.as_str()).chain(others.map(String::as_str))
+}
+
+/// Returns a name as zones store it: in lower case, and without [`DOMAIN`].
+fn short_name(name: &str) -> String {
+    let name = name.to_ascii_lowercase();
+    below_domain(&name).unwrap_or(&name).to_owned()
 }
 
 /// Returns the names of a deployment's services and replicas, on any network.
@@ -283,7 +358,8 @@ fn own_names(deployment: &Deployment) -> BTreeSet<String> {
     let services = deployment.spec().services.iter();
     let names = services.flat_map(|(name, service)| {
         let aliases = service.networks.values().flat_map(|it| &it.aliases);
-        std::iter::once(name.as_str()).chain(aliases.map(String::as_str))
+        let others = aliases.chain(&service.container.hostname);
+        std::iter::once(name.as_str()).chain(others.map(String::as_str))
     });
     let replicas = deployment.replicas.keys().map(|id| id.as_str());
     names.chain(replicas).map(str::to_ascii_lowercase).collect()

@@ -7,11 +7,11 @@ use serde_json::{Map, Value, json};
 /// The family and name of JACO's table.
 pub const TABLE: (&str, &str) = ("inet", "jaco");
 
-/// Builds a port match value. `nft` lists a single-element set as a bare element.
-pub(super) fn one_or_set(ports: &[u64]) -> Value {
-    match ports {
+/// Builds a match value from sorted elements. `nft` lists a single-element set as a bare element.
+pub(super) fn one_or_set(elements: &[impl serde::Serialize]) -> Value {
+    match elements {
         [one] => json!(one),
-        _ => json!({"set": ports}),
+        _ => json!({"set": elements}),
     }
 }
 

@@ -59,10 +59,15 @@ impl Ruleset {
         mut matches: Vec<Value>,
         verdict: &str,
     ) {
+        matches.push(json!({verdict: null}));
+        self.statements(chain, comment, matches);
+    }
+
+    /// Appends a rule whose last statement is its action.
+    pub(super) fn statements(&mut self, chain: &str, comment: &str, statements: Vec<Value>) {
         let mut rule = object("chain", chain);
         rule.insert("comment".to_owned(), json!(comment));
-        matches.push(json!({verdict: null}));
-        rule.insert("expr".to_owned(), Value::Array(matches));
+        rule.insert("expr".to_owned(), Value::Array(statements));
         self.rules
             .entry(chain.to_owned())
             .or_default()

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::upstreams::Upstream;
 use crate::cluster::deployment::Maintenance;
@@ -58,6 +59,9 @@ impl RequestCheck {
     ];
 }
 
+/// Maximum time for which a request waits for the replacement of a replica that stopped first.
+const ROLLOUT_HOLD: Duration = Duration::from_secs(60);
+
 /// Everything that sets a route apart from a plain one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -66,6 +70,8 @@ pub struct RoutePolicy {
     /// Identifies the route's rate limit on all nodes.
     pub id: u64,
     pub maintenance: Option<Maintenance>,
+    /// True while the route has no replica, and a new one is on its way.
+    pub awaits_replica: bool,
     /// The replicas of the canary service.
     pub canary: Arc<Vec<Upstream>>,
     /// The replicas that answer forward authentication.
@@ -96,6 +102,14 @@ impl RoutePolicy {
             auth_path: auth_path.unwrap_or_default(),
             rules,
             ..Self::default()
+        }
+    }
+
+    /// Returns the maximum time for which a request waits before it is handled, if it must wait.
+    pub fn hold(&self) -> Option<Duration> {
+        match &self.maintenance {
+            Some(maintenance) => maintenance.hold,
+            None => self.awaits_replica.then_some(ROLLOUT_HOLD),
         }
     }
 

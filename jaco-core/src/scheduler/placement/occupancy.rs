@@ -10,6 +10,7 @@ use sha2::Digest;
 use sha2::Sha256;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::lost_volumes;
 use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
 use crate::cluster::succession::successor;
@@ -30,6 +31,8 @@ pub struct Occupancy {
     per_service: BTreeMap<ServiceName, Vec<u32>>,
     /// The nodes that hold, or will hold, the selected deployment's volumes.
     pub(super) volumes: VolumeNodes,
+    /// The selected deployment's volumes whose data was lost with a removed node.
+    lost: BTreeSet<String>,
     /// The replicas of the selected deployment that this plan has placed.
     placed: Vec<(ServiceName, usize)>,
 }
@@ -65,6 +68,7 @@ impl Occupancy {
             by_ring: by_ring.into(),
             per_service: BTreeMap::new(),
             volumes: VolumeNodes::new(),
+            lost: BTreeSet::new(),
             placed: Vec::new(),
         };
         for replica in state.replicas() {
@@ -126,6 +130,8 @@ impl Occupancy {
     pub fn select_deployment(&mut self, state: &ClusterState, deployment: &Deployment) {
         let volumes = state.volumes.get(&deployment.name);
         self.volumes = volumes.cloned().unwrap_or_default();
+        let lost = lost_volumes::all(state, deployment);
+        self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
         self.per_service.clear();
         self.placed.clear();
         for slot in &mut self.nodes {
@@ -153,6 +159,13 @@ impl Occupancy {
             .filter_map(|replica| self.position(&replica.node));
         let placed = self.placed.iter().filter(|(name, _)| name == service);
         active.chain(placed.map(|(_, i)| *i)).collect()
+    }
+
+    /// Returns true if a new replica would start on an empty volume in place of one that had data.
+    pub(super) fn has_lost_volume(&self, demand: &PlacementRequest<'_>) -> bool {
+        let spec = demand.deployment.spec();
+        let mut lost = self.lost.iter();
+        lost.any(|volume| lost_volumes::is_mounted(spec, (demand.name, demand.service), volume))
     }
 
     /// Returns the number of a service's replicas on each node.

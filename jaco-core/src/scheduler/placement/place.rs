@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::occupancy::{Occupancy, PlacementRequest, Slot, ring_position};
-use super::{filter, reject};
+use super::{filter, reject, together};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::volumes;
 use crate::id::NodeName;
@@ -22,6 +22,13 @@ const SMALL_BATCH: usize = 8;
 /// Returns fewer if capacity runs out or a replica must wait for the node with its data, and none
 /// if a `hosts` placement cannot be satisfied completely.
 pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
+    if occupancy.has_lost_volume(demand) {
+        return Vec::new();
+    }
+    if shares_volumes(demand) {
+        return place_together(demand, occupancy);
+    }
+
     let holders = data_holders(demand, occupancy);
     let count = demand.count - holders.len();
     let mut chosen = Vec::new();
@@ -38,11 +45,51 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
     chosen
 }
 
+fn shares_volumes(demand: &PlacementRequest<'_>) -> bool {
+    demand.deployment.spec().shares_volumes(demand.service)
+}
+
+/// Places all replicas on the node of their volumes. New volumes go to a node that suits every
+/// service that mounts them, if there is one.
+fn place_together(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
+    let mut chosen = Vec::new();
+    let node = if let Some(holder) = together::holder(demand, occupancy) {
+        occupancy.nodes[holder].node.name.clone()
+    } else {
+        let companions = together::companions(demand);
+        let suits_all = |i: &usize| {
+            let node = &occupancy.nodes[*i].node;
+            let mut services = companions.iter();
+            services.all(|service| filter::excluded(node, service).is_none())
+        };
+        let mut eligible = eligible_nodes(demand, occupancy);
+        if eligible.iter().any(suits_all) {
+            eligible.retain(suits_all);
+        }
+
+        let first = PlacementRequest {
+            count: demand.count.min(1),
+            ..*demand
+        };
+        chosen = place_by_scan(&first, occupancy, &eligible);
+        let Some(node) = chosen.first() else {
+            return chosen;
+        };
+        node.clone()
+    };
+
+    while chosen.len() < demand.count && place_at(demand, &node, occupancy) {
+        chosen.push(node.clone());
+    }
+    chosen
+}
+
 fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
     let all_or_none = matches!(demand.service.placement, Placement::Hosts(_));
     let looks_at_all = demand.count <= SMALL_BATCH || !demand.service.spread_over.is_empty();
     if looks_at_all && !all_or_none {
-        return place_by_scan(demand, occupancy);
+        let eligible = eligible_nodes(demand, occupancy);
+        return place_by_scan(demand, occupancy, &eligible);
     }
     let mut candidates = Candidates::of(demand, occupancy);
     if all_or_none && candidates.len() < demand.count {
@@ -60,8 +107,11 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
     chosen
 }
 
-fn place_by_scan(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<NodeName> {
-    let eligible = eligible_nodes(demand, occupancy);
+fn place_by_scan(
+    demand: &PlacementRequest<'_>,
+    occupancy: &mut Occupancy,
+    eligible: &[usize],
+) -> Vec<NodeName> {
     let mut chosen = Vec::with_capacity(demand.count);
     for number in numbers(demand) {
         let at = replica_ring_position(demand, number);
@@ -255,7 +305,11 @@ pub(in crate::scheduler) fn verdicts(
     occupancy: &mut Occupancy,
 ) -> Vec<(NodeName, Option<super::Rejection>)> {
     let peer_hosts = network_peer_hosts(demand, occupancy);
-    let holders = data_holders(demand, occupancy);
+    let holders = if shares_volumes(demand) {
+        together::holder(demand, occupancy).into_iter().collect()
+    } else {
+        data_holders(demand, occupancy)
+    };
     let names = holders
         .iter()
         .map(|i| occupancy.nodes[*i].node.name.as_str());

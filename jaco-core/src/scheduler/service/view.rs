@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data;
+use crate::cluster::lost_volumes::has_lost_output;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
 use crate::scheduler::converged;
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
 use crate::scheduler::placement::is_misplaced;
 use crate::scheduler::rollout::Update;
+use crate::scheduler::turns::awaited_service;
 
 /// The replicas of one service, classified for planning.
 pub(in crate::scheduler) struct ServiceView<'a> {
@@ -50,7 +52,10 @@ impl<'a> ServiceView<'a> {
         // Whether the image declares a volume is unknown until the first container exists.
         let has_container = |replica: &&Arc<Replica>| replica.observed.container_id.is_some();
         let is_unknown = !replicas.is_empty() && !replicas.iter().any(has_container);
-        let update = Update::of(plan.deployment, name, spec, plan.now);
+        // A service that is down has nothing to lose, and another member may be waiting for it.
+        let awaits_turn = replicas.iter().any(|replica| replica.is_serving())
+            && awaited_service(plan.state, plan.deployment, name, plan.now).is_some();
+        let update = Update::of(plan.deployment, name, spec, plan.now).awaiting_turn(awaits_turn);
         let mut view = Self {
             name,
             spec,
@@ -72,7 +77,8 @@ impl<'a> ServiceView<'a> {
             let second = global && active && !taken.insert(&replica.node);
             // Data cannot move, so a stateful replica is never misplaced.
             let unsuited = || !keeps_data && is_misplaced(&demand, &replica.node, plan.occupancy);
-            let done = view.is_final(replica);
+            let done =
+                view.is_final(replica) && !has_lost_output(plan.state, plan.deployment, replica);
             let ends = view.update.replaces(replica)
                 && is_allowed_to_finish(plan.deployment, spec, replica);
             let list = match replica.phase {
@@ -161,9 +167,9 @@ impl<'a> ServiceView<'a> {
     }
 
     /// Returns the number of missing replicas, counting outdated ones as present. In a stop-first
-    /// update, a leaving replica holds its slot until its container is removed.
+    /// update, or if it has data, a leaving replica holds its slot until its container is removed.
     pub(super) fn missing(&self, have: usize) -> usize {
-        let held = if self.update.starts_first() {
+        let held = if self.update.starts_first() && !self.keeps_data {
             0
         } else {
             self.leaving.len()
@@ -184,6 +190,19 @@ impl<'a> ServiceView<'a> {
         most.saturating_sub(have + self.leaving.len())
             .min(self.wanted.saturating_sub(self.current.len()))
             .min(parallelism.saturating_sub(unstable))
+    }
+
+    /// Returns the outdated replicas, first those with the fewest replacements on their node.
+    pub(super) fn without_substitute(&self) -> Vec<&'a Arc<Replica>> {
+        let mut outdated = self.outdated();
+        outdated.sort_by_key(|replica| self.current_on(&replica.node).count());
+        outdated
+    }
+
+    fn current_on(&self, node: &NodeName) -> impl Iterator<Item = &&'a Arc<Replica>> {
+        self.current
+            .iter()
+            .filter(move |replica| replica.node == *node)
     }
 
     /// Returns the replicas to retire now: surplus ones, then outdated ones that have a replacement
@@ -211,7 +230,14 @@ impl<'a> ServiceView<'a> {
     /// Returns the replicas to retire in a start-first update, where a replacement must be stable
     /// first.
     fn outgoing_start_first(&self) -> Vec<&'a Arc<Replica>> {
-        let outdated = self.outdated();
+        let mut outdated = self.outdated();
+        if self.keeps_data {
+            // A replacement takes over only the data on its own node.
+            outdated.sort_by_key(|old| {
+                let mut new = self.current_on(&old.node);
+                !new.any(|replica| self.update.is_stable(replica))
+            });
+        }
         let replaced = (self.remaining_replicas() + outdated.len()).saturating_sub(self.wanted);
         let surplus = if self.update.is_paused() {
             // Keep failed replicas so that the operator can inspect them.

@@ -1,6 +1,6 @@
 # A hub on the host's network, a broker with one file of settings, a stick in a USB port.
 valid: true
-ignored: [container_name, links, version]
+ignored: [links, version]
 notices:
   - services.broker.volumes[0]: gets its own copy of "./broker/broker.conf"
 services:
@@ -17,6 +17,7 @@ services:
       /run/dbus: bind /run/dbus, ro
   broker:
     image: quietbus/mqtt:2.0
+    networks: {_default: {aliases: [mqtt]}}
     user: 1883
     working_dir: /broker
     ports: ["1883:1883", "9001:9001"]

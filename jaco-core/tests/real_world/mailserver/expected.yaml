@@ -1,6 +1,6 @@
 # Mail ports are open on every node, and the mailboxes are volumes.
 valid: true
-ignored: [container_name, expose, restart]
+ignored: [expose]
 notices:
   - services.mail.volumes[3]: gets its own copy of "./config/"
   - services.webmail.environment.PLUGINS: variable "WEBMAIL_PLUGINS" is not set
@@ -44,4 +44,5 @@ services:
       UPLOAD_MAX: 25M
       PLUGINS: ""
     labels: 2
+    restarts_with: [mail]
     mounts: {/tmp/sessions: tmpfs 64m 1777}

@@ -1,6 +1,6 @@
 # One service on the host's network, two that share the network of a tunnel.
 valid: true
-ignored: [container_name, version]
+ignored: [version]
 x-ids: &ids {PUID: 1000, PGID: 1000, TZ: Europe/Lisbon}
 services:
   cinema:

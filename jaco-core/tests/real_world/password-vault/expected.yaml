@@ -1,6 +1,5 @@
 # Locked down as far as it goes. Two services share the folder, one of them only reads it.
 valid: true
-ignored: [container_name]
 services:
   vault:
     image: strongbox/server:1.32.0-alpine

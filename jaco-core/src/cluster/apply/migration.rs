@@ -1,0 +1,77 @@
+//! Moves the state to the next [format](crate::cluster::format).
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::cluster::command::Command;
+use crate::cluster::deployment::Revision;
+use crate::cluster::format::{FORMAT_2, FORMAT_2_SINCE};
+use crate::cluster::state::ClusterState;
+use crate::manifest::spec::{RestartPolicy, ServiceKind};
+
+/// The `max_attempts` that format 1 stored for a service that gave none.
+const FORMAT_1_ATTEMPTS: u32 = 3;
+
+/// Migrates the state if every member supports format 2 and `command` has other rules there.
+///
+/// The last node's report alone does not migrate it, so that a failed upgrade can still be undone.
+pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
+    if state.has_format_2() || !depends_on_format(command) {
+        return;
+    }
+    let mut versions = state.member_versions().map(|(_, version)| version);
+    let is_supported = versions.all(|version| version >= Some(FORMAT_2_SINCE));
+    drop(versions);
+    if !is_supported {
+        return;
+    }
+
+    state.format = FORMAT_2;
+    for (name, mut deployment) in state.deployments.clone() {
+        let revisions = &mut Arc::make_mut(&mut deployment).revisions;
+        for (number, mut revision) in revisions.clone() {
+            drop_default_attempts(Arc::make_mut(&mut revision));
+            revisions.insert(number, revision);
+        }
+        state.deployments.insert(name, deployment);
+    }
+}
+
+fn depends_on_format(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Apply { .. }
+            | Command::Rollback { .. }
+            | Command::Scale { .. }
+            | Command::Restart { .. }
+            | Command::Schedule { .. }
+            | Command::NodeRemove { .. }
+    )
+}
+
+/// Replaces each limit of three restarts that the compose file did not ask for.
+///
+/// This reads the JSON itself, because the result must not change with the parser of manifests.
+fn drop_default_attempts(revision: &mut Revision) {
+    let compose: Value = serde_json::from_str(&revision.bundle.compose).unwrap_or_default();
+
+    for (name, service) in &mut Arc::make_mut(&mut revision.spec).services {
+        let declared = &compose["services"][name.as_str()];
+        let short = &declared["restart"];
+        let long = &declared["deploy"]["restart_policy"];
+
+        let is_given = !long["max_attempts"].is_null()
+            || short.as_str().is_some_and(|text| text.contains(':'));
+        if is_given || service.restart.max_attempts != FORMAT_1_ATTEMPTS {
+            continue;
+        }
+
+        let runs_once = service.kind == ServiceKind::Job && short.is_null() && long.is_null();
+        service.restart.max_attempts = if runs_once {
+            0
+        } else {
+            RestartPolicy::UNLIMITED
+        };
+    }
+}

@@ -1,0 +1,42 @@
+//! The formats of the replicated state. See `docs/adr/0031-growing-without-breaks.md`.
+//!
+//! All members must get the same state from the same log, whatever their version. A new rule for an
+//! existing command therefore applies only from a certain format on, and the state moves to that
+//! format only when every member has reported a version that supports it. Older versions refuse to
+//! open such a state.
+//!
+//! In format 2, services keep their addresses, an apply retries failed replicas, jobs and
+//! dependents can be restarted, and the volumes of a removed node are recorded as lost.
+
+use super::state::{ClusterState, STATE_FORMAT};
+use crate::id::NodeName;
+use crate::release::Version;
+
+/// The format that version 0.2 introduced.
+pub(crate) const FORMAT_2: u32 = 2;
+
+/// The first version that supports [`FORMAT_2`].
+pub(crate) const FORMAT_2_SINCE: Version = Version::new(0, 2, 0);
+
+/// The newest format that this version supports.
+pub const NEWEST_FORMAT: u32 = FORMAT_2;
+
+/// Returns true if this version can open a state of `format`.
+pub fn is_supported(format: u32) -> bool {
+    (STATE_FORMAT..=NEWEST_FORMAT).contains(&format)
+}
+
+impl ClusterState {
+    /// Returns true if the rules of format 2 apply.
+    pub(crate) fn has_format_2(&self) -> bool {
+        self.format >= FORMAT_2
+    }
+
+    /// Returns each member, up or down, with the version that it last reported, if it is known.
+    pub(crate) fn member_versions(&self) -> impl Iterator<Item = (&NodeName, Option<Version>)> {
+        self.nodes.iter().map(|(name, node)| {
+            let report = node.report.as_ref();
+            (name, report.and_then(|report| report.version.parse().ok()))
+        })
+    }
+}

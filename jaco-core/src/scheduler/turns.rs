@@ -1,0 +1,82 @@
+//! Orders the rollouts of one deployment: the members of a group take turns, and a service with
+//! `depends_on.restart` follows its dependency. See `docs/concepts/rollouts.md`.
+//!
+//! Invariant (`tests/rollout_turns.rs`): no serving member of a group is stopped while another
+//! member lacks a replica.
+
+use super::converged;
+use super::rollout::Update;
+use crate::cluster::deployment::{Deployment, Phase};
+use crate::cluster::rollout::RolloutStatus;
+use crate::cluster::state::ClusterState;
+use crate::id::ServiceName;
+use crate::manifest::spec::ServiceSpec;
+use crate::time::Timestamp;
+
+/// Returns the service that the rollout of `name` must wait for, if any.
+pub(crate) fn awaited_service<'a>(
+    state: &ClusterState,
+    deployment: &'a Deployment,
+    name: &ServiceName,
+    now: Timestamp,
+) -> Option<&'a ServiceName> {
+    if !deployment.is_rolling_out(name) {
+        return None;
+    }
+    let services = &deployment.spec().services;
+    let service = services.get(name)?;
+    if let Some(dependency) = awaited_dependency(deployment, service) {
+        return Some(dependency);
+    }
+
+    let group = service.extras().group?;
+    let mut others = services
+        .iter()
+        .filter(|(other, spec)| *other != name && spec.extras().group.as_ref() == Some(&group));
+    let (awaited, _) = others.find(|(other, spec)| {
+        // A member that waits for a dependency gives up its turn, as that may be a later member.
+        let goes_first = *other < name
+            && deployment.is_rolling_out(other)
+            && awaited_dependency(deployment, spec).is_none();
+        goes_first || !is_intact(state, deployment, (other, spec), now)
+    })?;
+    Some(awaited)
+}
+
+/// Returns a dependency with `restart: true` whose rollout has not completed.
+fn awaited_dependency<'a>(
+    deployment: &'a Deployment,
+    service: &ServiceSpec,
+) -> Option<&'a ServiceName> {
+    let dependencies = service.extras().restarts_with;
+    let mut rollouts = deployment.rollouts.iter();
+    let (name, _) =
+        rollouts.find(|(name, rollout)| rollout.is_moving() && dependencies.contains(*name))?;
+    Some(name)
+}
+
+/// Returns true if a service has all its replicas, and each is stable and on a live node.
+fn is_intact(
+    state: &ClusterState,
+    deployment: &Deployment,
+    (name, spec): (&ServiceName, &ServiceSpec),
+    now: Timestamp,
+) -> bool {
+    let rollout = deployment.rollouts.get(name);
+    if rollout.is_some_and(|rollout| rollout.status == RolloutStatus::Paused) {
+        return false;
+    }
+
+    let update = Update::of(deployment, name, spec, now);
+    let mut count = 0;
+    for replica in deployment.replicas_of(name) {
+        let is_stable = replica.is_serving()
+            && !state.is_lost(&replica.node)
+            && (update.replaces(replica) || update.is_stable(replica));
+        if replica.phase != Phase::Active || !(is_stable || replica.is_done(spec)) {
+            return false;
+        }
+        count += 1;
+    }
+    count >= converged::wanted(state, spec)
+}

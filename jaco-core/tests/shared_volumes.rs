@@ -1,0 +1,187 @@
+//! Services with volumes: where their replicas run, and how they are replaced.
+
+use jaco_core::access::Caller;
+use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::cluster::{Command, precheck};
+use jaco_core::id::NodeName;
+use jaco_core::node::ingress::table;
+use jaco_core::scheduler::update_notices;
+use jaco_core::view::status::status;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::shop::{apply, converge, lose, nodes, observe, only, replicas, running, scale};
+use crate::support::{JACO, Project};
+
+const SHARED: &str = "services: [{name: web, volumes: shared}]\n";
+const START_FIRST: &str = "deploy: {update_config: {order: start-first}}";
+const FILES: &str = "  files: {image: f, volumes: ['data:/data:ro']}\n";
+
+fn compose(version: u32, keys: &str, others: &str) -> String {
+    format!(
+        "services:\n  web: {{image: 'w:{version}', volumes: ['data:/data'], {keys}}}\n{others}\
+         volumes: {{data: , more: }}\n"
+    )
+}
+
+#[test]
+fn replicas_follow_a_volume_that_is_shared() {
+    for (settings, others, expected) in [("", FILES, 1), (SHARED, "", 1), ("", "", 3)] {
+        let mut cluster = running(settings, &compose(1, "", others));
+        cluster.must(scale("web", 3));
+        converge(&mut cluster, |_| {});
+
+        assert_eq!(replicas(&cluster, "web").len(), 3);
+        assert_eq!(nodes(&cluster, &["web", "files"]).len(), expected);
+    }
+}
+
+#[test]
+fn volumes_of_one_service_are_created_on_one_node() {
+    let others = "  a: {image: a, volumes: ['more:/more']}\n  \
+                  z: {image: z, volumes: ['data:/data', 'more:/more'],\n    \
+                  deploy: {placement: {constraints: [node.hostname == n2]}}}\n";
+    let cluster = running("", &compose(1, "", others));
+
+    let nodes = nodes(&cluster, &["a", "web", "z"]);
+    assert_eq!(Vec::from_iter(nodes), [NodeName::new("n2")]);
+}
+
+#[test]
+fn running_replicas_keep_their_own_volumes() {
+    let mut cluster = running("", &compose(1, "scale: 3", ""));
+
+    apply(&mut cluster, SHARED, &compose(2, "scale: 3", "")).unwrap();
+    converge(&mut cluster, |_| {});
+
+    assert_eq!(nodes(&cluster, &["web"]).len(), 3);
+}
+
+#[test]
+fn contradicting_choice_of_volumes_is_refused() {
+    for (entry, others, expected) in [
+        (
+            "volumes: per-node",
+            FILES,
+            "another service mounts a volume of web",
+        ),
+        (
+            "volumes: shared, placement: global",
+            "",
+            "cannot share a volume",
+        ),
+    ] {
+        let jaco = format!("{JACO}services: [{{name: web, {entry}}}]");
+        let refused = Project::default().refused(&jaco, &compose(1, "", others));
+        assert!(refused.contains(expected), "{refused}");
+    }
+}
+
+#[test]
+fn scale_that_would_end_a_standby_copy_is_refused() {
+    let standby = "volumes: {data: {standby: 1m}}\n";
+    let caller = Caller::local("n1".into(), 0, "root".to_owned());
+
+    for (settings, is_allowed) in [("", false), (SHARED, true)] {
+        let cluster = running(&format!("{standby}{settings}"), &compose(1, "", ""));
+        let checked = precheck::check(&cluster.state, &caller, &scale("web", 2));
+        assert_eq!(checked.is_ok(), is_allowed, "{checked:?}");
+    }
+}
+
+#[test]
+fn start_first_replaces_each_replica_on_its_node() {
+    for count in 1..=2 {
+        let keys = format!("scale: {count}, {START_FIRST}");
+        let mut cluster = running("", &compose(1, &keys, ""));
+        let before = nodes(&cluster, &["web"]);
+
+        apply(&mut cluster, "", &compose(2, &keys, "")).unwrap();
+        converge(&mut cluster, |cluster| {
+            let mut serving = replicas(cluster, "web");
+            serving.retain(|replica| replica.is_serving());
+
+            assert_eq!(nodes(cluster, &["web"]), before);
+            for node in &before {
+                assert!(serving.iter().any(|replica| replica.node == *node));
+            }
+        });
+
+        let web = replicas(&cluster, "web");
+        assert_eq!(web.len(), count);
+        assert!(web.iter().all(|replica| replica.revision == 2));
+    }
+}
+
+#[test]
+fn apply_names_the_services_that_stop_first() {
+    let notices = |keys: &str| {
+        let cluster = running("", &compose(1, keys, FILES));
+        let spec = Project::default().spec(JACO, &compose(2, keys, FILES));
+        update_notices(&cluster.state, &spec).join("\n")
+    };
+
+    let stop_first = "web stops before its replacement starts, because it has a volume;";
+    assert!(notices("").starts_with(stop_first));
+    assert!(notices(START_FIRST).contains("use its volumes at the same time"));
+}
+
+#[test]
+fn ingress_holds_requests_only_during_a_rollout() {
+    let route = "routes: [{domain: a.test, service: web, port: 80}]";
+    let holds = |cluster: &Cluster| {
+        let table = table(&cluster.state, &"n1".into());
+        let route = table.find("a.test", "/").unwrap();
+        let hold = route.policy.as_ref().and_then(|policy| policy.hold());
+        (route.upstreams.is_empty(), hold.is_some())
+    };
+    let mut cluster = running(route, &compose(1, "", ""));
+
+    apply(&mut cluster, route, &compose(2, "", "")).unwrap();
+    let mut seen = std::collections::BTreeSet::new();
+    converge(&mut cluster, |cluster| {
+        seen.insert(holds(cluster));
+    });
+    assert_eq!(Vec::from_iter(seen), [(false, false), (true, true)]);
+
+    let web = only(&cluster, "web");
+    observe(&mut cluster, &web, ReplicaState::Failed);
+    assert_eq!(holds(&cluster), (true, false));
+}
+
+#[test]
+fn service_waits_for_the_volume_of_a_removed_node() {
+    let keys = "depends_on: {job: {condition: service_completed_successfully}}";
+    let job = "  job: {image: j, volumes: ['data:/data']}\n";
+    let mut cluster = running("", &compose(1, keys, job));
+    let node = only(&cluster, "web").node;
+
+    lose(&mut cluster, &node);
+    cluster.must(Command::NodeRemove {
+        node: node.clone(),
+        force: true,
+        is_compromised: false,
+    });
+    for _ in 0..3 {
+        cluster.schedule();
+    }
+
+    assert!(replicas(&cluster, "web").is_empty());
+    let status = status(&cluster.state, None, None).unwrap();
+    let reason = &status.deployments[0].status_details["web"];
+    assert!(
+        reason.contains("`jaco volume remove shop/data`"),
+        "{reason}"
+    );
+
+    let id = VolumeId {
+        deployment: "shop".into(),
+        volume: "jaco_shop_data".to_owned(),
+        node: cluster.state.nodes.keys().next().unwrap().clone(),
+    };
+    cluster.must(Command::VolumeHeld { id, is_held: false });
+    cluster.schedule();
+
+    assert_eq!(only(&cluster, "job").state(), ReplicaState::Pending);
+    assert_eq!(only(&cluster, "job").node, only(&cluster, "web").node);
+}

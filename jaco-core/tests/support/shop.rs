@@ -1,0 +1,105 @@
+//! The deployment `shop` on an in-memory cluster, applied from manifests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
+use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::{Applied, Command};
+use jaco_core::id::NodeName;
+use jaco_testkit::builders::{Cluster, seen};
+
+use super::{JACO, Project, lines};
+
+/// Returns the command that applies `compose`, with `settings` added to `jaco.yaml`.
+pub fn command(settings: &str, compose: &str) -> Command {
+    let resolved = Project::default().resolve(&format!("{JACO}{settings}"), compose);
+    assert_eq!(lines(&resolved.report), "");
+
+    Command::Apply {
+        bundle: Arc::new(resolved.bundle.unwrap()),
+        spec: Arc::new(resolved.spec.unwrap()),
+        privileged: false,
+    }
+}
+
+pub fn apply(cluster: &mut Cluster, settings: &str, compose: &str) -> Applied {
+    cluster.apply(command(settings, compose))
+}
+
+/// Returns a cluster of three nodes on which the manifests have run for a minute.
+pub fn running(settings: &str, compose: &str) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    apply(&mut cluster, settings, compose).unwrap();
+    converge(&mut cluster, |_| {});
+    cluster
+}
+
+/// Lets a minute pass in steps of a second, and calls `check` after each plan.
+pub fn converge(cluster: &mut Cluster, mut check: impl FnMut(&Cluster)) {
+    for _ in 0..60 {
+        cluster.schedule();
+        check(cluster);
+
+        obey_except_jobs(cluster);
+        cluster.now = cluster.now + Duration::from_secs(1);
+    }
+}
+
+/// Runs all containers, and completes those of the service `job`.
+fn obey_except_jobs(cluster: &mut Cluster) {
+    cluster.obey();
+    for job in replicas(cluster, "job") {
+        if job.phase == Phase::Active && cluster.state.nodes.contains_key(&job.node) {
+            observe(cluster, &job, ReplicaState::Completed);
+        }
+    }
+}
+
+pub fn replicas(cluster: &Cluster, service: &str) -> Vec<Replica> {
+    let all = cluster.state.replicas();
+    let own = all.filter(|replica| replica.service.as_str() == service);
+    own.map(|replica| Replica::clone(replica)).collect()
+}
+
+/// Returns the only replica of a service.
+pub fn only(cluster: &Cluster, service: &str) -> Replica {
+    let [replica] = replicas(cluster, service).try_into().unwrap();
+    replica
+}
+
+/// Returns the nodes that have a replica of one of the services.
+pub fn nodes(cluster: &Cluster, services: &[&str]) -> BTreeSet<NodeName> {
+    let all = services.iter().flat_map(|name| replicas(cluster, name));
+    all.map(|replica| replica.node).collect()
+}
+
+pub fn observe(cluster: &mut Cluster, replica: &Replica, state: ReplicaState) {
+    cluster.must(Command::Observe {
+        node: replica.node.clone(),
+        observations: vec![seen(replica, state)],
+    });
+}
+
+pub fn lose(cluster: &mut Cluster, node: &NodeName) {
+    cluster.must(Command::NodeCondition {
+        node: node.clone(),
+        condition: NodeCondition::Unreachable,
+    });
+}
+
+pub fn restart(service: &str) -> Command {
+    Command::Restart {
+        deployment: "shop".into(),
+        service: Some(service.into()),
+    }
+}
+
+pub fn scale(service: &str, replicas: u32) -> Command {
+    Command::Scale {
+        deployment: "shop".into(),
+        service: service.into(),
+        replicas,
+    }
+}
