@@ -225,7 +225,14 @@ fn regression_plain_http_is_served_while_acme_fails() {
         assert_eq!(plain(host, address, domain), 200);
         assert_eq!(shown(host, address, domain), "");
     }
-    let failures = events(host, "certificate_failed").len();
+    // A failed preflight is retried within seconds, so count only the failures of the CA.
+    let failed_orders = |host: &Host| {
+        let failures = events(host, "certificate_failed").into_iter();
+        failures
+            .filter(|event| event["payload"]["stage"] != "preflight")
+            .count()
+    };
+    let failures = failed_orders(host);
 
     // The next leader inherits the failure and its back-off.
     let before = row(host, &late);
@@ -239,7 +246,7 @@ fn regression_plain_http_is_served_while_acme_fails() {
     .unwrap();
     assert_eq!(row(witness, &late), before);
     bed.host(old).start_daemon().unwrap();
-    assert_eq!(events(witness, "certificate_failed").len(), failures);
+    assert_eq!(failed_orders(witness), failures);
 
     // The CA returns without its accounts, and an operator requests an immediate retry.
     bed.acme().start(&[]).unwrap();

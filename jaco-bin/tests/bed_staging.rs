@@ -59,7 +59,7 @@ fn shown(from: &Host, address: Ipv4Addr) -> String {
 /// Points the domain from `old` to `new`, and lets the validations that have reached `old` end. A
 /// failed one would back off for 15 minutes.
 fn move_domain(bed: &Bed, old: &Host, new: &Host) {
-    bed.acme().set_addresses(DOMAIN, &[new.address()]).unwrap();
+    bed.acme().move_domain(DOMAIN, new.address()).unwrap();
     poll_until(SOON, "no validation is in progress", || {
         let filter = format!("sport = :80 and dst {}", bed.acme().resolver());
         let open = old.run(Command::new("ss").args(["-Htn", "state", "established", &filter]));
@@ -94,7 +94,7 @@ fn change_leader<'a>(bed: &'a Bed, by_uptime: &mut Vec<&'a Host>) {
 fn domain_is_promoted_once_across_leader_crashes() {
     let bed = cluster();
     let address = bed.host(2).address();
-    bed.acme().set_addresses(DOMAIN, &[address]).unwrap();
+    bed.acme().move_domain(DOMAIN, address).unwrap();
     poll_until(SOON, "three voters", || voters(&bed) == Some(3)).unwrap();
     let project = Project::new("staging").unwrap();
     let route = format!("  - {{domain: {DOMAIN}, service: web, port: 80}}\n");

@@ -32,6 +32,7 @@ use on_demand::DemandRoutes;
 pub use check::{Leaf, check};
 pub(crate) use expiry::import_warning;
 pub use expiry::{Expiring, expiring, is_routed, warning};
+pub(crate) use preflight::next_attempt_at;
 pub use preflight::{
     PROBE_PATH, Probed, is_conclusive, no_dns_record, probe_answer, probe_token, prober,
     retry_after, verdict,
@@ -207,7 +208,7 @@ pub fn wake(state: &ClusterState, now: Timestamp) -> Option<Timestamp> {
         let order = certificate.order.as_ref();
         let served = certificate.served.as_ref();
         [
-            certificate.failure.as_ref().map(|f| f.next_attempt_at),
+            next_attempt_at(state, certificate),
             order.map(|order| order.at + ACKNOWLEDGE_TIMEOUT),
             order.map(|order| order.at + ORDER_TIMEOUT),
             served.map(|served| renew_at(served, &certificate.renewal)),
@@ -249,7 +250,7 @@ fn next(
         _ if !settings.enabled => None,
         Some(_) if dns::propagated_at(zones, certificate).is_some_and(|at| at > now) => None,
         Some(order) => advance_order(state, certificate, order, now),
-        None if is_due(certificate, now) => Some(order(state, settings, zones, certificate)),
+        None if is_due(state, certificate, now) => Some(order(state, settings, zones, certificate)),
         None => renewal_info_action(certificate, now),
     }
 }
@@ -282,9 +283,8 @@ fn next_on_demand(
 }
 
 /// Returns true if a new certificate should be ordered.
-fn is_due(certificate: &Certificate, now: Timestamp) -> bool {
-    let held = certificate.failure.as_ref();
-    let held = held.is_some_and(|failure| failure.next_attempt_at > now);
+fn is_due(state: &ClusterState, certificate: &Certificate, now: Timestamp) -> bool {
+    let held = next_attempt_at(state, certificate).is_some_and(|at| at > now);
     let renewal = &certificate.renewal;
     let served = certificate.served.as_ref();
     let wanted = served.is_none_or(|served| renew_at(served, renewal) <= now);

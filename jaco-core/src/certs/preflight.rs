@@ -5,10 +5,18 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::is_routed;
+use crate::backoff::Backoff;
+use crate::cluster::certs::{Certificate, Stage};
 use crate::cluster::node::Node;
 use crate::cluster::state::{Cluster, ClusterState};
 use crate::hash::sha256_hex;
 use crate::id::{Domain, NodeName};
+use crate::time::Timestamp;
+
+/// The delay after failed preflights. They cost the CA nothing, and a new DNS record often appears
+/// within seconds.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(60 * 60));
 
 /// The challenge path at which a node identifies its cluster.
 pub const PROBE_PATH: &str = "/.well-known/acme-challenge/jaco-probe";
@@ -48,6 +56,23 @@ pub fn retry_after(tried: Duration) -> Option<Duration> {
     const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(10);
     const CHALLENGE_RETRY_AFTER: Duration = Duration::from_millis(500);
     (tried < CHALLENGE_TIMEOUT).then_some(CHALLENGE_RETRY_AFTER)
+}
+
+/// Returns the time of the next attempt, or `None` if the last one did not fail.
+///
+/// The stored time is that of a failed order, because all versions must derive the same state from
+/// the log. A certificate on demand keeps it: any client can ask for a host that never resolves.
+pub(crate) fn next_attempt_at(
+    state: &ClusterState,
+    certificate: &Certificate,
+) -> Option<Timestamp> {
+    let failure = certificate.failure.as_ref()?;
+
+    if failure.stage == Stage::Preflight && is_routed(state, certificate) {
+        Some(failure.at + BACKOFF.delay(failure.attempts))
+    } else {
+        Some(failure.next_attempt_at)
+    }
 }
 
 /// Returns the failure reason for a domain without an address.

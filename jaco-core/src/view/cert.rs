@@ -131,7 +131,9 @@ fn row(state: &ClusterState, certificate: &Certificate) -> CertRow {
         };
     }
     let failure = certificate.failure.as_ref();
+    let next_attempt_at = crate::certs::next_attempt_at(state, certificate);
     let served = certificate.newest();
+
     CertRow {
         domain: certificate.domain.clone(),
         deployment: certificate.deployment.clone(),
@@ -142,9 +144,12 @@ fn row(state: &ClusterState, certificate: &Certificate) -> CertRow {
         last_renewal_at: certificate.renewed_at,
         warning: warning(certificate, now).map(|expiring| expiring.reason),
         last_error: failure.map(error_message),
-        next_attempt_at: failure.map(|failure| failure.next_attempt_at),
+        next_attempt_at,
         code: failure.map(|_| ErrorCode::CertFailed),
-        details: failure.map(details).unwrap_or_default(),
+        details: failure
+            .zip(next_attempt_at)
+            .map(|(failure, at)| details(failure, at))
+            .unwrap_or_default(),
     }
 }
 
@@ -190,12 +195,12 @@ fn error_message(failure: &CertFailure) -> String {
 }
 
 /// Returns the details documented for the error `cert_failed`.
-fn details(failure: &CertFailure) -> BTreeMap<String, String> {
+fn details(failure: &CertFailure, next_attempt_at: Timestamp) -> BTreeMap<String, String> {
     let details = [
         ("stage", failure.stage.to_string()),
         ("environment", failure.environment.to_string()),
         ("attempt", failure.attempts.to_string()),
-        ("next_retry_at", failure.next_attempt_at.to_string()),
+        ("next_retry_at", next_attempt_at.to_string()),
         ("rate_limited", failure.rate_limited.to_string()),
         ("reason", failure.reason.clone()),
     ];

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jaco_core::certs::{
     CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, check, expiring, is_conclusive,
@@ -10,12 +11,13 @@ use jaco_core::certs::{
 };
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
-use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Renewal};
+use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Renewal, Stage};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::node::ingress;
 use jaco_core::time::Timestamp;
 use jaco_core::view::cert;
+use jaco_core::view::status::status;
 use jaco_testkit::builders::Cluster;
 
 use super::support::{
@@ -322,5 +324,30 @@ fn preflight_recognizes_only_this_cluster() {
     for other in [answered(200, "hello"), answered(404, &ours), silent] {
         let reason = verdict(other).unwrap_err();
         assert!(reason.contains("192.0.2.1"), "{reason}");
+    }
+}
+
+#[test]
+fn failed_preflight_is_retried_within_seconds_at_first() {
+    let mut cluster = shop();
+
+    for (after, seconds) in [(0, 5), (1, 10), (2, 20)] {
+        let failure = CertStep::Failed {
+            stage: Stage::Preflight,
+            environment: Environment::Staging,
+            reason: "shop.test has no DNS record".to_owned(),
+            rate_limited: false,
+            retry_at: None,
+        };
+        step(&mut cluster, after, failure);
+
+        let due = cluster.now + Duration::from_secs(seconds);
+        let rows = status(&cluster.state, None, None).unwrap().certs;
+        assert_eq!(rows[0].next_attempt_at, Some(due));
+        assert_eq!(wake(&cluster.state, cluster.now), Some(due));
+        assert_eq!(renews(&cluster), None);
+
+        cluster.now = due;
+        assert_eq!(renews(&cluster), Some(Environment::Staging));
     }
 }

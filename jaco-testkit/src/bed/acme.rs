@@ -9,6 +9,7 @@ use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -138,7 +139,21 @@ impl Acme {
         format!("{}:{DNS_PORT}", self.address)
     }
 
+    /// Points `domain` at another address in one step, by replacing a CNAME record.
+    pub fn move_domain(&self, domain: &str, address: Ipv4Addr) -> Result<()> {
+        // A new name each time, because `/add-a` appends to the records that a name has.
+        static MOVES: AtomicUsize = AtomicUsize::new(0);
+        let target = format!("move-{}.test.", MOVES.fetch_add(1, Ordering::Relaxed));
+        self.post_to_dns("/add-a", &json!({ "host": target, "addresses": [address] }))?;
+
+        let alias = json!({ "host": format!("{domain}."), "target": target });
+        self.post_to_dns("/set-cname", &alias)
+    }
+
     /// Sets the A records of `domain`. Names without records resolve to no address.
+    ///
+    /// The server cannot replace A records, so the name briefly has none. Use [`Self::move_domain`]
+    /// while a daemon may look it up.
     pub fn set_addresses(&self, domain: &str, addresses: &[Ipv4Addr]) -> Result<()> {
         let name = format!("{domain}.");
         self.post_to_dns("/clear-a", &json!({ "host": name }))?;
