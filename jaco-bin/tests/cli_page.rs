@@ -12,14 +12,14 @@ const GROUPS: [(&str, &str, &str); 8] = [
     (
         "deploying",
         "Deploying",
-        "deploy init validate plan apply scale restart maintenance rollback delete",
+        "deploy init validate plan apply scale restart stop start maintenance rollback delete",
     ),
     (
         "inspecting",
         "Inspecting",
-        "status get why history top doctor audit console notify",
+        "status ps get why history top doctor audit console notify",
     ),
-    ("containers", "Containers", "logs exec run forward"),
+    ("containers", "Containers", "logs exec run cp forward"),
     (
         "data",
         "Data and images",

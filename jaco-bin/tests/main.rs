@@ -18,6 +18,7 @@ mod bed_disk;
 mod bed_dns;
 mod bed_examples;
 mod bed_faults;
+mod bed_folder;
 mod bed_forged;
 mod bed_front_door;
 mod bed_go_users;

@@ -141,3 +141,69 @@ fn link_out_of_the_project_is_reported_or_refused() {
         }
     }
 }
+
+fn init(project: &Project, arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
+    let command = command.arg("init").args(arguments);
+    command.current_dir(project.dir()).output().unwrap()
+}
+
+#[test]
+fn honoured_keys_are_listed_only_on_request() {
+    let project = Project::new("quiet").unwrap();
+    let compose = "services: {web: {image: w, restart: always, expose: [80]}}\n";
+    project.write("compose.yaml", compose).unwrap();
+    let printed = |arguments| String::from_utf8(validate(&project, arguments).stdout).unwrap();
+
+    let quiet = printed(&[]);
+    assert!(
+        quiet.contains("services.web.expose") && !quiet.contains("restart"),
+        "{quiet}"
+    );
+    assert!(printed(&["--all"]).contains("services.web.restart"));
+}
+
+#[test]
+fn platform_os_constraint_is_valid_if_linux_meets_it() {
+    let project = Project::new("platform").unwrap();
+
+    for (test, is_valid) in [
+        ("== linux", true),
+        ("!= windows", true),
+        ("== windows", false),
+    ] {
+        let placement = format!("{{constraints: [node.platform.os {test}]}}");
+        let compose =
+            format!("services: {{web: {{image: w, deploy: {{placement: {placement}}}}}}}\n");
+        project.write("compose.yaml", &compose).unwrap();
+
+        assert_eq!(validate(&project, &[]).status.success(), is_valid, "{test}");
+    }
+}
+
+#[test]
+fn init_reports_a_domain_that_got_no_route() {
+    let project = Project::new("unrouted").unwrap();
+    project
+        .write("compose.yaml", "services: {web: {image: w}}\n")
+        .unwrap();
+
+    let unknown = init(&project, &["--domain", "a.test=api:80"]);
+    assert_eq!(unknown.status.code(), Some(1), "{unknown:?}");
+
+    let notes = String::from_utf8(init(&project, &["--domain", "a.test"]).stderr).unwrap();
+    assert!(notes.contains("a.test has no route"), "{notes}");
+}
+
+#[test]
+fn init_never_makes_a_volume_of_the_build_context() {
+    let project = Project::new("context").unwrap();
+    let compose = "services: {web: {build: ., volumes: ['.:/app']}}\n";
+    project.write("compose.yaml", compose).unwrap();
+    project.write("logo.png", "\0").unwrap();
+
+    assert!(init(&project, &[]).status.success());
+    let written = std::fs::read_to_string(project.path("jaco.yaml")).unwrap();
+    assert!(written.contains(".: config"), "{written}");
+    assert!(validate(&project, &[]).status.success());
+}

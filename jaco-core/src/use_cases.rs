@@ -71,13 +71,11 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             };
             scenario.change = Some((caller.identity.clone(), apply));
         }
-        let forecast = executor
+        let mut forecast = executor
             .offload(move || forecast::predict(&state, &scenario, state.clock))
             .await?;
-        Ok(Forecast {
-            notices,
-            ..forecast
-        })
+        forecast.notices.extend(notices);
+        Ok(forecast)
     }
 
     /// Sets the replica count of a service in a new revision.

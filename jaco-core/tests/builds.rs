@@ -126,3 +126,39 @@ fn image_is_pushed_to_all_or_named_nodes() {
     assert_eq!(targets(&["n2"]), Ok(1));
     assert_eq!(targets(&["n2", "n4"]), Err(ErrorCode::NodeNotFound));
 }
+
+#[test]
+fn built_service_has_no_notice_about_its_build_key() {
+    let sources = sources("services: {web: {build: ., image: w}, api: {build: ., image: a}}\n");
+    let images = BTreeMap::from([("web".to_owned(), "jaco/shop/web:1".to_owned())]);
+
+    let resolved = resolve(
+        &request(&sources, Builds::Done(&images)),
+        &Project::default(),
+    );
+    let paths: Vec<&str> = resolved
+        .notices
+        .iter()
+        .map(|notice| &*notice.path)
+        .collect();
+    assert_eq!(paths, ["services.api.build"]);
+}
+
+#[test]
+fn earlier_build_is_recognized_by_its_name() {
+    let build = |image: Option<&str>| Build {
+        image: image.map(str::to_owned),
+        ..Build::default()
+    };
+    let shop = "shop".into();
+    let local = build(None);
+    let published = build(Some("registry.test:5000/web"));
+
+    assert!(local.produces(&shop, "jaco/shop/web:0123456789ab"));
+    assert!(!local.produces(&shop, "nginx:1"));
+    assert!(published.produces(&shop, "registry.test:5000/web:0123456789ab"));
+    assert!(!published.produces(&shop, "registry.test:5000/web:v2"));
+
+    assert!(!published.selects_image() && build(Some("web:v2")).selects_image());
+    assert!(local.is_same_image(&build(Some("web"))) && !local.is_same_image(&published));
+}

@@ -118,3 +118,10 @@ fn node_problems_are_reported_with_advice() {
     });
     assert!(found(&cluster.state, 3).contains(&"n2: Docker is not responding".to_owned()));
 }
+
+#[test]
+fn missing_wireguard_module_is_reported_once() {
+    let expected = "the kernel has no WireGuard module on n1, n2, n3, so the mesh uses more CPU";
+
+    assert_eq!(found(&Cluster::of(3).state, 3), [expected]);
+}

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::{NodeCondition, NodeStatus};
+use jaco_core::cluster::volume_copies::CopyRecord;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::view::cluster;
-use jaco_core::view::replica::detail;
+use jaco_core::view::doctor::examine;
+use jaco_core::view::node_loss::explain_refusal;
+use jaco_core::view::replica::{detail, exec_target};
 use jaco_core::view::status::{DeploymentStatus, status};
-use jaco_testkit::builders::{Cluster, data_mount, deployment, service};
+use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 
 fn lose(cluster: &mut Cluster, node: &str) {
     cluster.must(Command::NodeCondition {
@@ -85,4 +88,85 @@ fn unreachable_nodes_are_marked_without_a_leader() {
     let lost = lost.filter(|row| row.status == NodeStatus::Unreachable);
     let lost: Vec<&str> = lost.map(|row| row.hostname.as_str()).collect();
     assert_eq!(lost, ["n2"]);
+}
+
+#[test]
+fn advice_for_a_lost_node_restores_before_it_removes() {
+    let mut cluster = Cluster::of(3);
+    let mut db = service(1, "a");
+    db.container.mounts.push(data_mount());
+    let mut spec = deployment("shop", [("db", db), ("web", service(3, "b"))]);
+    let volume = VolumeSpec::of("shop", "data");
+    spec.volumes.insert("data".to_owned(), volume.clone());
+    cluster.deploy(spec).unwrap();
+    cluster.settle();
+
+    let backup = serde_json::json!({
+        "id": "1", "at": cluster.now, "bytes": 1, "added_bytes": 1, "origin": "",
+        "is_replaced": false,
+    });
+    let record = CopyRecord {
+        backup: Some(serde_json::from_value(backup).unwrap()),
+        ..CopyRecord::default()
+    };
+    let records = [(volume.engine_name, record)].into();
+    cluster
+        .state
+        .volume_copies
+        .records
+        .insert("shop".into(), records);
+
+    let db = cluster.state.replica(&"shop-db-1".into()).unwrap().clone();
+    lose(&mut cluster, db.node.as_str());
+
+    let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+    let finding = findings
+        .iter()
+        .find(|finding| finding.node.is_some())
+        .unwrap();
+    assert_eq!(
+        finding.problem,
+        "node is unreachable; services down: shop/db"
+    );
+    let restore = finding
+        .advice
+        .find("`jaco volume restore shop/data --snapshot latest`");
+    assert!(
+        restore.is_some() && restore < finding.advice.find("--force"),
+        "{}",
+        finding.advice
+    );
+
+    let why = detail(&cluster.state, &db.id).unwrap().row.details;
+    let removal = Command::NodeRemove {
+        node: db.node.clone(),
+        force: false,
+        is_compromised: false,
+    };
+    let refusal = cluster.apply(removal).unwrap_err();
+    let refusal = explain_refusal(&cluster.state, &db.node, refusal);
+    for details in [why, refusal.details] {
+        assert_eq!(details["services_down"], "shop/db");
+        assert_eq!(details["advice"], finding.advice);
+    }
+}
+
+#[test]
+fn exec_enters_a_starting_replica_unless_its_node_is_lost() {
+    let mut cluster = Cluster::of(2);
+    cluster
+        .deploy(deployment("shop", [("web", service(1, "a"))]))
+        .unwrap();
+    cluster.schedule();
+    assert!(exec_target(&cluster.state, "shop/web").is_err());
+
+    let web = cluster.state.replica(&"shop-web-1".into()).unwrap().clone();
+    cluster.must(Command::Observe {
+        node: web.node.clone(),
+        observations: vec![seen(&web, ReplicaState::Starting)],
+    });
+    assert_eq!(exec_target(&cluster.state, "shop/web").unwrap().id, web.id);
+
+    lose(&mut cluster, web.node.as_str());
+    assert!(exec_target(&cluster.state, "shop/web").is_err());
 }

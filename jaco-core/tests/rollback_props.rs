@@ -1,9 +1,15 @@
 //! Tests that a failed rollout rolls back to the last healthy revision, if there is one.
 
+use std::time::Duration;
+
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{Deployment, Phase, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::id::{DeploymentName, NodeName};
+use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::view::doctor::examine;
+use jaco_core::view::progress::RolloutProgress;
+use jaco_core::view::status::status;
 use jaco_testkit::builders::{Cluster, deployment, seen, service};
 use proptest::prelude::*;
 
@@ -93,4 +99,61 @@ fn last_healthy_revision_is_never_pruned() {
     for number in 0..15 {
         assert_eq!(roll(&mut cluster, 1, &format!("bad{number}")), "good");
     }
+}
+
+#[test]
+fn rollback_names_the_failed_service_once() {
+    let mut cluster = Cluster::of(2);
+    for (others, web) in [("good1", "good1"), ("good2", "bad")] {
+        let services = [
+            ("beat", service(1, others)),
+            ("web", service(1, web)),
+            ("worker", service(1, others)),
+        ];
+        cluster.deploy(deployment("d", services)).unwrap();
+        run(&mut cluster);
+    }
+
+    let mut row = status(&cluster.state, None, None)
+        .unwrap()
+        .deployments
+        .remove(0);
+    let failure = row.rollout_failure().unwrap();
+    assert!(failure.starts_with("web: rolled back: d-web-"), "{failure}");
+    assert_eq!(row.reasons(), [failure.as_str()]);
+
+    row.status_details
+        .insert("worker".to_owned(), "waiting".to_owned());
+    assert_eq!(row.reasons(), ["worker: waiting", &failure]);
+
+    let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+    let mut problems = findings.iter().map(|finding| &finding.problem);
+    assert!(
+        problems.any(|problem| problem.contains("was rolled back: web: ")),
+        "{findings:?}"
+    );
+}
+
+#[test]
+fn rollout_logs_only_its_start_and_its_end() {
+    let mut cluster = Cluster::of(3);
+    roll(&mut cluster, 3, "good1");
+    cluster
+        .deploy(deployment("d", [("web", service(3, "good2"))]))
+        .unwrap();
+
+    let mut progress = RolloutProgress::default();
+    let mut lines = Vec::new();
+    for second in 0..100 {
+        let seen = status(&cluster.state, None, None).unwrap();
+        lines.extend(progress.update(&seen, Duration::from_secs(second)));
+
+        cluster.schedule();
+        cluster.obey();
+        cluster.now.0 += 1_000;
+    }
+
+    assert_eq!(lines.len(), 2, "{lines:?}");
+    assert_eq!(lines[0], "  web: 3 running (0 s)");
+    assert_eq!(progress.lines(), lines[1..]);
 }

@@ -152,3 +152,36 @@ fn plain_compose_file_gets_a_minimal_starter() {
         deployed(&compose);
     }
 }
+
+/// Returns the routes for a value of `--domain`, as `domain service:port`.
+fn routes_for(compose: &str, domain: &str) -> Vec<String> {
+    let spec = Project::default().spec(&begin(compose, Some(domain)).text, compose);
+
+    spec.routes
+        .iter()
+        .map(|route| format!("{} {}:{}", route.domain, route.service, route.port))
+        .collect()
+}
+
+#[test]
+fn domain_goes_to_the_only_published_web_port() {
+    let compose = "services:\n  web: {image: w, ports: ['8080:80', '5000:5000/udp']}\n  \
+                   db: {image: d, ports: ['5432:5432']}\n";
+
+    assert_eq!(routes_for(compose, "a.test"), ["a.test web:80"]);
+    assert!(begin(compose, Some("a.test")).routes("a.test"));
+}
+
+#[test]
+fn unclear_domain_is_commented_out_or_named_explicitly() {
+    for (ports, candidates) in [("'81:81', '82:82'", 2), ("'127.0.0.1:8080:81'", 1), ("", 0)] {
+        let compose = format!("services: {{web: {{image: w, ports: [{ports}]}}}}\n");
+
+        let starter = begin(&compose, Some("a.test"));
+        assert!(!starter.routes("a.test"), "{}", starter.text);
+        assert_eq!(starter.withheld_routes().count(), candidates);
+        assert!(routes_for(&compose, "a.test").is_empty());
+
+        assert_eq!(routes_for(&compose, "a.test=web:81"), ["a.test web:81"]);
+    }
+}

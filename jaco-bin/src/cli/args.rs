@@ -20,7 +20,7 @@ pub(super) use backup::{
     BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
 };
 pub(super) use cluster::{ClusterCommand, NodeCommand, StateCommand};
-pub(super) use exec::{Exec, Forward, RunArgs};
+pub(super) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(super) use global::{Format, Global};
 pub(super) use past::{Audit, HistoryArgs, Logs};
 pub(super) use up::{Down, Up};
@@ -64,6 +64,11 @@ pub(super) enum CliCommand {
     Validate(Validate),
     /// Show deployments, replicas and routes
     Status(StatusArgs),
+    /// List the replicas of a deployment or service
+    Ps {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml, or all)
+        target: Option<String>,
+    },
     /// Show deployments, replicas, routes or networks in detail
     #[command(subcommand)]
     Get(GetCommand),
@@ -115,6 +120,8 @@ pub(super) enum CliCommand {
     Exec(Exec),
     /// Run a command in a temporary container of a service
     Run(RunArgs),
+    /// Copy a file or folder to or from a container that has `tar`
+    Cp(CopyArgs),
     /// Forward a local port to a service until interrupted
     Forward(Forward),
     /// Stop and delete a deployment
@@ -127,8 +134,8 @@ pub(super) enum CliCommand {
     },
     /// Roll back to an earlier revision
     Rollback {
-        /// Deployment name
-        deployment: String,
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
         /// Revision to restore (default: the previous healthy revision)
         #[arg(long)]
         to: Option<u64>,
@@ -137,7 +144,7 @@ pub(super) enum CliCommand {
     History(HistoryArgs),
     /// Set the number of replicas of a service
     Scale {
-        /// <deployment>/<service>=<replicas>
+        /// <deployment>/<service>=<replicas>, or <service>=<replicas> next to jaco.yaml
         #[arg(value_parser = scaling)]
         target: Scaling,
         /// Do not ask for confirmation on a terminal
@@ -153,8 +160,21 @@ pub(super) enum CliCommand {
     },
     /// Restart a deployment or service with a rolling update
     Restart {
-        /// <deployment> or <deployment>/<service>
-        target: String,
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
+        target: Option<String>,
+    },
+    /// Scale a deployment or service to zero; named volumes are kept
+    Stop {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
+        target: Option<String>,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Return a stopped deployment or service to its number of replicas before the stop
+    Start {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
+        target: Option<String>,
     },
     /// Close a deployment's routes for maintenance, or open them again
     #[command(subcommand)]
@@ -274,7 +294,8 @@ pub(super) struct ComposeFiles {
 pub(super) struct Init {
     #[command(flatten)]
     pub(super) files: ComposeFiles,
-    /// Domain for services that publish port 80 or 443 (default: prompt on a terminal)
+    /// Domain for the services that publish a web port, or <domain>=<service>:<port> (default:
+    /// prompt on a terminal)
     #[arg(long, value_parser = domain)]
     pub(super) domain: Option<String>,
     /// Use a temporary domain that resolves to a node without DNS setup, over plain HTTP
@@ -290,7 +311,8 @@ pub(super) struct DeployArgs {
     /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
     #[arg(long = "profile")]
     pub(super) profiles: Vec<String>,
-    /// Domain for services that publish port 80 or 443, if there is no jaco.yaml yet
+    /// Domain for the services that publish a web port, or <domain>=<service>:<port>, used to write
+    /// a missing jaco.yaml
     #[arg(long, value_parser = domain)]
     pub(super) domain: Option<String>,
 }
@@ -304,8 +326,9 @@ pub(super) struct Apply {
     /// Reject files outside the project and variables from your environment
     #[arg(long)]
     pub(super) strict: bool,
-    /// Build the images of services with `build:` first, using the local Docker
-    #[arg(long, conflicts_with = "dry_run")]
+    /// Build the images of services with `build:` first, using the local Docker; a dry run builds
+    /// nothing and assumes the current images
+    #[arg(long)]
     pub(super) build: bool,
     /// Resolve image tags again and update to the images that they now point to
     #[arg(long)]
@@ -351,6 +374,9 @@ pub(super) struct Validate {
     /// Print the resolved compose document
     #[arg(long)]
     pub(super) print: bool,
+    /// List every key, not only those that are not honoured
+    #[arg(long)]
+    pub(super) all: bool,
 }
 
 #[derive(Debug, Args)]

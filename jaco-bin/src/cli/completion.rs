@@ -103,7 +103,9 @@ fn names(path: &str, value: &str, is_positional: bool) -> Option<&'static [Compl
     match (path, value) {
         // These commands create a new name, so there is nothing to complete.
         ("network create" | "notify add", _) => None,
-        ("status" | "restart", "TARGET") => Some(&[N::Deployments, N::Services]),
+        ("status" | "ps" | "restart" | "stop" | "start", "TARGET") => {
+            Some(&[N::Deployments, N::Services])
+        }
         ("exec" | "forward", "TARGET") => Some(&[N::Services, N::Replicas]),
         (_, "TARGET") => Some(&[N::Services]),
         (_, "DEPLOYMENT" | "DEPLOYMENTS") | ("get deployment", "NAME") => Some(&[N::Deployments]),

@@ -88,6 +88,18 @@ pub(super) fn default_deployment_name() -> String {
     deployment_name(&folder).unwrap_or_else(|| "my-app".to_owned())
 }
 
+/// Returns the deployment that `./jaco.yaml` names, if that file exists and can be read.
+pub(super) fn local_deployment() -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct DeploymentKey {
+        deployment: String,
+    }
+
+    let text = source(Path::new(JACO)).ok()?.text;
+    let key: DeploymentKey = serde_saphyr::from_str(&text).ok()?;
+    Some(key.deployment)
+}
+
 fn with_compose(
     jaco_source: Source,
     jaco: &Path,

@@ -117,6 +117,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Apply(args) => commands::apply::run(context, &args).await,
         CliCommand::Validate(args) => commands::validate::run(context, &args),
         CliCommand::Status(args) => commands::status::run(context, &args).await,
+        CliCommand::Ps { target } => commands::status::ps(context, target.as_deref()).await,
         CliCommand::Get(command) => commands::get::run(context, command).await,
         CliCommand::Net(command) => commands::net::run(context, command).await,
         CliCommand::Network(command) => commands::network::run(context, command).await,
@@ -139,6 +140,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Restore(args) => commands::offline::restore(context, &args).await,
         CliCommand::Exec(args) => commands::exec::exec(context, args).await,
         CliCommand::Run(args) => commands::exec::run(context, args).await,
+        CliCommand::Cp(args) => commands::copy::run(context, &args).await,
         CliCommand::Forward(args) => commands::forward::run(context, args).await,
         CliCommand::Logs(args) => commands::logs::run(context, &args).await,
         CliCommand::Delete { deployment, yes } => {
@@ -152,7 +154,13 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
-        CliCommand::Restart { target } => commands::revisions::restart(context, &target).await,
+        CliCommand::Restart { target } => {
+            commands::revisions::restart(context, target.as_deref()).await
+        }
+        CliCommand::Stop { target, yes } => {
+            commands::stop::stop(context, target.as_deref(), yes).await
+        }
+        CliCommand::Start { target } => commands::stop::start(context, target.as_deref()).await,
         CliCommand::Cert(command) => commands::cert::run(context, command).await,
         CliCommand::Token(command) => commands::token::run(context, command).await,
         CliCommand::Context(command) => commands::context::run(context, command).await,

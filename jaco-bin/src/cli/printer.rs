@@ -134,7 +134,7 @@ impl<T: Serialize> Serialize for PrintedDocument<'_, T> {
 fn explain(error: &Error) {
     eprintln!("Error: {}", plain(&error.to_string()));
     for (key, value) in &error.details {
-        eprintln!("  {key}: {}", plain(value));
+        eprintln!("  {key}: {}", plain(value).replace('\n', "\n    "));
     }
     eprintln!("hint: {}", error.code.hint());
 }

@@ -2,9 +2,9 @@
 
 use std::ffi::OsString;
 
-use clap::ValueEnum;
+use clap::{Parser, ValueEnum};
 
-use super::args::Format;
+use super::args::{Cli, CliCommand, Format};
 
 /// Rewrites `--output json` to `--format json`. Some commands use `--output` for a file, so the
 /// flag is rewritten only if its value is a format name and it appears before `--`.
@@ -12,6 +12,14 @@ pub(super) fn translated(arguments: impl IntoIterator<Item = OsString>) -> Vec<O
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let own = arguments.iter().position(|it| it == "--");
     let own = own.unwrap_or(arguments.len());
+
+    let has_output = arguments[..own]
+        .iter()
+        .any(|word| word.to_string_lossy().starts_with("--output"));
+    if !has_output || is_container_command(&arguments) {
+        return arguments;
+    }
+
     let is_format = |text: &str| Format::from_str(text, false).is_ok();
     for at in 0..own {
         let following = arguments.get(at + 1).and_then(|it| it.to_str());
@@ -27,6 +35,12 @@ pub(super) fn translated(arguments: impl IntoIterator<Item = OsString>) -> Vec<O
         }
     }
     arguments
+}
+
+/// Returns true for a valid `exec` or `run`, where `--output` is part of the command to run.
+fn is_container_command(arguments: &[OsString]) -> bool {
+    Cli::try_parse_from(arguments)
+        .is_ok_and(|cli| matches!(cli.command, CliCommand::Exec(_) | CliCommand::Run(_)))
 }
 
 #[cfg(test)]
@@ -45,6 +59,14 @@ mod tests {
             (
                 "jaco run a/b -- x --output json",
                 "jaco run a/b -- x --output json",
+            ),
+            (
+                "jaco exec a/b x --output json",
+                "jaco exec a/b x --output json",
+            ),
+            (
+                "jaco run --now a/b --output json",
+                "jaco run --now a/b --format json",
             ),
             ("jaco status --output", "jaco status --output"),
         ] {

@@ -55,6 +55,8 @@ pub use redact::{redacted, unredacted};
 pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, Source, builds, compose_files, resolve, starter,
 };
+#[doc(hidden)]
+pub use starter::DomainChoice;
 pub use starter::{Starter, StarterSecret, deployment_name, is_private, trial_domain};
 
 /// The former name of [`unredacted`].

@@ -7,6 +7,7 @@ use crate::cluster::incidents::{Incident, NotifiedState, ProblemKind, ReceiverKi
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::time::{Timestamp, format_duration};
+use crate::view::failing_routes::route_of;
 
 /// Maximum number of characters of the first incident in an email's subject.
 const MAX_SUBJECT: usize = 100;
@@ -25,7 +26,7 @@ struct Message<'a> {
 struct Row<'a> {
     id: u64,
     state: NotifiedState,
-    kind: ProblemKind,
+    kind: ReportedKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<&'a NodeName>,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -35,6 +36,15 @@ struct Row<'a> {
     began_at: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
     over_at: Option<Timestamp>,
+}
+
+/// The `kind` of an incident, as receivers see it.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum ReportedKind {
+    RouteFailing,
+    #[serde(untagged)]
+    Stored(ProblemKind),
 }
 
 /// Returns the body of a test message, which checks that a receiver is reachable.
@@ -57,9 +67,12 @@ pub(super) fn incident_report(
     let rows = changes.iter().map(|(number, incident, told)| Row {
         id: *number,
         state: *told,
-        kind: incident.topic.kind,
+        kind: match route_of(&incident.topic) {
+            Some(_) => ReportedKind::RouteFailing,
+            None => ReportedKind::Stored(incident.topic.kind),
+        },
         node: incident.topic.node.as_ref(),
-        subject: &incident.topic.subject,
+        subject: route_of(&incident.topic).unwrap_or(&incident.topic.subject),
         problem: &incident.problem,
         advice: &incident.advice,
         began_at: incident.began_at,
@@ -117,7 +130,10 @@ fn line(incident: &Incident) -> String {
     let node = node.map(|node| format!("{node}: ")).unwrap_or_default();
     let problem = format!("{node}{}", incident.problem);
     match incident.over_at {
-        None => format!("PROBLEM: {problem}. What to do: {}", incident.advice),
+        None => format!(
+            "PROBLEM: {problem}. What to do: {}",
+            incident.advice.replace('\n', " ")
+        ),
         Some(at) => {
             let lasted = format_duration(at.since(incident.began_at));
             format!("RESOLVED after {lasted}: {problem}")

@@ -11,6 +11,7 @@ use crate::id::DeploymentName;
 use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
 use crate::view::doctor::{self, Finding};
+use crate::view::failing_routes;
 
 /// Time for which a problem must persist before it opens an incident. Daemon restarts and leader
 /// changes stay below it.
@@ -94,6 +95,11 @@ fn since<'a>(
 /// does not count as resolved just because its node is lost.
 fn is_visible(state: &ClusterState, topic: &Topic) -> bool {
     use ProblemKind::{DockerDown, NodeLost, ReplicaGivenUp, RolloutFailed};
+
+    if let Some(route) = failing_routes::route_of(topic) {
+        return failing_routes::has_recovered(state, route);
+    }
+
     let node = topic.node.as_ref().and_then(|name| state.nodes.get(name));
     match (node.map(|node| node.status()), topic.kind) {
         (Some(NodeStatus::Unreachable), kind) => kind == NodeLost,

@@ -149,6 +149,7 @@ pub fn predict(
     let waiting = after.replicas().filter(lost).filter(|r| !r.has_completed());
     forecast.waiting = waiting.map(id).collect();
     forecast.short = short(after);
+    forecast.notices = replaced_in_place(&before, after);
     Ok(forecast)
 }
 
@@ -169,6 +170,23 @@ fn check_size(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> R
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "replicas"));
     }
     Ok(())
+}
+
+/// Returns a notice for each replica that keeps its id and gets a new container.
+fn replaced_in_place(before: &ClusterState, after: &ClusterState) -> Vec<String> {
+    after
+        .replicas()
+        .filter(|replica| {
+            let old = before.replica(&replica.id);
+            old.is_ok_and(|old| old.spec_hash != replica.spec_hash)
+        })
+        .map(|replica| {
+            format!(
+                "{} would get a new container on {}",
+                replica.id, replica.node
+            )
+        })
+        .collect()
 }
 
 fn short(state: &ClusterState) -> Vec<Shortfall> {

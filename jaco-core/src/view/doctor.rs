@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::check::{CheckKind, CheckRow, NetworkCheck};
-use super::{cert, failing, replica};
+use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
@@ -129,6 +129,7 @@ fn finding(row: &CheckRow) -> Finding {
 pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Problem> {
     let mut problems: Vec<Problem> = votes(state, consensus).into_iter().collect();
     problems.extend(versions(state));
+    problems.extend(slow_mesh(state));
     problems.extend(backup(state));
     problems.extend(certificates(state));
     problems.extend(receivers(state));
@@ -138,13 +139,14 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
             .extend(copies.map(|(topic, problem, advice)| Problem::new(topic, problem, advice)));
         problems.extend(rollout(deployment));
         problems.extend(exhausted_replicas(state, deployment));
+        problems.extend(routes(state, deployment));
         let failing = failing::services(state, deployment).into_iter();
         problems.extend(
             failing.map(|it| Problem::new(Topic::of(it.kind, &it.target), it.problem, it.advice)),
         );
     }
     for node in state.nodes.values() {
-        problems.extend(of_node(node));
+        problems.extend(of_node(state, node));
         problems.extend(backup_on(state, node));
     }
     problems
@@ -196,6 +198,36 @@ fn versions(state: &ClusterState) -> Option<Problem> {
         let topic = Topic::of(ProblemKind::MixedVersions, "");
         Problem::new(topic, problem, "upgrade the older ones")
     })
+}
+
+/// Reports the reachable nodes that run WireGuard in user space, all in one finding.
+fn slow_mesh(state: &ClusterState) -> Option<Problem> {
+    let is_slow = |node: &&Arc<Node>| {
+        let mesh = node.report.as_ref().and_then(|report| report.mesh.as_ref());
+        mesh.is_some_and(|mesh| mesh.backend == MeshBackend::Userspace)
+    };
+    let names: Vec<&str> = state
+        .nodes
+        .values()
+        .filter(is_slow)
+        .filter(|node| node.status() != NodeStatus::Unreachable)
+        .map(|node| node.name.as_str())
+        .collect();
+    if names.is_empty() {
+        return None;
+    }
+
+    let problem = format!(
+        "the kernel has no WireGuard module on {}, so the mesh uses more CPU",
+        names.join(", ")
+    );
+    let advice = "run `modprobe wireguard`, or install a kernel that has this module, then restart \
+                  jacod";
+    Some(Problem::new(
+        Topic::of(ProblemKind::SlowMesh, ""),
+        problem,
+        advice,
+    ))
 }
 
 /// Reports an overdue backup. For a new cluster, the time is counted from its creation.
@@ -287,6 +319,8 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
         "is paused"
     };
     let cause = rollout.cause.as_ref();
+    let failed = cause.and_then(|cause| rollbacks::failed_service(deployment, cause));
+    let service = failed.unwrap_or(service);
     let cause = cause.map_or_else(String::new, |cause| format!(": {}", cause.message));
     let problem = format!("the rollout of {name} {outcome}: {service}{cause}");
     let topic = Topic {
@@ -298,6 +332,24 @@ fn rollout(deployment: &Deployment) -> Option<Problem> {
         problem,
         "fix the cause, then apply again",
     ))
+}
+
+/// Reports the routes that answer most requests with a server error.
+fn routes(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
+    let name = &deployment.name;
+
+    failing_routes::of(state, deployment)
+        .iter()
+        .map(|failing| {
+            let problem = format!("{}: {}", failing.label(), failing.reason());
+            let advice = format!(
+                "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update caused \
+                 it, run `jaco rollback {name}`",
+                failing.route.service
+            );
+            Problem::new(failing.topic(), problem, advice)
+        })
+        .collect()
 }
 
 /// Reports the services with replicas that have used up their restarts.
@@ -325,7 +377,7 @@ fn exhausted_replicas(state: &ClusterState, deployment: &Deployment) -> Vec<Prob
     services.into_iter().map(problem).collect()
 }
 
-fn of_node(node: &Node) -> Vec<Problem> {
+fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
     let name = &node.name;
     let mut found = Vec::new();
     let mut report_problem = |kind, subject: &str, problem: &str, advice: &str| {
@@ -337,11 +389,12 @@ fn of_node(node: &Node) -> Vec<Problem> {
     };
     match node.status() {
         NodeStatus::Unreachable => {
-            let advice = format!(
-                "start the host and jacod, or remove the node: `jaco node remove {name} --force`"
-            );
-            let problem = "node is unreachable";
-            report_problem(ProblemKind::NodeLost, "", problem, &advice);
+            let problem = match node_loss::services_down(state, name) {
+                Some(services) => format!("node is unreachable; services down: {services}"),
+                None => "node is unreachable".to_owned(),
+            };
+            let advice = node_loss::advice(state, name);
+            report_problem(ProblemKind::NodeLost, "", &problem, &advice);
             // Skip its last report, which may be outdated.
             return found;
         }
@@ -379,12 +432,6 @@ fn of_node(node: &Node) -> Vec<Problem> {
         let problem = format!("the ingress cannot listen on {address}: {reason}");
         let advice = "stop the program that uses the port";
         report_problem(ProblemKind::PortClosed, address, &problem, advice);
-    }
-    let mesh = report.mesh.as_ref();
-    if mesh.is_some_and(|mesh| mesh.backend == MeshBackend::Userspace) {
-        let problem = "this kernel has no WireGuard, so the mesh uses more CPU";
-        let advice = "install kernel 5.6 or later";
-        report_problem(ProblemKind::SlowMesh, "", problem, advice);
     }
     for (limit, text) in &report.host {
         let (problem, advice) = text.split_once("; ").unwrap_or((text, ""));

@@ -13,22 +13,30 @@ pub mod deployment;
 pub mod doctor;
 pub mod engine_features;
 mod failing;
+pub(crate) mod failing_routes;
 pub mod file;
 pub mod image;
 pub mod keys;
 pub mod log_sources;
 pub mod logs;
 pub mod network;
+#[doc(hidden)]
+pub mod node_loss;
 pub mod one_off;
+#[doc(hidden)]
+pub mod progress;
 pub mod receipt;
 pub mod receiver;
 pub mod registry;
 pub mod replica;
 pub mod revision_diff;
+mod rollbacks;
 pub mod route;
 mod route_rules;
 pub mod slow_paths;
 pub mod status;
+#[doc(hidden)]
+pub mod stopping;
 pub mod top;
 pub mod volume;
 pub mod volume_copies;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::node_loss;
 use crate::cluster::apply::service_not_found;
 use crate::cluster::crash::ReplicaCrash;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
@@ -262,8 +263,21 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
             reason,
         }
     });
+
+    let mut row = row(state, deployment, replica);
+    let node = &replica.node;
+    if waits_for_node(state, deployment, replica).is_some()
+        && node_loss::is_unreachable(state, node)
+    {
+        let down = node_loss::services_down(state, node);
+        row.details
+            .extend(down.map(|services| ("services_down".to_owned(), services)));
+        row.details
+            .insert("advice".to_owned(), node_loss::advice(state, node));
+    }
+
     Ok(ReplicaDetail {
-        row: row(state, deployment, replica),
+        row,
         revision: replica.revision,
         spec_hash: replica.spec_hash.clone(),
         restart_count: replica.restarts.total,
@@ -275,8 +289,8 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
     })
 }
 
-/// Resolves the target of `jaco exec`: a replica id, or the first serving replica of
-/// `<deployment>/<service>`.
+/// Resolves the target of `jaco exec`: a replica id, or a replica of `<deployment>/<service>`.
+/// Prefers a serving replica to a starting or unhealthy one.
 ///
 /// # Errors
 ///
@@ -290,12 +304,26 @@ pub fn exec_target<'a>(state: &'a ClusterState, target: &str) -> Result<&'a Arc<
     if !deployment.spec().services.contains_key(&service) {
         return Err(service_not_found(deployment.spec(), &service));
     }
-    let replicas = deployment.replicas.values();
-    let mut replicas = replicas.filter(|it| it.service == service && it.is_serving());
-    replicas.next().ok_or_else(|| {
-        let message = format!("no replica of \"{target}\" is running");
-        Error::new(ErrorCode::ReplicaNotFound, message)
-    })
+
+    let replicas = || {
+        deployment
+            .replicas
+            .values()
+            .filter(|replica| replica.service == service)
+    };
+    let has_container = |replica: &&Arc<Replica>| {
+        let seen = visible_state(state, replica);
+        replica.phase == Phase::Active
+            && matches!(seen, ReplicaState::Starting | ReplicaState::Degraded)
+    };
+
+    let serving = replicas().find(|replica| replica.is_serving());
+    serving
+        .or_else(|| replicas().find(has_container))
+        .ok_or_else(|| {
+            let message = format!("no replica of \"{target}\" is running");
+            Error::new(ErrorCode::ReplicaNotFound, message)
+        })
 }
 
 /// The former name of [`exec_target`].

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::cert::{self, CertRow};
 use super::replica::{self, ReplicaRow};
 use super::route::{self, RouteRow};
+use super::{failing_routes, rollbacks};
 use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
@@ -15,6 +16,11 @@ use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::Placement;
 use crate::scheduler::{explain, turns};
 use crate::time::Timestamp;
+
+/// The beginning of the detail of a service whose update was reverted.
+const ROLLED_BACK: &str = "rolled back: ";
+/// The beginning of the detail of a service whose update has stopped.
+const PAUSED: &str = "rollout paused: ";
 
 /// The output of `jaco status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +75,8 @@ pub struct DeploymentRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
     pub status: DeploymentStatus,
-    /// The reason why each unconverged service is not in its desired state.
+    /// The reason why each unconverged service is not in its desired state, and the errors of each
+    /// failing route under `route <domain><path>`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub status_details: BTreeMap<String, String>,
     /// The latest rollout of each service that had one.
@@ -78,6 +85,31 @@ pub struct DeploymentRow {
 }
 
 impl DeploymentRow {
+    /// Returns the details as sentences. Current problems come before an earlier rollback.
+    #[doc(hidden)]
+    pub fn reasons(&self) -> Vec<String> {
+        let mut details: Vec<_> = self.status_details.iter().collect();
+        details.sort_by_key(|(subject, why)| {
+            let is_route = subject.starts_with(failing_routes::LABEL_PREFIX);
+            (why.starts_with(ROLLED_BACK), is_route)
+        });
+
+        details
+            .into_iter()
+            .map(|(subject, why)| format!("{subject}: {why}"))
+            .collect()
+    }
+
+    /// Returns the reason why the latest rollout was reverted or paused, or else the first reason.
+    #[doc(hidden)]
+    pub fn rollout_failure(&self) -> Option<String> {
+        self.status_details
+            .iter()
+            .find(|(_, why)| why.starts_with(ROLLED_BACK) || why.starts_with(PAUSED))
+            .map(|(service, why)| format!("{service}: {why}"))
+            .or_else(|| self.reasons().into_iter().next())
+    }
+
     /// Returns true if a rollout is paused until the next apply.
     fn is_paused(&self) -> bool {
         let mut rollouts = self.rollouts.values();
@@ -252,6 +284,9 @@ fn condition(
             details.insert(one_off.replica.to_string(), cause.message);
         }
     }
+    for failing in failing_routes::of(state, deployment) {
+        details.insert(failing.label(), failing.reason());
+    }
     let status = match (steady, pending) {
         _ if rolls_back => DeploymentStatus::RollingBack,
         (true, _) => DeploymentStatus::Active,
@@ -281,17 +316,29 @@ fn failures(state: &ClusterState, deployment: &Deployment, progress: &ServicePro
     format!("{failed} of {wanted} replicas failed{reason}")
 }
 
-/// Returns the reason for each rollout that was paused or rolled back.
+/// Returns the reason for each paused rollout, and that for a rollback under the service that
+/// failed.
 fn rollout_details(deployment: &Deployment) -> BTreeMap<String, String> {
-    let words = |(service, rollout): (&ServiceName, &Rollout)| {
-        let cause = &rollout.cause.as_ref()?.message;
-        let words = match rollout.status {
-            RolloutStatus::Paused => format!("rollout paused: {cause}"),
-            _ => format!("rolled back: {cause}"),
+    let mut details = BTreeMap::new();
+
+    for (service, rollout) in &deployment.rollouts {
+        let Some(cause) = &rollout.cause else {
+            continue;
         };
-        Some((service.to_string(), words))
-    };
-    deployment.rollouts.iter().filter_map(words).collect()
+
+        if rollout.status == RolloutStatus::Paused {
+            details.insert(service.to_string(), format!("{PAUSED}{}", cause.message));
+            continue;
+        }
+
+        let failed = rollbacks::failed_service(deployment, cause).unwrap_or(service);
+        let reason = format!("{ROLLED_BACK}{}", cause.message);
+        if !details.values().any(|known| *known == reason) {
+            details.entry(failed.to_string()).or_insert(reason);
+        }
+    }
+
+    details
 }
 
 /// Returns the progress of each service, sorted by name.
@@ -402,12 +449,10 @@ pub fn wait_outcome(status: &Status) -> WaitOutcome {
     match status.deployments.first() {
         Some(row) if row.status == DeploymentStatus::Active => WaitOutcome::Steady,
         Some(row) if row.status == DeploymentStatus::Pending => {
-            let first = row.status_details.iter().next();
-            WaitOutcome::Stuck(first.map_or_else(String::new, |(s, why)| format!("{s}: {why}")))
+            WaitOutcome::Stuck(row.reasons().into_iter().next().unwrap_or_default())
         }
         Some(row) if row.status == DeploymentStatus::RollingBack || row.is_paused() => {
-            let first = row.status_details.iter().next();
-            WaitOutcome::Stuck(first.map_or_else(String::new, |(s, why)| format!("{s}: {why}")))
+            WaitOutcome::Stuck(row.rollout_failure().unwrap_or_default())
         }
         Some(_) => WaitOutcome::Moving,
         None => WaitOutcome::Stuck("the deployment was deleted".to_owned()),

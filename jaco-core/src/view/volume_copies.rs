@@ -183,25 +183,28 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
             let standby = promotion(state, &group).ok();
             for key in group.volumes.keys() {
                 let row = row(state, deployment, &group, key);
+                let name = row.name();
                 let age = |at: Timestamp| format_duration(now.since(at));
                 let standby = standby.as_ref().and_then(|it| Some((&it.to, it.data_at?)));
                 let fate = match (standby, &row.backup) {
                     (Some((to, at)), _) => {
                         let when = match row.promote_after_seconds.map(Duration::from_secs) {
                             Some(after) => format!("after {}", format_duration(after)),
-                            None => "with `jaco volume promote`".to_owned(),
+                            None => format!("with `jaco volume promote {name}`"),
                         };
                         format!(
                             "continues on {to} {when}, from a copy that is {} old",
                             age(at)
                         )
                     }
-                    (None, Some(it)) => {
-                        format!("can be restored from a backup that is {} old", age(it.at))
-                    }
+                    (None, Some(backup)) => format!(
+                        "can be restored from a backup that is {} old, with `jaco volume restore \
+                         {name} --snapshot latest`",
+                        age(backup.at)
+                    ),
                     (None, None) => "has no standby copy and no backup".to_owned(),
                 };
-                lines.push(format!("volume {} {fate}", row.name()));
+                lines.push(format!("volume {name} {fate}"));
             }
         }
     }

@@ -193,7 +193,11 @@ impl Cluster for Api {
             is_compromised: request.compromised,
         };
         let state = self.control_plane.state(false).await.map_err(refuse)?;
-        self.write(&caller, command).await?;
+        self.control_plane
+            .write(&caller, command)
+            .await
+            .map_err(|error| refuse(view::node_loss::explain_refusal(&state, &node, error)))?;
+
         answer(&NodeRemoved {
             exposed: request.compromised.then(|| NodeExposure::of(&state)),
             hostname: node,

@@ -1,8 +1,8 @@
-//! Arguments of `jaco exec`, `jaco run` and `jaco forward`.
+//! Arguments of `jaco exec`, `jaco run`, `jaco cp` and `jaco forward`.
 
 use clap::Args;
 
-use super::values::ports;
+use super::values::{ports, variable};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Exec {
@@ -14,8 +14,11 @@ pub(in crate::cli) struct Exec {
     /// User to run the command as
     #[arg(short, long)]
     pub(in crate::cli) user: Option<String>,
+    /// Set a variable, or pass one on from this shell; can be repeated; needs `env` in the image
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+    pub(in crate::cli) env: Vec<String>,
     /// Command and its arguments
-    #[arg(required = true, last = true)]
+    #[arg(required = true, trailing_var_arg = true)]
     pub(in crate::cli) command: Vec<String>,
 }
 
@@ -32,8 +35,13 @@ pub(in crate::cli) struct RunArgs {
     /// User to run the command as
     #[arg(short, long)]
     pub(in crate::cli) user: Option<String>,
+    /// Set a variable for the command, or pass one on from this shell; can be repeated; needs `env`
+    /// in the image
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+    #[arg(requires = "command")]
+    pub(in crate::cli) env: Vec<String>,
     /// Command and its arguments (default: the service's command)
-    #[arg(last = true)]
+    #[arg(trailing_var_arg = true)]
     pub(in crate::cli) command: Vec<String>,
 }
 
@@ -44,4 +52,15 @@ pub(in crate::cli) struct Forward {
     /// Container port, or <local port>:<port> to use a different local port
     #[arg(value_name = "PORT", value_parser = ports)]
     pub(in crate::cli) ports: (u16, u16),
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct CopyArgs {
+    /// Local path, or <deployment>/<service>:<path> or <replica>:<path>
+    pub(in crate::cli) source: String,
+    /// Path on the other side; if it is a folder, the source is copied into it
+    pub(in crate::cli) destination: String,
+    /// User to read or write the files as
+    #[arg(short, long)]
+    pub(in crate::cli) user: Option<String>,
 }

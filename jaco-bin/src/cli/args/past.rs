@@ -7,8 +7,10 @@ use super::values::revisions;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Logs {
-    /// <deployment>, <deployment>/<service> or a replica ID
-    pub(in crate::cli) target: String,
+    /// <deployment>, <deployment>/<service> or a replica ID; can be repeated (default: the
+    /// deployment of ./jaco.yaml)
+    #[arg(value_name = "TARGET")]
+    pub(in crate::cli) targets: Vec<String>,
     /// Keep printing new lines
     #[arg(short, long, conflicts_with_all = ["previous", "until"])]
     pub(in crate::cli) follow: bool,
@@ -53,8 +55,8 @@ pub(in crate::cli) struct Audit {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HistoryArgs {
-    /// Deployment name
-    pub(in crate::cli) deployment: String,
+    /// Deployment name (default: the deployment of ./jaco.yaml)
+    pub(in crate::cli) deployment: Option<String>,
     /// Show what a revision changed (default: the current one), or compare two, such as 2..5
     #[arg(long, value_name = "REVISIONS", value_parser = revisions)]
     pub(in crate::cli) diff: Option<Option<RevisionRange>>,

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
+use jaco_core::manifest::{DomainChoice, is_domain};
 use jaco_core::view::revision_diff::RevisionRange;
 
 /// An argument that does not have the expected form.
@@ -14,10 +15,12 @@ pub(in crate::cli) enum InvalidArgument {
     Scaling(String),
     #[error("\"{0}\" is not a duration like 90s, 10m or 24h")]
     Duration(String),
-    #[error("\"{0}\" is not a domain name like shop.example.com")]
+    #[error("\"{0}\" is not a domain name like shop.example.com, or shop.example.com=web:8080")]
     Domain(String),
     #[error("\"{0}\" is not a revision like 3, or two like 2..5")]
     Revisions(String),
+    #[error("\"{0}\" is neither <name>=<value> nor the name of a variable that is set")]
+    Variable(String),
     #[error("expected a port such as 5432, or 15432:5432")]
     Ports,
     #[error("expected [user@]host or ssh://[user@]host[:port]")]
@@ -48,7 +51,8 @@ pub(super) fn label_change(text: &str) -> Result<LabelChange, InvalidArgument> {
 /// A parsed `<deployment>/<service>=<replicas>` argument.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Scaling {
-    pub(in crate::cli) deployment: String,
+    /// `None` for the deployment of the current folder.
+    pub(in crate::cli) deployment: Option<String>,
     pub(in crate::cli) service: String,
     pub(in crate::cli) replicas: u32,
 }
@@ -56,10 +60,13 @@ pub(in crate::cli) struct Scaling {
 pub(super) fn scaling(text: &str) -> Result<Scaling, InvalidArgument> {
     let shape = || InvalidArgument::Scaling(text.to_owned());
     let (target, replicas) = text.split_once('=').ok_or_else(shape)?;
-    let (deployment, service) = target.split_once('/').ok_or_else(shape)?;
+    let (deployment, service) = match target.split_once('/') {
+        Some((deployment, service)) => (Some(deployment), service),
+        None => (None, target),
+    };
     let replicas = replicas.parse().map_err(|_| shape())?;
     Ok(Scaling {
-        deployment: deployment.to_owned(),
+        deployment: deployment.map(str::to_owned),
         service: service.to_owned(),
         replicas,
     })
@@ -93,12 +100,26 @@ pub(in crate::cli) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
     number.checked_mul(factor).ok_or_else(shape)
 }
 
-/// Checks that `text` is a valid domain for a route.
+/// Checks that `text` is a valid domain for a route, optionally followed by `=<service>:<port>`.
 pub(in crate::cli) fn domain(text: &str) -> Result<String, InvalidArgument> {
-    let wrong = || InvalidArgument::Domain(text.to_owned());
-    jaco_core::manifest::is_domain(text)
-        .then(|| text.to_owned())
-        .ok_or_else(wrong)
+    match DomainChoice::parse(text) {
+        Some(choice) if is_domain(choice.domain()) => Ok(text.to_owned()),
+        _ => Err(InvalidArgument::Domain(text.to_owned())),
+    }
+}
+
+/// Parses `<name>=<value>`, or completes `<name>` with its value in this process.
+pub(super) fn variable(text: &str) -> Result<String, InvalidArgument> {
+    let invalid = || InvalidArgument::Variable(text.to_owned());
+    if text.is_empty() || text.starts_with(['=', '-']) {
+        return Err(invalid());
+    }
+    if text.contains('=') {
+        return Ok(text.to_owned());
+    }
+
+    let value = std::env::var(text).map_err(|_| invalid())?;
+    Ok(format!("{text}={value}"))
 }
 
 /// Converts a path to an absolute path, so that it survives a change of working directory.

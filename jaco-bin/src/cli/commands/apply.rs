@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use jaco_core::error::Error;
@@ -11,16 +10,20 @@ use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::{Builds, Bundle};
 use jaco_core::view::brief::brief;
 use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
+use jaco_core::view::progress::RolloutProgress;
 use jaco_core::view::replica::ReplicaRow;
-use jaco_core::view::status::{Status, WaitOutcome, first_failure_reason, wait_outcome};
+use jaco_core::view::status::{
+    DeploymentRow, Status, WaitOutcome, first_failure_reason, wait_outcome,
+};
 
-use crate::cli::args::{Apply, ComposeFiles};
+use crate::cli::args::Apply;
+use crate::cli::files::Manifests;
 use crate::cli::printer::Printer;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, diagnostics, files};
 
-use super::status::progress_lines;
-use super::{build, logs};
+use super::build::{self, ImageReuse};
+use super::logs;
 
 pub(in crate::cli) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> {
     apply(context, args).await.map(drop)
@@ -28,17 +31,20 @@ pub(in crate::cli) async fn run(context: &Context, args: &Apply) -> Result<(), F
 
 /// Applies the deployment, printing its progress, and returns the resulting revision.
 pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
-    let images = if args.build {
-        build::images(context, args).await?
-    } else {
-        BTreeMap::new()
+    let manifests = files::read(&args.jaco, &args.files.compose)?;
+    let profiles = &args.files.profiles;
+    let images = match (args.build, args.dry_run) {
+        (true, false) => build::images(context, &manifests, args).await?,
+        (true, true) => {
+            build::current_images(context, &manifests, profiles, ImageReuse::AsIfBuilt).await?
+        }
+        (false, _) => {
+            let reuse = ImageReuse::Apply { pull: args.pull };
+            build::current_images(context, &manifests, profiles, reuse).await?
+        }
     };
-    let builds = if args.build {
-        Builds::Done(&images)
-    } else {
-        Builds::Refused
-    };
-    let mut bundle = resolve(context, &args.jaco, &args.files, args.strict, builds)?;
+
+    let mut bundle = resolve(context, &manifests, profiles, args.strict, &images)?;
     let client = client(&context.global)?;
     let contents = take_bytes(&mut bundle.contents);
     let bytes = serde_json::to_vec(&bundle).map_err(Error::internal)?;
@@ -81,6 +87,7 @@ pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevi
     };
     if let Some(Ok(status)) = &converged {
         print_implicit_volumes(context, &planned.changes, status);
+        print_urls(context.printer, status);
     }
     if let Some(Err(_)) = converged {
         logs::show_failed(context, &applied.deployment, applied.revision).await;
@@ -106,19 +113,18 @@ fn revision_line(applied: &AppliedRevision) -> String {
 /// Resolves the manifests into the bundle to send, and prints notices and violations.
 pub(super) fn resolve(
     context: &Context,
-    jaco: &Path,
-    given: &ComposeFiles,
+    manifests: &Manifests,
+    profiles: &[String],
     strict: bool,
-    builds: Builds<'_>,
+    built_images: &BTreeMap<String, String>,
 ) -> Result<Bundle, Failure> {
-    let manifests = files::read(jaco, &given.compose)?;
-    let resolved = manifests.resolve(&given.profiles, strict, builds);
+    let resolved = manifests.resolve(profiles, strict, Builds::Done(built_images));
     for notice in &resolved.notices {
         context.printer.note(&format!("notice: {notice}"));
     }
     match resolved.bundle {
         Some(bundle) if resolved.report.is_empty() => Ok(bundle),
-        _ => Err(diagnostics::refused(context, &manifests, resolved.report)),
+        _ => Err(diagnostics::refused(context, manifests, resolved.report)),
     }
 }
 
@@ -219,6 +225,27 @@ async fn follow(
     }
 }
 
+/// Prints the URL of each route that leads to a service.
+fn print_urls(printer: Printer, status: &Status) {
+    for route in status
+        .routes
+        .iter()
+        .filter(|route| route.redirect.is_none())
+    {
+        let scheme = if route.tls { "https" } else { "http" };
+        let path = route.path.trim_end_matches('/');
+        let url = format!("{scheme}://{}{path}/", route.domain);
+
+        let mut missing = status.certs.iter().filter(|cert| cert.not_after.is_none());
+        let later = if missing.any(|cert| cert.domain == route.domain) {
+            " once its certificate is issued (see `jaco cert list`)"
+        } else {
+            ""
+        };
+        printer.note(&format!("{} is at {url}{later}", route.service));
+    }
+}
+
 /// Prints warnings about running replicas.
 fn print_replica_notices(printer: Printer, status: &Status) {
     for row in &status.replicas {
@@ -250,50 +277,55 @@ fn print_implicit_volumes(context: &Context, changes: &[Change], status: &Status
 
 /// Returns the reason why the awaited revision was superseded.
 fn superseded_reason(status: &Status) -> String {
-    let reason = status.deployments.first().and_then(|row| {
-        let details = row.status_details.iter();
-        // Prefer a service that was rolled back.
-        let first = details.min_by_key(|(service, _)| !row.rollouts.contains_key(service.as_str()));
-        first.map(|(service, why)| format!("{service}: {why}"))
-    });
+    let reason = status
+        .deployments
+        .first()
+        .and_then(DeploymentRow::rollout_failure);
+
     reason.unwrap_or_else(|| "superseded by a newer revision".to_owned())
 }
 
 /// A display with one line per service. A terminal redraws the lines in place; other output gets a
-/// new line for each change.
+/// line for each milestone.
 struct ProgressDisplay {
     printer: Printer,
-    in_place: bool,
-    lines: Vec<String>,
+    started: Instant,
+    progress: RolloutProgress,
+    /// The lines that are on the terminal.
+    drawn: Vec<String>,
 }
 
 impl ProgressDisplay {
     fn new(printer: Printer) -> Self {
         Self {
             printer,
-            in_place: std::io::stderr().is_terminal(),
-            lines: Vec::new(),
+            started: Instant::now(),
+            progress: RolloutProgress::default(),
+            drawn: Vec::new(),
         }
     }
 
     fn update(&mut self, status: &Status) {
-        let lines = progress_lines(status);
-        if lines == self.lines {
+        let milestones = self.progress.update(status, self.started.elapsed());
+        if !self.printer.is_live() {
+            for line in milestones {
+                self.printer.note(&line);
+            }
             return;
         }
-        if self.in_place {
-            let up = self.lines.len();
-            let back = if up > 0 {
-                format!("\x1b[{up}A\x1b[J")
-            } else {
-                String::new()
-            };
-            self.printer.note(&format!("{back}{}", lines.join("\n")));
-        } else {
-            for line in lines.iter().filter(|line| !self.lines.contains(line)) {
-                self.printer.note(line);
-            }
+
+        let lines = self.progress.lines();
+        if lines == self.drawn {
+            return;
         }
-        self.lines = lines;
+
+        // `Printer::note` removes control characters, so it cannot move the cursor.
+        if !self.drawn.is_empty() {
+            eprint!("\x1b[{}A\x1b[J", self.drawn.len());
+        }
+        for line in &lines {
+            self.printer.note(line);
+        }
+        self.drawn = lines;
     }
 }

@@ -3,13 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::view::changes::AppliedRevision;
-use jaco_core::view::status::Status;
+use jaco_core::manifest::{Builds, DomainChoice};
 
 use super::{apply, init};
 use crate::cli::args::{Apply, ComposeFiles, DeployArgs};
 use crate::cli::files::{self, JACO};
-use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, exit};
 
 /// Maximum time to wait for the deployment to become ready, in seconds.
@@ -21,12 +19,9 @@ pub(in crate::cli) async fn run(context: &Context, args: DeployArgs) -> Result<(
     match (Path::new(JACO).exists(), args.domain) {
         (false, domain) => create_jaco_yaml(context, &args.profiles, domain.as_deref()).await?,
         (true, None) => {}
-        (true, Some(_)) => {
-            let message = format!("{JACO} already exists: change the domain in that file");
-            let error = Error::new(ErrorCode::ValidationFailed, message);
-            return Err(error.with("field", "--domain").into());
-        }
+        (true, Some(domain)) => check_domain(&args.profiles, &domain)?,
     }
+
     let apply = Apply {
         jaco: PathBuf::from(JACO),
         files: ComposeFiles {
@@ -42,7 +37,34 @@ pub(in crate::cli) async fn run(context: &Context, args: DeployArgs) -> Result<(
         timeout: READY_TIMEOUT,
     };
     let applied = apply::apply(context, &apply).await?;
-    print_next_steps(context, &applied).await
+
+    let name = &applied.deployment;
+    context.printer.note(&format!(
+        "Next: `jaco status {name}`, `jaco logs {name}/<service>`"
+    ));
+    Ok(())
+}
+
+/// Checks that the existing `jaco.yaml` has the route that `--domain` asks for, so that the same
+/// command can be repeated.
+fn check_domain(profiles: &[String], text: &str) -> Result<(), Failure> {
+    let manifests = files::read(Path::new(JACO), &[])?;
+    let resolved = manifests.resolve(profiles, false, Builds::Assumed);
+    let (Some(spec), Some(choice)) = (resolved.spec, DomainChoice::parse(text)) else {
+        // The apply reports what is wrong with the files.
+        return Ok(());
+    };
+
+    if spec.routes.iter().any(|route| choice.matches(route)) {
+        return Ok(());
+    }
+    let message = format!(
+        "{JACO} already exists and has no route for {text}; add one under `routes:`, or remove the \
+         file to have it written again"
+    );
+    Err(Error::new(ErrorCode::ValidationFailed, message)
+        .with("field", "--domain")
+        .into())
 }
 
 /// Creates the missing `jaco.yaml`, using a trial domain if no domain is specified.
@@ -61,35 +83,9 @@ async fn create_jaco_yaml(
         starter = init::generate(context, &manifests, profiles, Some(&domain))?;
     }
     init::write(context, &starter)?;
-    let note = format!("Wrote {JACO}. You can edit it and run `jaco deploy` again at any time.");
-    context.printer.note(&note);
-    Ok(())
-}
+    init::report_unused_domain(context, &starter, domain);
 
-/// Prints the deployment's URLs and suggests the next commands.
-async fn print_next_steps(context: &Context, applied: &AppliedRevision) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let name = applied.deployment.as_str();
-    let request = messages::StatusRequest {
-        deployment: name.to_owned(),
-        service: String::new(),
-        consistent: false,
-    };
-    let status: Status = with_retries(|| client.status(request.clone())).await?;
-    for route in status.routes.iter().filter(|it| it.redirect.is_none()) {
-        let scheme = if route.tls { "https" } else { "http" };
-        let path = route.path.trim_end_matches('/');
-        let url = format!("{scheme}://{}{path}/", route.domain);
-        let mut missing = status.certs.iter().filter(|cert| cert.not_after.is_none());
-        let later = if missing.any(|cert| cert.domain == route.domain) {
-            " once its certificate is issued (see `jaco cert list`)"
-        } else {
-            ""
-        };
-        let note = format!("{} is at {url}{later}", route.service);
-        context.printer.note(&note);
-    }
-    let note = format!("Next: `jaco status {name}`, `jaco logs {name}/<service>`");
+    let note = format!("Wrote {JACO}. You can edit it and run `jaco deploy` again at any time.");
     context.printer.note(&note);
     Ok(())
 }

@@ -26,7 +26,8 @@ pub(super) fn render(diagnosis: &Diagnosis) -> String {
     let findings = diagnosis.findings.iter().map(|finding| {
         let place = finding.node.as_ref().map(|node| format!("{node}: "));
         let (place, problem) = (place.unwrap_or_default(), &finding.problem);
-        format!("{place}{problem}\n  -> {}\n", finding.advice)
+        let advice = finding.advice.replace('\n', "\n     ");
+        format!("{place}{problem}\n  -> {advice}\n")
     });
     let text: String = findings.collect();
     if text.is_empty() {

@@ -9,6 +9,7 @@ use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
 use tokio::sync::mpsc;
 
+use super::target;
 use crate::cli::args::{Exec, RunArgs};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
@@ -45,8 +46,8 @@ impl Drop for RawMode {
 
 pub(in crate::cli) async fn exec(context: &Context, args: Exec) -> Result<(), Failure> {
     let start = messages::ExecStart {
-        target: args.target,
-        command: args.command,
+        target: target::container(context, &args.target).await?,
+        command: with_variables(args.env, args.command),
         user: args.user.unwrap_or_default(),
         ..messages::ExecStart::default()
     };
@@ -54,17 +55,28 @@ pub(in crate::cli) async fn exec(context: &Context, args: Exec) -> Result<(), Fa
 }
 
 pub(in crate::cli) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure> {
+    let target = target::container(context, &args.target).await?;
     if args.now {
-        return run_now(context, &args.target).await;
+        return run_now(context, &target).await;
     }
+
     let start = messages::ExecStart {
-        target: args.target,
-        command: args.command,
+        target,
+        command: with_variables(args.env, args.command),
         user: args.user.unwrap_or_default(),
         one_off: true,
         ..messages::ExecStart::default()
     };
     attach(context, start, args.stdin).await
+}
+
+/// Runs the command through `env`, which works with nodes of every version.
+fn with_variables(variables: Vec<String>, command: Vec<String>) -> Vec<String> {
+    if variables.is_empty() {
+        return command;
+    }
+
+    [vec!["env".to_owned()], variables, command].concat()
 }
 
 async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {

@@ -26,7 +26,7 @@ pub(in crate::cli) async fn run(context: &Context, args: Forward) -> Result<(), 
     let address = listener.local_addr().map_err(Error::internal)?;
     let client = Arc::new(client(&context.global)?);
     let start = messages::ExecStart {
-        target: args.target,
+        target: super::target::container(context, &args.target).await?,
         port: port.into(),
         ..messages::ExecStart::default()
     };

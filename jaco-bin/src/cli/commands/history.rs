@@ -9,6 +9,7 @@ use serde_json::Value;
 use similar::TextDiff;
 
 use super::apply;
+use super::target::deployment_or_local;
 use crate::cli::args::HistoryArgs;
 use crate::cli::printer::{plain, row, table};
 use crate::cli::wiring::{client, messages, with_retries};
@@ -18,12 +19,13 @@ use crate::cli::{Context, Failure};
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(in crate::cli) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
+    let deployment = deployment_or_local(args.deployment)?;
     let Some(range) = args.diff.map(Option::unwrap_or_default) else {
-        return list(context, args.deployment).await;
+        return list(context, deployment).await;
     };
     let client = client(&context.global)?;
     let request = messages::DiffRequest {
-        deployment: args.deployment,
+        deployment,
         from: range.from,
         to: range.to,
         show_secrets: args.show_secrets,

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use jaco_core::context::addresses;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::{Starter, StarterSecret, is_private, trial_domain};
+use jaco_core::manifest::{DomainChoice, Starter, StarterSecret, is_private, trial_domain};
 use jaco_core::view::cluster::ClusterStatus;
 use serde_json::json;
 
@@ -36,6 +36,8 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
         }
     }
     write(context, &starter)?;
+    report_unused_domain(context, &starter, args.domain.as_deref());
+
     let secrets = starter.secrets.iter();
     let secrets = secrets.map(|it| json!({"name": it.name, "command": it.command}));
     let answer = json!({
@@ -45,10 +47,12 @@ pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Fa
         "secrets": secrets.collect::<Vec<_>>(),
     });
     context.printer.document(&answer, |_| {
-        let next = if starter.without_domain.is_empty() {
-            "Next: `jaco validate`, then `jaco apply jaco.yaml`."
-        } else {
+        let next = if !starter.without_domain.is_empty() {
             "Add your domain to it, then run `jaco validate`."
+        } else if args.files.compose.is_empty() {
+            "Next: `jaco validate`, then `jaco deploy`."
+        } else {
+            "Next: `jaco validate`, then `jaco apply jaco.yaml --build`, with the same --compose."
         };
         format!("Wrote {JACO}. {next}\n")
     })
@@ -63,6 +67,22 @@ pub(super) fn generate(
 ) -> Result<Starter, Failure> {
     let starter = manifests.starter(profiles, domain);
     starter.map_err(|report| diagnostics::refused(context, manifests, report))
+}
+
+/// Prints a notice if the value of `--domain` did not result in a route.
+pub(super) fn report_unused_domain(context: &Context, starter: &Starter, text: Option<&str>) {
+    let Some(domain) = text.and_then(DomainChoice::parse).map(DomainChoice::domain) else {
+        return;
+    };
+
+    if !starter.routes(domain) {
+        context.printer.note(&format!(
+            "notice: {domain} has no route, because the compose file does not show which service \
+             and port should get it. Add this under `routes:` in {JACO}:\n  \
+             - {{domain: {domain}, service: <service>, port: <port>}}\n\
+             Or remove {JACO}, and pass --domain {domain}=<service>:<port>"
+        ));
+    }
 }
 
 /// Prompts for the domain on a terminal. `otherwise` describes the effect of an empty answer.

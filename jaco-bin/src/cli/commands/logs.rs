@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::stream::{self, Stream, StreamExt};
 use jaco_core::id::DeploymentName;
+use jaco_core::time::Timestamp;
 use serde_json::{Value, json};
 
 use crate::cli::args::Logs;
@@ -13,7 +14,7 @@ use crate::cli::printer::plain;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
 
-use super::target::{TimeFlags, target, time_field};
+use super::target::{CommandTarget, TimeFlags, time_field};
 
 /// Maximum time that `apply` spends reading the logs of failed replicas.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,14 +24,13 @@ const SHOWN_LINES: u32 = 20;
 const SHOWN_REPLICAS: usize = 3;
 
 pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
-    let (deployment, service) = target(Some(&args.target));
     let default_since = go_output::is_enabled().then_some(go_output::LOGS_SINCE);
     let default_since = default_since.filter(|_| !args.previous && args.until.is_none());
     let since = args.since.as_deref().or(default_since);
     let range = TimeFlags::parse(since, args.until.as_deref())?;
-    let request = messages::LogsRequest {
-        deployment,
-        service,
+    let request = |target: &CommandTarget| messages::LogsRequest {
+        deployment: target.deployment.clone(),
+        service: target.service.clone(),
         follow: args.follow,
         previous: args.previous,
         since: time_field(range.since),
@@ -39,9 +39,23 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
         tail: args.tail,
         failed_revision: None,
     };
-    let on_terminal = std::io::stdout().is_terminal();
+
+    let targets = targets(context, &args.targets).await?;
     let client = client(&context.global)?;
-    let mut lines = Box::pin(with_retries(|| client.logs(request.clone())).await?);
+    let mut streams = Vec::new();
+    for target in &targets {
+        streams.push(Box::pin(
+            with_retries(|| client.logs(request(target))).await?,
+        ));
+    }
+    // A followed stream can be silent for hours, so its lines cannot be sorted among the others.
+    let mut lines = if args.follow {
+        stream::select_all(streams).boxed_local()
+    } else {
+        in_order_of_time(streams).boxed_local()
+    };
+
+    let on_terminal = std::io::stdout().is_terminal();
     let mut is_empty = true;
     while let Some(line) = lines.next().await {
         let line = line?;
@@ -72,13 +86,51 @@ pub(in crate::cli) async fn run(context: &Context, args: &Logs) -> Result<(), Fa
         })?;
     }
     if is_empty && args.previous {
+        let names: Vec<String> = targets.iter().map(CommandTarget::to_string).collect();
         let note = format!(
             "notice: found no lines of removed containers of {}",
-            args.target
+            names.join(", ")
         );
         context.printer.note(&note);
     }
     Ok(())
+}
+
+async fn targets(context: &Context, arguments: &[String]) -> Result<Vec<CommandTarget>, Failure> {
+    if arguments.is_empty() {
+        return Ok(vec![CommandTarget::resolve(context, None).await?]);
+    }
+
+    let mut targets = Vec::new();
+    for argument in arguments {
+        targets.push(CommandTarget::resolve(context, Some(argument)).await?);
+    }
+    Ok(targets)
+}
+
+/// Merges streams that are each in order of time. Errors and notices have no time and come first.
+fn in_order_of_time<S, E>(streams: Vec<S>) -> impl Stream<Item = S::Item>
+where
+    S: Stream<Item = Result<messages::LogsLine, E>> + Unpin,
+{
+    let streams: Vec<_> = streams.into_iter().map(StreamExt::peekable).collect();
+
+    stream::unfold(streams, async |mut streams| {
+        let mut heads = Vec::new();
+        for (index, stream) in streams.iter_mut().enumerate() {
+            if let Some(head) = std::pin::Pin::new(stream).peek().await {
+                let at = head
+                    .as_ref()
+                    .ok()
+                    .and_then(|line| Timestamp::parse(&line.at));
+                heads.push((at, index));
+            }
+        }
+
+        let (_, earliest) = heads.into_iter().min()?;
+        let line = streams[earliest].next().await?;
+        Some((line, streams))
+    })
 }
 
 /// Formats the replica and node of a log line, plus its container or revision if the line is not

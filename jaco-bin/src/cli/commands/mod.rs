@@ -9,6 +9,7 @@ pub(super) mod cluster;
 mod confirm;
 pub(super) mod console;
 pub(super) mod context;
+pub(super) mod copy;
 pub(super) mod deploy;
 #[cfg(target_os = "linux")]
 pub(super) mod dial_stdio;
@@ -38,6 +39,7 @@ pub(super) mod rotate;
 #[cfg(target_os = "linux")]
 pub(super) mod self_upgrade;
 pub(super) mod status;
+pub(super) mod stop;
 mod target;
 pub(super) mod token;
 pub(super) mod top;

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use jaco_core::error::Error;
-use jaco_core::manifest::Builds;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::scheduler::forecast::Forecast;
 use jaco_core::time::format_duration;
@@ -14,16 +13,22 @@ use jaco_core::view::replica::ReplicaDetail;
 use crate::cli::args::PlanArgs;
 use crate::cli::printer::upper;
 use crate::cli::wiring::{GetQuery, client, messages, with_retries};
-use crate::cli::{Context, Failure};
+use crate::cli::{Context, Failure, files};
 
 use super::apply;
+use super::build::{self, ImageReuse};
 
 pub(in crate::cli) async fn run(context: &Context, args: &PlanArgs) -> Result<(), Failure> {
     let here = || args.lose.is_none().then_some(Path::new("jaco.yaml"));
     let jaco = args.jaco.as_deref().or_else(here);
     let bundle = match jaco {
         Some(jaco) => {
-            let mut bundle = apply::resolve(context, jaco, &args.files, false, Builds::Refused)?;
+            let manifests = files::read(jaco, &args.files.compose)?;
+            let profiles = &args.files.profiles;
+            let reuse = ImageReuse::Plan { pull: args.pull };
+            let images = build::current_images(context, &manifests, profiles, reuse).await?;
+
+            let mut bundle = apply::resolve(context, &manifests, profiles, false, &images)?;
             take_bytes(&mut bundle.contents);
             serde_json::to_vec(&bundle).map_err(Error::internal)?
         }
@@ -59,7 +64,12 @@ fn format_forecast(forecast: &Forecast) -> String {
     lines.extend(forecast.volumes.iter().map(|it| format!("  = {it}")));
     let short = forecast.short.iter();
     lines.extend(short.map(|s| format!("  ! {}/{}: {}", s.deployment, s.service, s.reason)));
-    if lines.len() == heading {
+    // A replica that is replaced in place has a notice instead of a line.
+    let changes_services = forecast
+        .changes
+        .iter()
+        .any(|change| change.kind == "service");
+    if lines.len() == heading && !changes_services {
         lines.push("  no replica would start, stop or move".to_owned());
     }
     lines.join("\n") + "\n"
@@ -86,6 +96,12 @@ fn reasons(detail: &ReplicaDetail) -> String {
     let code = row.code.map(|code| format!("{code}: ")).unwrap_or_default();
     let message = row.message.iter();
     lines.extend(message.map(|message| format!("  because: {code}{message}")));
+    if let Some(services) = row.details.get("services_down") {
+        lines.push(format!("  services down: {services}"));
+    }
+    if let Some(advice) = row.details.get("advice") {
+        lines.push(format!("  what to do: {}", advice.replace('\n', "\n    ")));
+    }
     lines.push(format!("  restarts: {}", detail.restart_count));
     lines.extend(detail.crashes.iter().map(|crash| {
         let ran = format_duration(Duration::from_secs(crash.ran_seconds));

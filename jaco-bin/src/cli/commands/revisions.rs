@@ -4,6 +4,7 @@ use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
 
 use super::confirm::confirm;
+use super::target::{CommandTarget, deployment_or_local};
 use crate::cli::args::Scaling;
 use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure, go_output};
@@ -34,9 +35,10 @@ pub(in crate::cli) async fn delete(
 
 pub(in crate::cli) async fn rollback(
     context: &Context,
-    deployment: String,
+    deployment: Option<String>,
     to: Option<u64>,
 ) -> Result<(), Failure> {
+    let deployment = deployment_or_local(deployment)?;
     let client = client(&context.global)?;
     let request = messages::RollbackRequest { deployment, to };
     let applied: AppliedRevision = with_retries(|| client.rollback(request.clone())).await?;
@@ -51,8 +53,9 @@ pub(in crate::cli) async fn scale(
     target: Scaling,
     yes: bool,
 ) -> Result<(), Failure> {
+    let name = deployment_or_local(target.deployment.clone())?;
     let client = client(&context.global)?;
-    let query = GetQuery::named(&target.deployment);
+    let query = GetQuery::named(&name);
     // Ignore errors: the scale request below reports an invalid target.
     let deployment: Option<DeploymentDetail> =
         with_retries(|| client.get_deployment(query.clone()))
@@ -68,24 +71,31 @@ pub(in crate::cli) async fn scale(
         && service.data_per_replica
         && target.replicas as usize > service.wanted.max(1)
     {
-        confirm_data_split(context, &target, yes)?;
+        confirm_data_split(context, &name, &target.service, yes)?;
     }
     let request = messages::ScaleRequest {
-        deployment: target.deployment,
+        deployment: name,
         service: target.service,
         replicas: target.replicas,
     };
     let applied: AppliedRevision = with_retries(|| client.scale(request.clone())).await?;
+
+    if applied.changed {
+        context.printer.note(
+            "notice: the next `jaco deploy` or `jaco apply` returns to the number of replicas in \
+             the files; to keep this one, set `replicas` in jaco.yaml",
+        );
+    }
     context.printer.document(&applied, revision)
 }
 
 /// Warns that new replicas start without data, and asks for confirmation on a terminal.
-fn confirm_data_split(context: &Context, target: &Scaling, yes: bool) -> Result<(), Failure> {
-    let Scaling {
-        deployment,
-        service,
-        ..
-    } = target;
+fn confirm_data_split(
+    context: &Context,
+    deployment: &str,
+    service: &str,
+    yes: bool,
+) -> Result<(), Failure> {
     context.printer.note(&format!(
         "notice: each replica of {deployment}/{service} has its own volume, and new replicas \
          start with an empty one; clients reach all replicas under the same name"
@@ -93,12 +103,22 @@ fn confirm_data_split(context: &Context, target: &Scaling, yes: bool) -> Result<
     confirm(context, "This splits the data between the replicas.", yes)
 }
 
-pub(in crate::cli) async fn restart(context: &Context, target: &str) -> Result<(), Failure> {
+pub(in crate::cli) async fn restart(
+    context: &Context,
+    target: Option<&str>,
+) -> Result<(), Failure> {
+    let target = CommandTarget::resolve(context, target).await?;
+    if let Some(service) = &target.shadowed_service {
+        let name = &target.deployment;
+        context.printer.note(&format!(
+            "notice: restarting the deployment {name}, not the service {service}"
+        ));
+    }
+
     let client = client(&context.global)?;
-    let (deployment, service) = target.split_once('/').unwrap_or((target, ""));
     let request = messages::RestartRequest {
-        deployment: deployment.to_owned(),
-        service: service.to_owned(),
+        deployment: target.deployment,
+        service: target.service,
     };
     let applied: AppliedRevision = with_retries(|| client.restart(request.clone())).await?;
     context.printer.document(&applied, revision)

@@ -1,6 +1,5 @@
 //! `jaco status`: shows or watches deployments, replicas, schedules, routes and certificates.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -9,25 +8,20 @@ use jaco_core::id::{DeploymentName, ServiceName};
 use jaco_core::view::brief::brief;
 use jaco_core::view::replica::ReplicaRow;
 use jaco_core::view::route::RouteRow;
-use jaco_core::view::status::{DeploymentRow, ScheduledJobRow, Status as StatusView};
+use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, Status as StatusView};
 
 use crate::cli::args::StatusArgs;
 use crate::cli::printer::{out, row, table, upper};
 use crate::cli::wiring::{client, messages, now, with_retries};
-use crate::cli::{Context, Failure};
+use crate::cli::{Context, Failure, files};
 
 use super::cert;
-use super::target::target;
+use super::target::CommandTarget;
 
 pub(in crate::cli) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
-    let (deployment, service) = target(args.target.as_deref());
-    let consistent = context.global.consistent;
-    let request = messages::StatusRequest {
-        deployment,
-        service,
-        consistent,
-    };
+    let request = request(context, args.target.as_deref()).await?;
+
     if !args.watch {
         let status: StatusView = with_retries(|| client.status(request.clone())).await?;
         return context.printer.document(&status, render);
@@ -44,6 +38,38 @@ pub(in crate::cli) async fn run(context: &Context, args: &StatusArgs) -> Result<
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
+}
+
+/// Lists replicas only. Unlike `jaco status`, it defaults to the deployment of the current folder.
+pub(in crate::cli) async fn ps(context: &Context, target: Option<&str>) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let local = files::local_deployment();
+    let request = request(context, target.or(local.as_deref())).await?;
+
+    let status: StatusView = with_retries(|| client.status(request.clone())).await?;
+    let list = ReplicaList {
+        replicas: status.replicas,
+    };
+    context
+        .printer
+        .document(&list, |list| replicas(&list.replicas))
+}
+
+/// Builds the request for a target, or for all deployments.
+async fn request(
+    context: &Context,
+    target: Option<&str>,
+) -> Result<messages::StatusRequest, Failure> {
+    let target = match target {
+        Some(text) => CommandTarget::resolve(context, Some(text)).await?,
+        None => CommandTarget::default(),
+    };
+
+    Ok(messages::StatusRequest {
+        deployment: target.deployment,
+        service: target.service,
+        consistent: context.global.consistent,
+    })
 }
 
 pub(super) fn render(status: &StatusView) -> String {
@@ -71,15 +97,12 @@ pub(super) fn render(status: &StatusView) -> String {
 
 pub(super) fn deployments(rows: &[DeploymentRow]) -> String {
     let rows = rows.iter().map(|row| {
-        let why = row
-            .status_details
-            .iter()
-            .map(|(service, why)| format!("{service}: {}", brief(why)));
+        let why: Vec<String> = row.reasons().iter().map(|reason| brief(reason)).collect();
         row![
             row.name,
             row.applied_revision,
             upper(&row.status),
-            why.collect::<Vec<_>>().join("; ")
+            why.join("; ")
         ]
     });
     table(&["DEPLOYMENT", "REVISION", "STATUS", "WHY"], rows)
@@ -173,21 +196,4 @@ fn age(span: Duration) -> String {
         7_200..172_800 => format!("{}h", seconds / 3_600),
         _ => format!("{}d", seconds / 86_400),
     }
-}
-
-/// Returns one line per service, with the number of replicas in each state.
-pub(super) fn progress_lines(status: &StatusView) -> Vec<String> {
-    let mut services: BTreeMap<&str, BTreeMap<String, usize>> = BTreeMap::new();
-    for row in status.replicas.iter().filter(|row| !row.one_off) {
-        let states = services.entry(row.service.as_str()).or_default();
-        *states.entry(row.state.as_str().to_owned()).or_default() += 1;
-    }
-    let line = |(service, states): (&str, BTreeMap<String, usize>)| {
-        let states: Vec<String> = states
-            .into_iter()
-            .map(|(state, count)| format!("{count} {state}"))
-            .collect();
-        format!("  {service}: {}", states.join(", "))
-    };
-    services.into_iter().map(line).collect()
 }

@@ -44,7 +44,7 @@ pub(in crate::cli) fn run(context: &Context, args: &Validate) -> Result<(), Fail
         }
     }
     if !(args.print && printer.is_table()) {
-        printer.document(&output, render)?;
+        printer.document(&output, |output| render(output, args.all))?;
     }
     if output.valid {
         Ok(())
@@ -59,23 +59,37 @@ fn print_document(printer: Printer, document: &serde_json::Value) -> Result<(), 
     printer.document(document, |_| yaml)
 }
 
-fn render(output: &ValidateOutput) -> String {
+fn render(output: &ValidateOutput, lists_all: bool) -> String {
     if !output.valid {
         // Omit the table, so that the errors do not scroll out of view.
         return String::new();
     }
-    let rows = output.keys.iter().map(|key| {
-        let note = key.note.clone().unwrap_or_default();
-        row![key.path, upper(&key.class), note]
-    });
-    let keys = table(&["KEY", "CLASS", "NOTE"], rows);
+
+    let rows: Vec<_> = output
+        .keys
+        .iter()
+        .filter(|key| lists_all || key.class != KeyClass::Honoured)
+        .map(|key| {
+            row![
+                key.path,
+                upper(&key.class),
+                key.note.clone().unwrap_or_default()
+            ]
+        })
+        .collect();
+    let keys = if rows.is_empty() {
+        String::new()
+    } else {
+        table(&["KEY", "CLASS", "NOTE"], rows) + "\n"
+    };
+
     let ignored = output
         .keys
         .iter()
         .filter(|key| key.class == KeyClass::Ignored)
         .count();
     format!(
-        "{keys}\n{}valid: {} keys, {ignored} ignored\n",
+        "{keys}{}valid: {} keys, {ignored} ignored\n",
         host_access(output),
         output.keys.len()
     )

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use jaco_core::cluster::volume_copies::{CopyKind, TransferStage};
+use jaco_core::cluster::volume_copies::{CopyKind, TransferKind, TransferStage};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::view::status::{WaitOutcome, wait_outcome};
@@ -68,13 +68,25 @@ pub(super) async fn status(context: &Context, deployment: Option<String>) -> Res
     })
 }
 
+/// Returns the time of the backup that a volume was restored from, which the store still has.
+fn restored_data_at(row: &CopyRow) -> Option<Timestamp> {
+    let arrival = row.arrival.as_ref()?;
+
+    arrival
+        .data_at
+        .filter(|_| arrival.kind == TransferKind::Restore)
+}
+
 /// Renders the table of volumes, which `jaco status` shows too.
 pub(super) fn render(rows: &[CopyRow]) -> String {
     let ago = |at| format!("{} ago", age(at));
     let rows = rows.iter().map(|it| {
         let backup = match (&it.backup, it.next_backup_at) {
             (Some(last), _) => format!("{}, {}", ago(last.at), size(last.bytes)),
-            (None, Some(next)) => format!("first at {next}"),
+            (None, Some(next)) => match restored_data_at(it) {
+                Some(at) => format!("{}, restored", ago(at)),
+                None => format!("first at {next}"),
+            },
             (None, None) => "none".to_owned(),
         };
         let standby = match (

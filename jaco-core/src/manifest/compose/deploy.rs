@@ -264,6 +264,14 @@ fn constraint(view: View<'_>) -> Option<Constraint> {
         view.findings.notice(view.at(), view.path, message);
         return None;
     }
+    if attribute == "node.platform.os" {
+        if value.eq_ignore_ascii_case("linux") == equal {
+            return None;
+        }
+        return view.invalid(format!(
+            "constraint {text:?} matches no node: every node runs linux"
+        ));
+    }
     let attribute = match attribute.strip_prefix("node.labels.") {
         Some(label) if !label.is_empty() => Attribute::Label(label.to_owned()),
         _ if attribute == "node.hostname" => Attribute::Hostname,
@@ -271,7 +279,7 @@ fn constraint(view: View<'_>) -> Option<Constraint> {
         _ => {
             return view.invalid(format!(
                 "constraint {text:?} uses unknown attribute {attribute:?}; use node.hostname, \
-                 node.labels.<key> or node.platform.arch"
+                 node.labels.<key>, node.platform.arch or node.platform.os"
             ));
         }
     };

@@ -72,6 +72,14 @@ pub(crate) fn web_port(node: &YamlNode) -> Option<(u16, u16)> {
     Some((web, container))
 }
 
+/// Returns the container port of an entry that publishes a single TCP port.
+pub(crate) fn tcp_port(node: &YamlNode) -> Option<u16> {
+    let entry = readable_entry(node)?;
+    let Range { first, last } = entry.container;
+
+    (entry.protocol == Protocol::Tcp && first == last).then_some(first)
+}
+
 /// Returns true if an entry publishes only on a loopback address.
 pub(crate) fn is_loopback_port(node: &YamlNode) -> bool {
     readable_entry(node).is_some_and(|entry| entry.is_local)

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::id::DeploymentName;
+use crate::images::push::repository_with_registry;
 use crate::manifest::findings::Findings;
 use crate::manifest::position::At;
 use crate::manifest::read::{
@@ -43,6 +45,65 @@ pub struct Build {
     pub extra_hosts: Vec<String>,
     pub pull: bool,
     pub no_cache: bool,
+}
+
+impl Build {
+    /// Returns true if both services can share one image: they build the same thing, and publish it
+    /// to the same repository or to none.
+    #[doc(hidden)]
+    pub fn is_same_image(&self, other: &Self) -> bool {
+        let anonymous = |build: &Self| Self {
+            service: String::new(),
+            image: build.repository(),
+            ..build.clone()
+        };
+
+        anonymous(self) == anonymous(other)
+    }
+
+    /// Returns the repository to publish the image to, if `image:` names a registry.
+    #[doc(hidden)]
+    pub fn repository(&self) -> Option<String> {
+        repository_with_registry(self.image.as_deref()?)
+    }
+
+    /// Returns true if `image:` has a tag or a digest, and so selects an image without a build.
+    #[doc(hidden)]
+    pub fn selects_image(&self) -> bool {
+        let name = self
+            .image
+            .as_deref()
+            .and_then(|image| image.rsplit('/').next());
+
+        name.is_some_and(|name| name.contains([':', '@']))
+    }
+
+    /// Returns true if an earlier build of this service can have produced the name `image`.
+    #[doc(hidden)]
+    pub fn produces(&self, deployment: &DeploymentName, image: &str) -> bool {
+        let Some((name, tag)) = image.rsplit_once(':') else {
+            return false;
+        };
+        let is_image_id = tag.len() == 12 && tag.bytes().all(|byte| byte.is_ascii_hexdigit());
+
+        is_image_id
+            && match self.repository() {
+                Some(repository) => name == repository,
+                None => name.starts_with(&format!("jaco/{deployment}/")),
+            }
+    }
+}
+
+/// Returns true if `path` is the `build` key of a service that has its built image.
+pub(super) fn is_built(builds: Builds<'_>, path: &str) -> bool {
+    let Builds::Done(images) = builds else {
+        return false;
+    };
+
+    let services = Path::Key(&Path::Root, "services");
+    images
+        .keys()
+        .any(|service| Path::Key(&Path::Key(&services, service), "build").to_string() == path)
 }
 
 /// Decodes every `build:` in a document. Relative contexts are resolved against `base`.
@@ -157,7 +218,7 @@ fn built_by_name(
 fn set_built(service: &mut Mapping, image: &str, at: At) {
     service.set("image", at, YamlNode::text(image, at));
     // An image that was pushed directly to the nodes cannot be pulled.
-    if crate::images::push::repository_with_registry(image).is_none() {
+    if repository_with_registry(image).is_none() {
         service.set("pull_policy", at, YamlNode::text("never", at));
     }
 }

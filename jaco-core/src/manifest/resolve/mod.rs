@@ -30,7 +30,7 @@ use super::findings::{Findings, Notice};
 use super::position::FileId;
 use super::read::{Path, View};
 use super::spec::DeploymentSpec;
-use super::starter::Starter;
+use super::starter::{DomainChoice, Starter};
 use super::yaml::{self, YamlEntry, YamlNode};
 use super::{merge, paths};
 use crate::error::{Error, ErrorCode, Report};
@@ -41,6 +41,10 @@ use loader::Loader;
 use reading::ProjectReader;
 use recording::RecordingFiles;
 use variables::FileVariables;
+
+/// The kind that `jaco init` writes for a bind of a build context.
+const BUILD_CONTEXT_KIND: &str =
+    "config # the build context; remove the mount if the image has these files";
 
 /// The name and text of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +99,8 @@ pub fn resolve(request: &ResolveRequest<'_>, files: &dyn ProjectFiles) -> Resolv
     let mut keys = Vec::new();
     let files = RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let parts = resolve_parts(request, &files, &findings, &mut keys);
-    let (report, notices) = findings.into_parts();
+    let (report, mut notices) = findings.into_parts();
+    notices.retain(|notice| !builds::is_built(request.builds, &notice.path));
     let (bundle, spec, document) = match parts.filter(|_| report.is_empty()) {
         Some((bundle, spec, document)) => (Some(bundle), Some(spec), Some(document)),
         None => (None, None, None),
@@ -130,11 +135,13 @@ pub fn compose_files(jaco: &Source, files: &dyn ProjectFiles) -> Result<Vec<Stri
 }
 
 /// Generates a `jaco.yaml` for the compose files, starting with the text of `request.jaco`.
-/// `domain` is used for published services that specify no domain.
+/// `domain` is used for published services that specify no domain. In the form
+/// `<domain>=<service>:<port>` it describes one route.
 ///
 /// # Errors
 ///
-/// Returns the violations found while reading the compose files.
+/// Returns the violations found while reading the compose files, or a service in `domain` that they
+/// do not have.
 pub fn starter(
     request: &ResolveRequest<'_>,
     domain: Option<&str>,
@@ -143,6 +150,23 @@ pub fn starter(
     let findings = Findings::default();
     let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let documents = documents(request, files, &findings, &mut Vec::new());
+
+    let choice = domain.and_then(DomainChoice::parse);
+    if let Some(service) = choice.and_then(DomainChoice::service)
+        && let Some(Documents {
+            compose: Some(compose),
+            file,
+            ..
+        }) = &documents
+        && !compose
+            .section("services")
+            .iter()
+            .any(|entry| entry.key == service)
+    {
+        let message = format!("--domain names the service {service:?}, which this file lacks");
+        findings.invalid_file(*file, message);
+    }
+
     match documents.and_then(|it| Some((it.compose?, it.variables))) {
         Some((compose, variables)) if !findings.has_violations() => {
             let has_base = request.compose_has_base_dir;
@@ -167,16 +191,29 @@ pub fn starter(
             };
             let head = &super::starter::named(&request.jaco.text, variables.project_name());
             let binds_without_kind = reading.binds_without_kind.borrow();
+            let builds = builds::decode(&compose, "", &findings);
             let binds = |path: &str| {
                 let bind = paths::join_explicit("", path);
-                binds_without_kind
-                    .get(&bind)
-                    .map(|word| (bind.clone(), *word))
+                let suggested = *binds_without_kind.get(&bind)?;
+
+                // A volume would keep the first version of the source code.
+                let is_source = !paths::is_in_home(&bind)
+                    && builds
+                        .iter()
+                        .any(|build| paths::join_explicit("", &build.context) == bind);
+                Some((
+                    bind,
+                    if is_source {
+                        BUILD_CONTEXT_KIND
+                    } else {
+                        suggested
+                    },
+                ))
             };
             Ok(super::starter::write(
                 &compose,
                 head,
-                domain,
+                choice,
                 is_privileged,
                 binds,
             ))

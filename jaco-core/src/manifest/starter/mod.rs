@@ -5,6 +5,7 @@
 //! reason.
 
 mod caddy;
+mod domain;
 mod keys;
 mod logins;
 mod nginx_proxy;
@@ -18,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
+pub use self::domain::DomainChoice;
 use self::logins::LoginSecrets;
 pub use self::logins::StarterSecret;
 use self::route::{StarterRoute, TRIAL, Withheld};
@@ -70,6 +72,16 @@ pub struct Starter {
 }
 
 impl Starter {
+    /// Returns true if the file has a route for `domain` that is not commented out.
+    #[doc(hidden)]
+    pub fn routes(&self, domain: &str) -> bool {
+        let start = format!("  - domain: {} ", domain.to_ascii_lowercase());
+
+        self.text
+            .lines()
+            .any(|line| line.to_ascii_lowercase().starts_with(&start))
+    }
+
     /// Returns a sentence for each route that is commented out.
     pub fn withheld_routes(&self) -> impl Iterator<Item = &str> {
         let comments = self
@@ -82,13 +94,13 @@ impl Starter {
 
 /// Generates the file, starting with `head`.
 ///
-/// `domain` is used for published services that specify no domain. `is_privileged` identifies the
+/// `choice` is used for published services that specify no domain. `is_privileged` identifies the
 /// services that need `allow_privileged`, and `undecided` suggests a kind for an ambiguous relative
 /// bind.
 pub(crate) fn write(
     compose: &YamlNode,
     head: &str,
-    domain: Option<&str>,
+    choice: Option<DomainChoice<'_>>,
     is_privileged: impl Fn(&str) -> bool,
     undecided: impl Fn(&str) -> Option<(String, &'static str)>,
 ) -> Starter {
@@ -102,9 +114,19 @@ pub(crate) fn write(
     let mut logins = LoginSecrets::new(&deployment);
     let mut routes = proxied_routes(&services, &mut logins);
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
-    if proxied.is_empty() {
-        routes = published_routes(&services, domain);
+
+    let domain = choice.map(DomainChoice::domain);
+    if let Some(chosen) = choice.and_then(DomainChoice::route) {
+        routes.retain(|route| route.domain != chosen.domain || !route.path.is_empty());
+        routes.insert(0, chosen);
     }
+    if proxied.is_empty() {
+        add_published_routes(&mut routes, &services, domain);
+    }
+    if let Some(domain) = domain.filter(|_| routes.is_empty()) {
+        routes = domain::guess(&services, domain);
+    }
+
     let mut text = format!("# How JACO runs the compose file next to this one.\n{head}");
     if !routes.is_empty() {
         text += "routes:\n";
@@ -176,13 +198,19 @@ fn proxied_routes<'a>(
     routes
 }
 
-/// Returns a route for each service that publishes port 80 or 443 itself.
-fn published_routes<'a>(
+/// Adds a route for each service that has none and publishes port 80 or 443 itself.
+fn add_published_routes<'a>(
+    routes: &mut Vec<StarterRoute<'a>>,
     services: &[StarterService<'a>],
     domain: Option<&str>,
-) -> Vec<StarterRoute<'a>> {
-    let mut routes = Vec::new();
+) {
+    let chosen = routes.first().map(|route| route.service);
+
     for service in services.iter().filter(|service| service.has_addresses()) {
+        if chosen == Some(service.name) {
+            continue;
+        }
+
         // Prefer port 80: on 443 the container terminates TLS itself, which the ingress now does.
         let ports = service
             .web_ports()
@@ -203,7 +231,6 @@ fn published_routes<'a>(
             ..StarterRoute::new(service.name, "", port)
         });
     }
-    routes
 }
 
 /// Returns the lines of a service's entry that its compose keys need to be valid.

@@ -1,0 +1,92 @@
+//! Everyday commands in a project's folder, which take the deployment from its `jaco.yaml`.
+
+use jaco_testkit::project::Project;
+
+use crate::support::{bed, transcript};
+
+const COMPOSE: &str = "\
+services:
+  web:
+    build: app
+    ports: ['8080:80']
+    depends_on: [worker]
+    stop_grace_period: 1s
+  worker:
+    build: app
+    command: sh -c 'echo working; sleep 600'
+    stop_grace_period: 1s
+";
+
+const SESSION: &str = r#"
+node-1$ mkdir app; echo "FROM $REGISTRY/web:1" > app/Dockerfile
+node-1$ jaco init --domain shop.test && echo '    tls: off' >> jaco.yaml
+  then `jaco deploy`
+node-1$ jaco plan
+  + service web
+node-1$ jaco apply jaco.yaml --build --dry-run
+  Would apply revision: 1
+
+# Equal builds run once, and later commands keep their image.
+node-1$ jaco deploy --domain shop.test 2>&1 | tee deploy.log
+  waiting for the nodes to load it
+  web is at http://shop.test/
+node-1$ test "$(grep -c '^Building' deploy.log)" = 1 && ! grep 'is ignored' deploy.log
+node-1$ jaco apply jaco.yaml --dry-run
+  web keeps its image jaco/shop/web:
+  Nothing would change
+node-1$ jaco plan
+  no replica would start, stop or move
+
+node-1$ jaco exec -e MOOD=calm web sh -c 'echo "$MOOD" "$@"' sh --output json
+  calm --output json
+node-1$ jaco exec shop/web -u 7 -- id -u
+  7
+node-1$ jaco run -e MOOD=busy worker sh -c 'echo "$MOOD"'
+  busy
+node-1~ jaco logs
+  working
+node-1$ jaco logs web worker
+  [shop-worker-1@node-1] working
+
+node-1$ mkdir -p site/css; echo one > site/css/a; head -c 5000000 /dev/urandom > site/large
+node-1$ jaco cp site web:/tmp && jaco cp web:/tmp/site back && diff -r site back
+node-1$ jaco cp site/. web:/tmp/site/css && jaco cp web:/tmp/site/css/. back && cat back/a
+  one
+node-1$ jaco cp site/css/a web:/tmp/b && jaco cp shop-web-1:/tmp/b . && cat b
+  one
+node-1$ ! jaco cp web:/nothing .
+  No such file
+node-1$ ! jaco cp b web:/nothing/
+  has no folder
+
+node-1$ jaco scale web=2
+  the next `jaco deploy`
+node-1$ jaco stop
+  Stopping shop/web
+  Stopping shop/worker
+node-1~ ! jaco ps | grep shop-
+node-1$ jaco start
+  Starting shop/web (replicas: 2)
+  Starting shop/worker (replicas: 1)
+node-1~ test "$(jaco ps web | grep -c RUNNING)" = 2
+node-1$ jaco start web
+  Nothing to start
+node-1$ jaco restart worker && jaco history
+  restart worker
+node-1$ cd app; ! jaco logs
+  name a deployment
+"#;
+
+#[test]
+fn commands_use_the_deployment_of_the_folder() {
+    let bed = bed("folder", 1);
+    bed.form_cluster().unwrap();
+
+    let project = Project::new("folder").unwrap();
+    project
+        .write("compose.yaml", &format!("name: shop\n{COMPOSE}"))
+        .unwrap();
+    project.write("env", "").unwrap();
+
+    transcript::run(&bed, &project, SESSION);
+}

@@ -1,0 +1,125 @@
+//! Finds the service and port for the domain that `jaco init --domain` was given.
+
+use super::route::{StarterRoute, Withheld};
+use super::service::{StarterService, last_number};
+use crate::manifest::compose::{is_loopback_port, tcp_port};
+use crate::manifest::spec::RouteSpec;
+use crate::manifest::yaml::YamlNode;
+
+/// The usual ports of SSH, mail, DNS, databases and brokers, which do not speak HTTP.
+const NOT_HTTP: [u16; 18] = [
+    22, 25, 53, 110, 143, 465, 587, 993, 995, 1433, 1883, 3306, 5432, 5672, 6379, 9092, 11211,
+    27017,
+];
+/// Maximum number of routes that are suggested as comments.
+const MAX_SUGGESTIONS: usize = 20;
+
+/// The value of `--domain`: `<domain>` or `<domain>=<service>:<port>`.
+#[derive(Clone, Copy, Debug)]
+pub struct DomainChoice<'a> {
+    pub(super) domain: &'a str,
+    pub(super) upstream: Option<(&'a str, u16)>,
+}
+
+impl<'a> DomainChoice<'a> {
+    /// Parses the value. Returns `None` if the text after `=` is not a service and a port.
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let Some((domain, upstream)) = text.split_once('=') else {
+            return Some(Self {
+                domain: text,
+                upstream: None,
+            });
+        };
+
+        let (service, port) = upstream.rsplit_once(':')?;
+        let port = port.parse().ok().filter(|port| *port > 0)?;
+        Some(Self {
+            domain,
+            upstream: Some((service, port)),
+        })
+    }
+
+    /// Returns the domain, which is not validated.
+    pub fn domain(self) -> &'a str {
+        self.domain
+    }
+
+    /// Returns true if `route` has the domain, and the service and port if the value names them.
+    pub fn matches(self, route: &RouteSpec) -> bool {
+        let upstream = (route.service.as_str(), route.port);
+
+        route.domain.as_str().eq_ignore_ascii_case(self.domain)
+            && self.upstream.is_none_or(|chosen| chosen == upstream)
+    }
+
+    /// Returns the service, if the value names one.
+    pub(crate) fn service(self) -> Option<&'a str> {
+        self.upstream.map(|(service, _)| service)
+    }
+
+    /// Returns the route that the value describes, if it names a service.
+    pub(super) fn route(self) -> Option<StarterRoute<'a>> {
+        let (service, port) = self.upstream?;
+
+        Some(StarterRoute {
+            comment: "from --domain".to_owned(),
+            ..StarterRoute::new(service, self.domain, port)
+        })
+    }
+}
+
+/// Returns the routes for a domain if no service publishes port 80 or 443. A single public port
+/// gets the route. Otherwise each candidate is commented out, since a wrong guess could expose it.
+pub(super) fn guess<'a>(services: &[StarterService<'a>], domain: &str) -> Vec<StarterRoute<'a>> {
+    let mut public = Vec::new();
+    let mut private = Vec::new();
+
+    for service in services.iter().filter(|service| service.has_addresses()) {
+        for entry in service.node.items("ports") {
+            let candidates = if is_loopback_port(entry) {
+                &mut private
+            } else {
+                &mut public
+            };
+            candidates.extend(tcp_port(entry).map(|port| (service.name, port)));
+        }
+
+        let exposed = service
+            .node
+            .items("expose")
+            .iter()
+            .filter_map(YamlNode::as_text);
+        private.extend(
+            exposed
+                .filter_map(last_number)
+                .map(|port| (service.name, port)),
+        );
+    }
+
+    for candidates in [&mut public, &mut private] {
+        candidates.retain(|(_, port)| !NOT_HTTP.contains(port));
+        candidates.sort_unstable();
+        candidates.dedup();
+    }
+
+    let (candidates, reason) = match public[..] {
+        [(service, port)] => {
+            return vec![StarterRoute {
+                comment: "the only published port that may serve HTTP".to_owned(),
+                ..StarterRoute::new(service, domain, port)
+            }];
+        }
+        [] => (private, "is not published to other hosts"),
+        _ => (public, "is one of several published ports"),
+    };
+
+    candidates
+        .into_iter()
+        .take(MAX_SUGGESTIONS)
+        .map(|(service, port)| StarterRoute {
+            comment: "remove the comment signs to use this route".to_owned(),
+            withheld: Some(Withheld::Protected(format!("port {port} {reason}"))),
+            ..StarterRoute::new(service, domain, port)
+        })
+        .collect()
+}

@@ -1,0 +1,111 @@
+//! Detects routes that answer most requests with a server error, from the traffic that the nodes
+//! last reported. Such a route can lead to replicas that all look healthy.
+
+use crate::cluster::deployment::Deployment;
+use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::state::ClusterState;
+use crate::cluster::traffic::Responses;
+use crate::manifest::spec::{Placement, RouteSpec, ServiceSpec};
+
+/// Minimum number of errors, so that a few requests to a quiet site raise no alarm.
+const MIN_ERRORS: u64 = 5;
+
+/// The prefix of a route's label. Names of deployments and services contain no space.
+pub(super) const LABEL_PREFIX: &str = "route ";
+
+/// A route that answers most requests with a status of 500 or above.
+pub(super) struct FailingRoute<'a> {
+    pub(super) route: &'a RouteSpec,
+    responses: Responses,
+}
+
+impl FailingRoute<'_> {
+    /// Returns a label such as `route shop.example.com/api`.
+    pub(super) fn label(&self) -> String {
+        format!("{LABEL_PREFIX}{}", name(self.route))
+    }
+
+    pub(super) fn reason(&self) -> String {
+        let errors = self.responses.errors;
+        let requests = self.responses.count();
+
+        format!("{errors} of the last {requests} requests failed with 5xx")
+    }
+
+    /// Returns the topic of the incident. Every released version must be able to decode its kind,
+    /// so the subject marks it as a route's.
+    pub(super) fn topic(&self) -> Topic {
+        Topic::of(ProblemKind::ReplicaGivenUp, &self.label())
+    }
+}
+
+/// Returns the failing routes of a deployment.
+pub(super) fn of<'a>(state: &ClusterState, deployment: &'a Deployment) -> Vec<FailingRoute<'a>> {
+    open_routes(deployment)
+        .map(|route| FailingRoute {
+            route,
+            responses: responses(state, route),
+        })
+        .filter(|failing| failing.responses.errors >= MIN_ERRORS)
+        .filter(|failing| is_mostly_errors(&failing.responses))
+        .collect()
+}
+
+/// Returns the route's domain and path if the topic is that of a failing route.
+pub(crate) fn route_of(topic: &Topic) -> Option<&str> {
+    let route = topic.subject.strip_prefix(LABEL_PREFIX)?;
+
+    (topic.kind == ProblemKind::ReplicaGivenUp).then_some(route)
+}
+
+/// Returns true if a route has answered successfully, or is no longer open. A lack of requests
+/// proves nothing.
+pub(crate) fn has_recovered(state: &ClusterState, route_name: &str) -> bool {
+    state
+        .deployments
+        .values()
+        .flat_map(|deployment| open_routes(deployment))
+        .filter(|route| name(route) == route_name)
+        .map(|route| responses(state, route))
+        .all(|responses| responses.count() > 0 && !is_mostly_errors(&responses))
+}
+
+/// Returns the routes that should answer. Errors during maintenance or a stop are intended.
+fn open_routes(deployment: &Deployment) -> impl Iterator<Item = &RouteSpec> {
+    let spec = deployment.spec();
+    let is_open = !deployment.deleting && deployment.maintenance.is_none();
+
+    spec.routes.iter().filter(move |route| {
+        let service = spec.services.get(&route.service);
+        is_open && !service.is_some_and(is_stopped)
+    })
+}
+
+/// Sums a route's responses over the nodes with a recent report.
+fn responses(state: &ClusterState, route: &RouteSpec) -> Responses {
+    let name = name(route);
+    let reports = state
+        .nodes
+        .values()
+        .filter(|node| node.usage.is_some_and(|usage| usage.counts(state.clock)))
+        .filter_map(|node| node.traffic.as_ref()?.routes.get(&name));
+
+    let mut sum = Responses::default();
+    for report in reports {
+        sum.add(report);
+    }
+    sum
+}
+
+fn is_stopped(service: &ServiceSpec) -> bool {
+    service.replicas == 0 && service.placement != Placement::Global
+}
+
+fn is_mostly_errors(responses: &Responses) -> bool {
+    responses.errors > responses.count() / 2
+}
+
+/// Returns the name under which nodes report the route's traffic.
+fn name(route: &RouteSpec) -> String {
+    format!("{}{}", route.domain, route.path)
+}

@@ -1,0 +1,94 @@
+//! The decisions of `jaco stop` and `jaco start`, which scale services to zero and back.
+//!
+//! No record marks a service as stopped. The count to return to is in the revision before the one
+//! that scaled the service to zero.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::deployment::{DeploymentDetail, History};
+use super::revision_diff::RevisionDiff;
+use super::status::{ServiceProgress, Status};
+use crate::cluster::deployment::ReplicaState;
+use crate::id::ServiceName;
+
+/// Returns the services, each after those that it depends on.
+pub fn start_order(deployment: &DeploymentDetail) -> Vec<&ServiceProgress> {
+    let mut waiting: Vec<&ServiceProgress> = deployment.services.iter().collect();
+    let mut ordered = Vec::new();
+
+    while !waiting.is_empty() {
+        let names: BTreeSet<&str> = waiting.iter().map(|row| row.service.as_str()).collect();
+        let is_free = |row: &&ServiceProgress| {
+            let needed = dependencies(&deployment.compose, &row.service);
+            !needed.iter().any(|name| names.contains(name))
+        };
+
+        let next = waiting.iter().position(is_free).unwrap_or_default();
+        ordered.push(waiting.remove(next));
+    }
+
+    ordered
+}
+
+/// Returns true if all replicas of the service have completed. Scaling such a job to zero and back
+/// would run it again.
+pub fn has_completed(status: &Status, service: &ServiceName) -> bool {
+    let mut replicas = status
+        .replicas
+        .iter()
+        .filter(|row| row.service == *service && !row.one_off)
+        .peekable();
+
+    replicas.peek().is_some() && replicas.all(|row| row.state == ReplicaState::Completed)
+}
+
+/// Returns the revision that scaled the service to zero, unless files were applied since.
+pub fn stopped_in(history: &History, service: &ServiceName) -> Option<u64> {
+    let cause = format!("scale {service}=0");
+
+    history
+        .revisions
+        .iter()
+        .take_while(|row| row.cause != "apply")
+        .find(|row| row.cause == cause)
+        .map(|row| row.revision)
+}
+
+/// Returns the service's number of replicas in the older revision, if the newer one changed it.
+pub fn replicas_before(diff: &RevisionDiff, service: &ServiceName) -> Option<u32> {
+    let change = diff
+        .changes
+        .iter()
+        .find(|change| change.kind == "service" && change.name == service.as_str())?;
+    let [before, _] = change.replicas?;
+
+    u32::try_from(before).ok()
+}
+
+/// Returns the number of replicas that `jaco.yaml` or the compose file sets.
+pub fn declared_replicas(jaco: &Value, compose: &Value, service: &ServiceName) -> u32 {
+    let mut entries = jaco["services"].as_array().into_iter().flatten();
+    let entry = entries.find(|entry| entry["name"] == service.as_str());
+    let composed = &compose["services"][service.as_str()];
+
+    // An interpolated number is a string.
+    let number = |value: &Value| match value {
+        Value::String(text) => text.parse().ok(),
+        other => u32::try_from(other.as_u64()?).ok(),
+    };
+    entry
+        .and_then(|entry| number(&entry["replicas"]))
+        .or_else(|| number(&composed["deploy"]["replicas"]))
+        .or_else(|| number(&composed["scale"]))
+        .unwrap_or(1)
+}
+
+fn dependencies<'a>(compose: &'a Value, service: &ServiceName) -> Vec<&'a str> {
+    match &compose["services"][service.as_str()]["depends_on"] {
+        Value::Array(names) => names.iter().filter_map(Value::as_str).collect(),
+        Value::Object(conditions) => conditions.keys().map(String::as_str).collect(),
+        _ => Vec::new(),
+    }
+}
