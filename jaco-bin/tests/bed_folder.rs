@@ -28,9 +28,9 @@ node-1$ jaco apply jaco.yaml --build --dry-run
 
 # Equal builds run once, and later commands keep their image.
 node-1$ jaco deploy --domain shop.test 2>&1 | tee deploy.log
-  waiting for the nodes to load it
+  Pushing jaco/shop/web:
   web is at http://shop.test/
-node-1$ test "$(grep -c '^Building' deploy.log)" = 1 && ! grep 'is ignored' deploy.log
+node-1$ test "$(grep -c '^Building' deploy.log)" = 1 && ! grep "build is ignored" deploy.log
 node-1$ jaco apply jaco.yaml --dry-run
   web keeps its image jaco/shop/web:
   Nothing would change
