@@ -67,7 +67,7 @@ pub const HONOURED_SERVICE_KEYS: &Notes = &[
     ("cpu_rt_period", "needs the right host"), ("cpu_rt_runtime", "needs the right host"),
     ("device_cgroup_rules", "needs the right host"), ("oom_kill_disable", "needs the right host"),
     ("oom_score_adj", "a value below 0 requires the right `host`"),
-    ("restart", "`no` and `on-failure`: a container that exits with code 0 is not restarted"),
+    ("restart", "only `always` and `unless-stopped` restart after an exit with code 0"),
 ];
 
 /// Ignored service keys, each with the reason.
