@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::is_routed;
+use super::expiry::is_routed;
 use crate::backoff::Backoff;
 use crate::cluster::certs::{Certificate, Stage};
 use crate::cluster::node::Node;

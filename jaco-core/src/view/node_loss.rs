@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::replica::visible_state;
 use super::volume_copies::after_loss;
-use crate::cluster::deployment::{Phase, ReplicaState};
+use crate::cluster::deployment::Phase;
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
@@ -48,7 +47,7 @@ pub(super) fn services_down(state: &ClusterState, node: &NodeName) -> Option<Str
 
         for replica in stranded {
             let mut peers = deployment.replicas_of(&replica.service);
-            if !peers.any(|peer| visible_state(state, peer) == ReplicaState::Running) {
+            if !peers.any(|peer| peer.is_serving() && !state.is_lost(&peer.node)) {
                 down.insert(format!("{}/{}", deployment.name, replica.service));
             }
         }
