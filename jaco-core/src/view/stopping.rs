@@ -1,7 +1,7 @@
 //! The decisions of `jaco stop` and `jaco start`, which scale services to zero and back.
 //!
-//! No record marks a service as stopped. The count to return to is in the revision before the one
-//! that scaled the service to zero.
+//! No record marks a service as stopped. The count to return to is in the revision that precedes
+//! the scale to zero.
 
 use std::collections::BTreeSet;
 
