@@ -345,7 +345,7 @@ fn values_of_the_wrong_type_are_rejected() {
              number from 0 to 1",
             "compose.yaml:4:79 validation_failed services.web.deploy.placement.constraints[0]: \
              constraint \"node.rank == manager\" uses unknown attribute \"node.rank\"; \
-             use node.hostname, node.labels.<key> or node.platform.arch",
+             use node.hostname, node.labels.<key>, node.platform.arch or node.platform.os",
             "compose.yaml:4:103 validation_failed services.web.deploy.placement.constraints[1]: \
              constraint \"node.hostname = a\" must compare with == or !=",
         ],

@@ -27,7 +27,7 @@ use serde_json::{Map, Value, json};
 
 use crate::support::describe::deployment;
 
-/// The domain passed to `jaco init` if a compose file publishes port 80 without naming one.
+/// The domain passed to `jaco init` for a compose file that names none.
 const DOMAIN: &str = "street.example.org";
 
 /// One directory of the corpus.

@@ -3,6 +3,7 @@ valid: true
 ignored: [build, consistency, develop, name]
 notices:
   - services.web.volumes[2]: gets its own copy of "./ocr"
+routes: {street.example.org: "web:8000"}
 services:
   web:
     image: paper-trail:dev

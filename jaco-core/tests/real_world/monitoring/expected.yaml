@@ -1,5 +1,6 @@
 # Agents run once on every node; configuration and the secret travel with the deployment.
 valid: true
+routes: {street.example.org: "dashboards:3000"}
 services:
   metrics:
     image: prom/prometheus:v2.53.1

@@ -1,6 +1,7 @@
 # Variables from .env, a base service from another file, a graphics card.
 valid: true
 ignored: [name]
+routes: {street.example.org: "server:2342"}
 services:
   server:
     image: ghcr.io/shoebox-photos/server:2.3
