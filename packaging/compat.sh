@@ -4,14 +4,24 @@
 #   compat.sh <commit>
 #
 # The commit's sources and binaries, and cargo-semver-checks if it is missing, go to target/released.
+# JACO_RELEASED_BIN_DIR names a folder with the commit's jaco and jacod, which are then not built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$PWD/target/released
 released=$work/src
+programs=$work/program
 
-rm -rf "$released" "$work/program"
-mkdir -p "$released" "$work/program"
+rm -rf "$released" "$programs"
+mkdir -p "$released" "$programs"
 git archive "$1" | tar -x -C "$released"
+
+echo "== The version"
+version_of() { sed -n 's/^version = "\(.*\)"/\1/p' "$1/Cargo.toml"; }
+if [ "$(version_of .)" = "$(version_of "$released")" ]; then
+    # An upgrade skips every node that already reports the version of the release.
+    echo "$1 is version $(version_of .) too: raise the version in Cargo.toml" >&2
+    exit 1
+fi
 
 echo "== The public API of jaco-core"
 export PATH=$PATH:$work/bin
@@ -19,14 +29,22 @@ command -v cargo-semver-checks >/dev/null ||
     cargo install cargo-semver-checks@0.51.0 --locked --debug --root "$work"
 cargo semver-checks --package jaco-core --baseline-root "$released" --release-type minor
 
-echo "== The release's example program, built against today's jaco-core"
-git archive "$1" | tar -x -C "$work/program"
-sed -i "s|^jaco-core = .*|jaco-core = { path = \"$PWD/jaco-core\" }|; /^members = \[/,/^]/c members = [\"examples/embed-scheduler\", \"patches/base2histogram\"]" \
-    "$work/program/Cargo.toml"
-cargo test --quiet --manifest-path "$work/program/Cargo.toml" --package embed-scheduler \
-    --target-dir "$work/program-target"
+echo "== The release's tests, test kit and example, built against today's jaco-core"
+git archive "$1" | tar -x -C "$programs"
+members='"jaco-core", "jaco-testkit", "examples/embed-scheduler", "patches/base2histogram"'
+sed -i -e "s|^jaco-core = .*|jaco-core = { path = \"$PWD/jaco-core\" }|" \
+    -e "/^members = \[/,/^]/c members = [$members]" "$programs/Cargo.toml"
+# The release's own jaco-core loses its library and keeps its tests.
+sed -i -e 's/^name = "jaco-core"/name = "released-tests"\nautolib = false/' \
+    -e 's/^\[dependencies\]/&\njaco-core.workspace = true/' "$programs/jaco-core/Cargo.toml"
+in_programs=(--quiet --manifest-path "$programs/Cargo.toml" --target-dir "$work/program-target")
+cargo check "${in_programs[@]}" --all-targets --package released-tests --package jaco-testkit
+cargo test "${in_programs[@]}" --package embed-scheduler
 
-echo "== The release's data directories and command line, with today's daemon"
-(cd "$released" && cargo build --quiet --locked --package jaco-bin --bins --target-dir "$work/target")
-JACO_RELEASED_BIN_DIR=$work/target/debug cargo test --workspace --test integration \
-    bed_released -- --ignored
+echo "== The release's data directories and command line, and the upgrade of its cluster"
+if [ -z "${JACO_RELEASED_BIN_DIR:-}" ]; then
+    (cd "$released" &&
+        cargo build --quiet --locked --package jaco-bin --bins --target-dir "$work/target")
+    export JACO_RELEASED_BIN_DIR=$work/target/debug
+fi
+cargo test --workspace --test integration ::released_ -- --ignored --nocapture --test-threads 1

@@ -17,19 +17,24 @@ env:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     container:
       image: rust:1.95.0-bookworm
       # Test clusters create namespaces and run Docker Engines, whose storage cannot be an overlay.
       options: --privileged --init --cgroupns host --volume /var/lib/jaco-bed
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The compatibility check reads the commit of the last release.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
       - name: Check the tag and the key
         run: |
           test "v$(make -s version)" = "$GITHUB_REF_NAME"
           test -n "$JACO_RELEASE_KEY"
       - run: rustup component add clippy rustfmt && cargo install --locked cargo-nextest
       - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL .ci/run
+      - run: env -u JACO_RELEASE_KEY -u JACO_RELEASE_URL make test-compat
 
   build:
     runs-on: ubuntu-24.04

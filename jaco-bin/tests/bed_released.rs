@@ -1,13 +1,16 @@
 //! Upgrades a cluster whose data was written by the last release.
 
-use std::path::PathBuf;
 use std::process::Command;
 
+use anyhow::ensure;
 use jaco_testkit::bed::{Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-use crate::support::{apply, binaries, builder, containers, deploy_web, replicas, write_web};
+use crate::support::releases::INSTALLED;
+use crate::support::{
+    apply, binaries, builder, containers, deploy_web, released_binaries, replicas,
+};
 
 /// Commands whose output shows the stored state and does not change on its own.
 const QUERIES: [&[&str]; 6] = [
@@ -47,7 +50,7 @@ fn assert_serves(host: &Host) {
 #[test]
 #[ignore = "needs the binaries of the last release: make test-compat"]
 fn released_data_directory_opens() {
-    let released = PathBuf::from(std::env::var_os("JACO_RELEASED_BIN_DIR").unwrap());
+    let released = released_binaries();
     let bed = builder("released", 3).binaries(&released).build().unwrap();
     bed.form_cluster().unwrap();
     let (first, project) = (bed.host(1), Project::new("released").unwrap());
@@ -97,28 +100,37 @@ fn released_data_directory_opens() {
 
 #[test]
 #[ignore = "needs the binaries of the last release: make test-compat"]
-fn released_member_blocks_route_rules() {
-    let released = PathBuf::from(std::env::var_os("JACO_RELEASED_BIN_DIR").unwrap());
+fn released_member_blocks_new_settings() {
+    let released = released_binaries();
     let bed = builder("mixed", 2).binaries(&released).build().unwrap();
     bed.form_cluster().unwrap();
+
     let project = Project::new("mixed").unwrap();
-    let route = "  - {domain: web.example.com, service: web, port: 80, tls: off, allow: private}\n";
-    write_web(&bed, &project, route, 1);
-    for (host, expected) in bed
-        .hosts()
-        .iter()
-        .zip(["older version", "Applied revision"])
-    {
+    deploy_web(&bed, &project, 1);
+    let settings = "deployment: web\nservices: [{name: web, group: members}]\n";
+    project.write("jaco.yaml", settings).unwrap();
+
+    // The refusal names the version that the setting needs.
+    for (host, expected) in bed.hosts().iter().zip(["0.2.0", "Applied revision"]) {
         host.stop_daemon().unwrap();
         let jacod = binaries().join("jacod");
         host.daemon().replace_program(Some(&jacod));
         host.start_daemon().unwrap();
-        let catch_up = || host.jaco_text(&["status", "--consistent"]);
-        poll_ok(SOON, "the node has caught up", catch_up).unwrap();
+
+        poll_ok(SOON, "the node reports its new version", || {
+            let mut jaco = Command::new(binaries().join("jaco"));
+            let listed = host.run(jaco.args(["node", "list", "--consistent", "-o", "json"]))?;
+            let list: Value = serde_json::from_slice(&listed.stdout)?;
+            ensure!(list["nodes"][host.index() - 1]["version"] == INSTALLED);
+            Ok(())
+        })
+        .unwrap();
+
         let mut jaco = Command::new(binaries().join("jaco"));
-        jaco.args(["apply", &project.path("jaco.yaml")]);
-        let output = host.run(jaco.envs(host.environment())).unwrap();
+        let output = host.run(jaco.args(["apply", &project.path("jaco.yaml")]));
+        let output = output.unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(printed.contains(expected), "{printed}");
+        assert_eq!(output.status.success(), host.index() == 2, "{printed}");
     }
 }

@@ -1,19 +1,20 @@
-//! `jaco self-upgrade` on a plain Debian host with systemd.
+//! `jaco self-upgrade` and `jaco cluster upgrade` on plain Debian hosts with systemd.
 
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use jaco_testkit::bed::http::{Request, send};
 use jaco_testkit::bed::{Host, Machine, SOON, poll_until};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::laptop::Laptop;
 use crate::support::releases::{INSTALLED, Releases, SERVER};
-use crate::support::{bed, ssh};
+use crate::support::{bed, released_binaries, ssh};
 
-/// Sends requests to the host while `work` runs. They can be delayed, but none may fail.
-fn under_load(host: &Host, work: impl FnOnce()) {
+/// Sends requests to each host while `work` runs. They can be delayed, but none may fail.
+fn under_load(hosts: &[Host], work: impl FnOnce()) {
     let is_done = AtomicBool::new(false);
     let visit = || {
         let request = Request::get("web.test", "/health").timeout(Duration::from_secs(60));
@@ -21,14 +22,22 @@ fn under_load(host: &Host, work: impl FnOnce()) {
         while !is_done.load(Ordering::Relaxed) {
             let answer = send("127.0.0.1:80", &request).map(|answer| answer.status);
             statuses.push(answer.map_err(|error| format!("{error:#}")));
+            // A new daemon has a deadline, so leave it some processor time.
+            thread::sleep(Duration::from_millis(10));
         }
         statuses
     };
     thread::scope(|scope| {
-        let client = scope.spawn(|| host.enter(visit).unwrap());
+        let clients: Vec<_> = hosts
+            .iter()
+            .map(|host| scope.spawn(move || host.enter(visit).unwrap()))
+            .collect();
         let worked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
         is_done.store(true, Ordering::Relaxed);
-        let statuses = client.join().unwrap();
+        let statuses: Vec<_> = clients
+            .into_iter()
+            .flat_map(|client| client.join().unwrap())
+            .collect();
         if let Err(panic) = worked {
             std::panic::resume_unwind(panic);
         }
@@ -97,7 +106,7 @@ fn regression_upgrade_is_verified_and_rolled_back_on_failure() {
         refuse(release);
     }
 
-    under_load(host, || {
+    under_load(bed.hosts(), || {
         for (count, release) in (1..).zip(["exits", "hangs"]) {
             let failed = upgrade(release);
             let outcome = format!("does not respond; {INSTALLED} was restored");
@@ -183,4 +192,109 @@ fn cluster_upgrade_stops_at_the_first_failed_node() {
     assert_eq!(versions(), [now.clone(), now]);
     let again = upgrade("good", &hosts);
     assert_eq!(again["hosts"], json!([]), "{again}");
+}
+
+#[test]
+#[ignore = "needs the binaries of the last release: make test-compat"]
+fn released_cluster_upgrades_under_load() {
+    let bed = bed("rolling", 3);
+    let boot = |host| Machine::boot(host, bed.registry().address()).unwrap();
+    let machines: Vec<Machine> = bed.hosts().iter().map(boot).collect();
+    let laptop = Laptop::new(&bed);
+    ssh::authorize(&laptop, &machines);
+
+    let released = released_binaries();
+    let releases = Releases::after(&released, bed.host(1).directory().join("releases"));
+    for (machine, host) in machines.iter().zip(bed.hosts()) {
+        releases.serve(host);
+        let key = releases.directory.join("release.pub");
+        machine.put(&key, "/etc/jaco-release.pub").unwrap();
+    }
+
+    // The released command line creates the cluster.
+    let login = |machine: &Machine| format!("root@{}", machine.address());
+    let logins: Vec<String> = machines.iter().map(login).collect();
+    let mut up = Command::new(released.join("jaco"));
+    up.args(["up", "--yes", "--package"]);
+    let (code, _, message) = laptop.run(up.arg(releases.package()).args(&logins), "");
+    assert_eq!(code, 0, "{message}");
+
+    let first = &machines[0];
+    deploy_shop(first, &bed.image("web:1"));
+    for machine in &machines {
+        let fetch = "curl -fsS --max-time 5 -H 'Host: web.test' http://127.0.0.1/health";
+        let is_served = || machine.run(fetch).unwrap().status.success();
+        poll_until(SOON, "the route is served", is_served).unwrap();
+    }
+    let before: Vec<String> = machines.iter().map(container_starts).collect();
+
+    under_load(bed.hosts(), || {
+        let url = format!("http://{SERVER}/good/{}.tar.gz", releases.name());
+        let mut words = vec!["cluster", "upgrade", "--yes", "--url", &url];
+        words.extend(logins.iter().map(String::as_str));
+        let done = laptop.json(&words, "");
+        assert_eq!(done["hosts"].as_array().map(Vec::len), Some(3), "{done}");
+
+        poll_until(SOON, "every node reports the new version", || {
+            let list = first.shell("jaco node list -o json").unwrap();
+            let list: Value = serde_json::from_str(&list).unwrap();
+            (0..3).all(|node| list["nodes"][node]["version"] == INSTALLED)
+        })
+        .unwrap();
+
+        // The new version reads the same files as the same containers.
+        let applied = first.shell("jaco apply /root/jaco.yaml --wait -o json");
+        let applied: Value = serde_json::from_str(&applied.unwrap()).unwrap();
+        assert_eq!(applied["changed"], false, "{applied}");
+    });
+
+    let after: Vec<String> = machines.iter().map(container_starts).collect();
+    assert_eq!(after, before);
+}
+
+/// Deploys a routed service, two services that share a volume, and a job.
+fn deploy_shop(machine: &Machine, image: &str) {
+    let compose = json!({
+        "services": {
+            "web": {"image": image, "restart": "always", "deploy": {"replicas": 3}},
+            "db": {
+                "image": image,
+                "hostname": "storage",
+                "container_name": "shop-storage",
+                "volumes": ["data:/data"],
+                "healthcheck": {"test": "wget -qO- http://127.0.0.1/", "interval": "5s"},
+            },
+            "migrate": {"image": image, "command": "true", "restart": "no"},
+            "worker": {
+                "image": image,
+                "volumes": ["data:/data"],
+                "deploy": {"replicas": 2},
+                "depends_on": {
+                    "db": {"condition": "service_healthy", "restart": true},
+                    "migrate": {"condition": "service_completed_successfully"},
+                },
+            },
+        },
+        "volumes": {"data": {}},
+    });
+    let settings = json!({
+        "deployment": "shop",
+        "routes": [{"domain": "web.test", "service": "web", "port": 80, "tls": "off"}],
+    });
+
+    let script = format!(
+        "cd /root && echo '{compose}' > compose.yaml && echo '{settings}' > jaco.yaml && \
+         jaco apply jaco.yaml --wait"
+    );
+    machine.shell(&script).unwrap();
+}
+
+/// Lists the ID, the state and the start time of each container on a machine.
+fn container_starts(machine: &Machine) -> String {
+    let format = "{{.Name}} {{.Id}} {{.State.Status}} {{.State.StartedAt}}";
+    let script = format!("docker inspect --format '{format}' $(docker ps --all --quiet) | sort");
+    let starts = machine.shell(&script).unwrap();
+
+    assert!(starts.contains("running"), "{starts}");
+    starts
 }

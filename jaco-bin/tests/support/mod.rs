@@ -42,6 +42,12 @@ pub fn binaries() -> PathBuf {
     std::env::var_os("JACO_BIN_DIR").map_or_else(|| built.to_owned(), PathBuf::from)
 }
 
+/// Returns the folder of the last release's programs.
+pub fn released_binaries() -> PathBuf {
+    let folder = std::env::var_os("JACO_RELEASED_BIN_DIR");
+    PathBuf::from(folder.expect("make test-compat sets JACO_RELEASED_BIN_DIR"))
+}
+
 /// Returns the number of voters according to the leader.
 pub fn voters(bed: &Bed) -> Option<usize> {
     let statuses = bed

@@ -44,7 +44,24 @@ impl Releases {
         releases
     }
 
-    /// Returns the Debian package of the binaries under test.
+    /// Packages the binaries in `released`, and those under test as their upgrade.
+    pub fn after(released: &Path, directory: PathBuf) -> Self {
+        let version = INSTALLED.to_owned();
+        let releases = Self { directory, version };
+
+        releases.shell(&format!(
+            "minisign -G -W -p release.pub -s release.key
+             export COMPRESSION=1
+             $PACKAGING/dist.sh {} installed
+             MINISIGN_KEY=release.key $PACKAGING/dist.sh {} good",
+            released.display(),
+            super::binaries().display(),
+        ));
+
+        releases
+    }
+
+    /// Returns the Debian package to install before an upgrade.
     pub fn package(&self) -> PathBuf {
         let packages = self.directory.join("installed").read_dir().unwrap();
         let mut packages = packages.map(|file| file.unwrap().path());
