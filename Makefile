@@ -93,11 +93,20 @@ test: deps ## Run every check, and all but the long tests
 .PHONY: test-all
 test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
-	@$(MAKE) test-compat test-engines test-benches test-cli test-arm64
+	@$(MAKE) test-compat test-behaviour test-engines test-benches test-cli test-arm64
 
 .PHONY: test-compat
-test-compat: deps ## Check that the API and the data of the last release still work
+test-compat: deps ## Check the API, the data and an upgrade of the last release
 	@packaging/compat.sh $(RELEASED)
+
+.PHONY: test-behaviour
+test-behaviour: deps $(JACO_COMPOSE) ## Compare how small projects run with docker compose 5
+	JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --workspace --test integration bed_behaviour:: -- \
+		--include-ignored --nocapture
+
+$(JACO_COMPOSE):
+	@micromamba create --quiet --yes --prefix $(CURDIR)/target/compose \
+		--channel conda-forge docker-compose=5
 
 .PHONY: test-cli
 test-cli: ## Check that the command line compiles for macOS and Windows
@@ -279,9 +288,7 @@ bench-mesh: deps release ## TCP over the encrypted mesh compared with the bare l
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) mesh
 
 .PHONY: parity-config
-parity-config: ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<path>, or micromamba)
-	@[ -x $(JACO_COMPOSE) ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/compose \
-		--channel conda-forge docker-compose=5
+parity-config: $(JACO_COMPOSE) ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<path>, or micromamba)
 	@JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --quiet -p jaco-core --test integration \
 		manifest_reference -- --include-ignored --nocapture
 

@@ -4,6 +4,7 @@
 
 mod bed_address;
 mod bed_backup;
+mod bed_behaviour;
 mod bed_browser;
 mod bed_build;
 mod bed_certs;
