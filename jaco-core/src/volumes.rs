@@ -37,7 +37,7 @@ pub struct Wanted {
 ///
 /// # Errors
 ///
-/// `validation_failed` if it does not exist, or exists on several nodes.
+/// `validation_failed` if it does not exist, or several nodes have it and none or several use it.
 pub fn find<'a>(
     state: &ClusterState,
     list: &'a VolumeList,
@@ -51,7 +51,13 @@ pub fn find<'a>(
         is_same_path(&row.volume, &wanted.key)
             && wanted.node.as_ref().is_none_or(|node| row.node == *node)
     };
-    let found: Vec<&VolumeRow> = of_it.clone().filter(matches).collect();
+    let mut found: Vec<&VolumeRow> = of_it.clone().filter(matches).collect();
+
+    // A scale-down can leave unused volumes of the same name on other nodes.
+    if found.iter().any(|row| !row.used_by.is_empty()) {
+        found.retain(|row| !row.used_by.is_empty());
+    }
+
     match found.as_slice() {
         [one] => match unreachable_holder(state, list, wanted, one) {
             Some(silent) => Err(ambiguous(wanted, [silent, &one.node].into_iter())),

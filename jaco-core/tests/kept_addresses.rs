@@ -122,3 +122,24 @@ fn removed_services_and_deployments_keep_nothing() {
     converge(&mut cluster, |_| {});
     assert!(cluster.state.subnets.is_empty());
 }
+
+#[test]
+fn former_address_survives_a_silent_daemon() {
+    let with_volume = |version| {
+        format!(
+            "{}  db: {{image: 'd:{version}', volumes: [/d]}}",
+            compose(1, 0)
+        )
+    };
+    let mut cluster = running("", &with_volume(1));
+    let former = only(&cluster, "db").address().unwrap();
+    apply(&mut cluster, "", &with_volume(2)).unwrap();
+    converge(&mut cluster, |_| {});
+
+    let db = only(&cluster, "db");
+    lose(&mut cluster, &db.node);
+
+    let forwards = forwards(&cluster.state, &only(&cluster, "proxy").node);
+    let forward = forwards.iter().find(|forward| forward.address == former);
+    assert_eq!(forward.unwrap().target, db.address());
+}

@@ -1,5 +1,7 @@
-//! Rollouts that wait for each other: groups, and `depends_on.restart`.
+//! Services that wait for each other: groups, `depends_on.restart`, and the order of a delete.
 
+use jaco_core::cluster::Command;
+use jaco_core::cluster::deployment::Replica;
 use jaco_core::view::status::status;
 use jaco_testkit::builders::Cluster;
 
@@ -94,4 +96,21 @@ fn dependents_restart_after_their_dependency() {
         assert_eq!([web.number, proxy.number, edge.number], [2; 3]);
         assert_eq!(plain.number, 1);
     }
+}
+
+#[test]
+fn delete_stops_dependents_first() {
+    let mut cluster = running("", &chain(1));
+    cluster.must(Command::Delete {
+        deployment: "shop".into(),
+    });
+
+    converge(&mut cluster, |cluster| {
+        let serves = |name| replicas(cluster, name).iter().any(Replica::is_serving);
+        let is_gone = |name| replicas(cluster, name).is_empty();
+        assert!(serves("web") || is_gone("proxy") && is_gone("plain"));
+        assert!(serves("proxy") || is_gone("edge"));
+    });
+
+    assert!(cluster.state.deployments.is_empty());
 }

@@ -185,3 +185,16 @@ fn service_waits_for_the_volume_of_a_removed_node() {
     assert_eq!(only(&cluster, "job").state(), ReplicaState::Pending);
     assert_eq!(only(&cluster, "job").node, only(&cluster, "web").node);
 }
+
+#[test]
+fn start_first_without_effect_gets_a_notice() {
+    let notices = |settings: &str| {
+        let jaco = format!("{JACO}{settings}");
+        let resolved = Project::default().resolve(&jaco, &compose(1, START_FIRST, ""));
+        format!("{:?}", resolved.notices)
+    };
+
+    assert_eq!(notices(""), "[]");
+    let global = notices("services: [{name: web, placement: global}]");
+    assert!(global.contains("web stops first despite"), "{global}");
+}

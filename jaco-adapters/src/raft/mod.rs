@@ -20,14 +20,16 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use jaco_core::cluster::Command;
 use jaco_core::cluster::failure_detection::LEADER_LEASE;
+use jaco_core::cluster::state::STATE_FORMAT;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::MemberId;
 use jaco_core::ports::{Clock, MemberLog, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Config, SnapshotPolicy};
 use rustls::ClientConfig;
+use tokio::sync::watch;
 
 pub use consensus::RaftConsensus;
 pub use disk::OpenError;
@@ -107,9 +109,9 @@ pub async fn open(
 /// start, instead of replaying the log by its own rules.
 async fn save_new_formats(
     raft: openraft::Raft<Types, StateMachine>,
-    mut states: tokio::sync::watch::Receiver<Arc<jaco_core::cluster::ClusterState>>,
+    mut states: watch::Receiver<Arc<ClusterState>>,
 ) {
-    let mut saved = jaco_core::cluster::state::STATE_FORMAT;
+    let mut saved = STATE_FORMAT;
     loop {
         let changed = states.wait_for(|state| state.format != saved).await;
         let Ok(format) = changed.map(|state| state.format) else {

@@ -17,7 +17,7 @@ use super::size::Size;
 use super::spec::{
     Attribute, Condition, Constraint, DeploymentSpec, MountSource, NetworkAttachment, NetworkMode,
     NetworkSpec, Placement, Resources, RestartPolicy, RouteSpec, ServiceKind, ServiceSpec,
-    VolumeSpec,
+    UpdateOrder, VolumeSpec,
 };
 use super::spec_hash::spec_hash;
 use super::validate::{self, Rules};
@@ -59,6 +59,7 @@ pub(crate) fn assemble(
         return None;
     }
     let replicas = replicas_at(&jaco, &compose);
+    let updates = updates_at(&compose);
     let start = document?.at;
     let volumes = std::mem::take(&mut jaco.volumes);
     let sharing = volume_sharing(&jaco);
@@ -89,7 +90,37 @@ pub(crate) fn assemble(
             findings.notice(*at, path, message);
         }
     }
+    report_ignored_orders(&spec, &updates, findings);
     Some(spec)
+}
+
+/// Returns the location of each service's `update_config`.
+fn updates_at(compose: &Compose) -> Vec<(ServiceName, At)> {
+    let services = compose.services.iter();
+    services
+        .filter_map(|service| Some((service.name.clone(), service.deploy.update_at?)))
+        .collect()
+}
+
+/// Adds a notice for each `order: start-first` that can have no effect.
+fn report_ignored_orders(
+    spec: &DeploymentSpec,
+    updates: &[(ServiceName, At)],
+    findings: &Findings,
+) {
+    for (name, at) in updates {
+        let service = &spec.services[name];
+        let order = service.update.order;
+
+        if order == Some(UpdateOrder::StartFirst)
+            && let Some(reason) =
+                service.stop_first_reason(order, service.declares_unnamed_volume())
+        {
+            let path = compose::service_path(name, "deploy.update_config.order");
+            let message = format!("{name} stops first despite `order: start-first`: {reason}");
+            findings.notice(*at, &path, message);
+        }
+    }
 }
 
 /// Returns the `volumes` key of each service that has one.

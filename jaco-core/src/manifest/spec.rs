@@ -220,6 +220,35 @@ impl ServiceSpec {
             })
     }
 
+    /// Returns true if the manifests declare an anonymous volume that outlives its container.
+    pub(crate) fn declares_unnamed_volume(&self) -> bool {
+        let mut mounts = self.container.mounts.iter();
+        mounts.any(|mount| mount.source == MountSource::Anonymous && self.keeps(&mount.target))
+    }
+
+    /// Returns the reason why old replicas stop first, or `None` if their replacements start first.
+    ///
+    /// An anonymous volume passes from one container to the next, so two cannot share it.
+    pub(crate) fn stop_first_reason(
+        &self,
+        order: Option<UpdateOrder>,
+        has_unnamed_volume: bool,
+    ) -> Option<&'static str> {
+        let is_pinned = matches!(self.placement, Placement::Hosts(_) | Placement::Global);
+
+        match order {
+            _ if self.kind == ServiceKind::Job => Some("it is a job"),
+            Some(UpdateOrder::StopFirst) => Some("it sets `order: stop-first`"),
+            _ if is_pinned => Some("its placement allows one replica on each node"),
+            _ if has_unnamed_volume => Some("it has a volume without a name"),
+            None if self.is_stateful() => Some(
+                "it has a volume; set `deploy.update_config.order: start-first` if two containers \
+                 can use it at once",
+            ),
+            Some(UpdateOrder::StartFirst) | None => None,
+        }
+    }
+
     /// Returns true if an anonymous volume at `path` outlives its container. Always false for jobs.
     pub fn keeps(&self, path: &str) -> bool {
         self.kind == ServiceKind::Service && !self.disposable.contains(path)

@@ -44,6 +44,8 @@ struct ServiceAddresses {
     serving: Vec<Ipv4Addr>,
     /// Addresses of containers that have started, but do not serve.
     started: Vec<Ipv4Addr>,
+    /// Addresses of replicas that served when their node became unreachable.
+    silent: Vec<Ipv4Addr>,
     /// Addresses of replicas that do not serve, and have or will have a container.
     unready: Vec<Ipv4Addr>,
     /// Addresses whose container is gone or stopping.
@@ -120,18 +122,30 @@ impl ServiceAddresses {
             self.serving.push(address);
         }
 
-        if is_reachable && replica.is_started() && !replica.is_serving() {
-            self.started.push(address);
+        match (is_reachable, replica.is_serving()) {
+            (true, false) if replica.is_started() => self.started.push(address),
+            (false, true) => self.silent.push(address),
+            _ => {}
         }
     }
 
-    fn add_forwards(&self, scope: &Scope, forwards: &mut Vec<AddressForward>) {
+    /// Returns the replicas that get the connections to other addresses.
+    fn targets(&self) -> &[Ipv4Addr] {
+        if !self.serving.is_empty() {
+            return &self.serving;
+        }
+
         // During a rollout, a short wait is better than a refusal by a replica that is starting.
-        let live = if self.serving.is_empty() && !self.is_rolling_out {
-            &self.started
-        } else {
-            &self.serving
-        };
+        if !self.started.is_empty() && !self.is_rolling_out {
+            return &self.started;
+        }
+
+        // Only the daemon of an unreachable node may be down.
+        &self.silent
+    }
+
+    fn add_forwards(&self, scope: &Scope, forwards: &mut Vec<AddressForward>) {
+        let live = self.targets();
 
         // A client that resolved several addresses still spreads its load over several replicas.
         let forward = |(turn, address): (usize, &Ipv4Addr), exempt| {

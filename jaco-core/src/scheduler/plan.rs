@@ -4,7 +4,7 @@
 //! reports, except for the steps after a rollout ends and one rebalancing move; no service drops
 //! below its minimum; a stateful replica is never placed away from its data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::barrier;
@@ -71,12 +71,23 @@ fn in_placement_order(spec: &DeploymentSpec) -> Vec<(&ServiceName, &ServiceSpec)
 
 fn plan_delete(plan: &mut DeploymentPlan<'_, '_>) {
     let deployment = plan.deployment;
-    remove_all(plan, deployment.replicas.values());
-    if deployment
-        .replicas
-        .values()
-        .all(|replica| is_gone(plan.state, replica))
-    {
+
+    // Dependents stop first, as with docker compose, so that they can finish their last writes.
+    let present = deployment.replicas.values();
+    let present = present.filter(|replica| !is_gone(plan.state, replica));
+    let needed: BTreeSet<&ServiceName> = present
+        .filter_map(|replica| deployment.spec().services.get(&replica.service))
+        .flat_map(|service| service.depends_on.keys())
+        .collect();
+
+    let replicas = deployment.replicas.values();
+    let may_stop = |replica: &&Arc<Replica>| {
+        replica.phase != Phase::Active || !needed.contains(&replica.service)
+    };
+    remove_all(plan, replicas.filter(may_stop));
+
+    let mut replicas = deployment.replicas.values();
+    if replicas.all(|replica| may_stop(&replica) && is_gone(plan.state, replica)) {
         plan.steps.push(Step::Finish {
             deployment: deployment.name.clone(),
         });

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::order::{ReplicaData, stop_first_reason};
+use super::order::has_unnamed_volume;
 use super::waiting::Dependencies;
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, ReplicaState};
@@ -30,7 +30,8 @@ pub(super) struct Update<'a> {
     name: &'a ServiceName,
     rollout: Option<&'a Rollout>,
     spec: &'a ServiceSpec,
-    data: ReplicaData,
+    /// True if the replicas have an anonymous volume, or may have one.
+    has_unnamed_volume: bool,
     /// True while the rollout waits for that of another service.
     awaits_turn: bool,
     dependencies: Dependencies,
@@ -51,7 +52,7 @@ impl<'a> Update<'a> {
             name,
             rollout: deployment.rollouts.get(name),
             spec,
-            data: ReplicaData::of(deployment, name, spec),
+            has_unnamed_volume: has_unnamed_volume(deployment, name, spec),
             awaits_turn: false,
             dependencies: Dependencies::of(deployment, spec),
             proven_at: None,
@@ -67,9 +68,9 @@ impl<'a> Update<'a> {
     }
 
     /// Accounts for volumes that the image declares, which the spec does not show.
-    pub(super) fn with_data(self, keeps_data: bool) -> Self {
-        let data = self.data.or_unnamed(keeps_data);
-        Self { data, ..self }
+    pub(super) fn with_data(mut self, keeps_data: bool) -> Self {
+        self.has_unnamed_volume |= keeps_data && !self.spec.is_stateful();
+        self
     }
 
     /// Sets whether another service goes first. Only replicas that do not serve are replaced then.
@@ -151,7 +152,9 @@ impl<'a> Update<'a> {
 
     /// Returns true if the new replica starts before the old one stops.
     pub(super) fn starts_first(&self) -> bool {
-        stop_first_reason(self.spec, self.config().order, self.data).is_none()
+        let order = self.config().order;
+        let reason = self.spec.stop_first_reason(order, self.has_unnamed_volume);
+        reason.is_none()
     }
 
     /// Returns true if a replica is stable, so that the next step can follow.

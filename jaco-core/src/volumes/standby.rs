@@ -71,7 +71,19 @@ impl VolumeGroup<'_> {
         let holder = self.holder(state);
         let suited = (state.nodes.values()).filter(|it| self.unsuited(state, it).is_none());
         let next = suited.min_by_key(|it| (Some(&it.name) < holder, &it.name));
-        let none = || "no other node is ready to run the services that mount it".to_owned();
+        let none = || {
+            let others = state
+                .nodes
+                .values()
+                .filter(|node| Some(&node.name) != holder);
+            let reasons = others.filter_map(|node| self.unsuited(state, node));
+            let summary = "no other node can take it".to_owned();
+            [summary]
+                .into_iter()
+                .chain(reasons)
+                .collect::<Vec<_>>()
+                .join("; ")
+        };
         next.map(|it| &it.name).ok_or_else(none)
     }
 }

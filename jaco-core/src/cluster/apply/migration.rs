@@ -20,9 +20,9 @@ pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
     if state.has_format_2() || !depends_on_format(command) {
         return;
     }
-    let mut versions = state.member_versions().map(|(_, version)| version);
-    let is_supported = versions.all(|version| version >= Some(FORMAT_2_SINCE));
-    drop(versions);
+    let is_supported = state
+        .member_versions()
+        .all(|(_, version)| version >= Some(FORMAT_2_SINCE));
     if !is_supported {
         return;
     }

@@ -25,6 +25,8 @@ pub(crate) struct DeploySection {
     /// GPUs requested in `resources.reservations.devices`.
     pub(crate) devices: Vec<GpuRequest>,
     pub(crate) update: UpdateConfig,
+    /// The location of `update_config`, if the service sets it.
+    pub(crate) update_at: Option<At>,
     pub(crate) rollback: Option<UpdateConfig>,
     /// `None` if the service has neither `restart` nor `restart_policy`.
     pub(crate) restart: Option<RestartPolicy>,
@@ -89,6 +91,7 @@ const FAILURE_ACTIONS: &[(&str, FailureAction)] = &[
 pub(super) fn deploy(view: View<'_>) -> Option<DeploySection> {
     let mut fields = view.fields()?;
     let mut deploy = DeploySection {
+        update_at: view.node.get("update_config").map(|config| config.at),
         mode: fields.take("mode", choice(MODES)).unwrap_or_default(),
         replicas: fields.take("replicas", |view| Some((replicas(view)?, view.at()))),
         update: fields

@@ -20,12 +20,41 @@ impl Ruleset {
         let bridges = bridges::interfaces(state);
         self.chain(CHAIN, "nat", "prerouting", -110);
 
-        for forward in forwards(state, node) {
-            if let Some(bridge) = bridges.get(&forward.scope) {
-                self.add_forward(&forward, bridge);
+        let forwards = forwards(state, node);
+        for alike in forwards.chunk_by(|a, b| a.scope == b.scope && a.exempt == b.exempt) {
+            let Some(bridge) = bridges.get(&alike[0].scope) else {
+                continue;
+            };
+
+            self.add_exemption(alike, bridge);
+            for forward in alike {
+                self.add_forward(forward, bridge);
             }
         }
         self
+    }
+
+    /// Adds one rule for the exempt clients of several forwards, which keeps the table small.
+    fn add_exemption(&mut self, forwards: &[AddressForward], bridge: &str) {
+        let clients: Vec<Ipv4Addr> = forwards[0].exempt.iter().copied().collect();
+        if clients.is_empty() {
+            return;
+        }
+
+        let mut addresses: Vec<Ipv4Addr> = forwards.iter().map(|forward| forward.address).collect();
+        addresses.sort_unstable();
+
+        let matches = vec![
+            interface("iifname", "==", bridge),
+            equal("==", &payload("ip", "saddr"), &one_or_set(&clients)),
+            equal("==", &payload("ip", "daddr"), &one_or_set(&addresses)),
+        ];
+        self.rule(
+            CHAIN,
+            &format!("peers of {}", addresses[0]),
+            matches,
+            "accept",
+        );
     }
 
     fn add_forward(&mut self, forward: &AddressForward, bridge: &str) {
@@ -40,10 +69,7 @@ impl Ruleset {
             return self.rule(CHAIN, &comment, to_address, "drop");
         };
 
-        let mut exempt = forward.exempt.clone();
-        exempt.insert(target);
-        let exempt: Vec<Ipv4Addr> = exempt.into_iter().collect();
-        let others = equal("!=", &payload("ip", "saddr"), &one_or_set(&exempt));
+        let others = equal("!=", &payload("ip", "saddr"), &json!(target));
         let statements = [to_address.clone(), vec![others, dnat(target)]];
         self.statements(CHAIN, &comment, statements.concat());
 
