@@ -7,3 +7,5 @@ routes:
 services:
   - name: web
     ports: [] # without 80 and 443, which JACO's ingress uses
+  - name: db
+    volumes: shared # between its replicas, as in compose; or per-node

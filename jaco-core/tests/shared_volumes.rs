@@ -5,6 +5,7 @@ use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
+use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
 use jaco_core::node::ingress::table;
 use jaco_core::scheduler::update_notices;
 use jaco_core::view::status::status;
@@ -197,4 +198,27 @@ fn start_first_without_effect_gets_a_notice() {
     assert_eq!(notices(""), "[]");
     let global = notices("services: [{name: web, placement: global}]");
     assert!(global.contains("web stops first despite"), "{global}");
+}
+
+#[test]
+fn init_writes_the_meaning_that_compose_gives_to_volumes() {
+    let initialized = |others: &str| {
+        let source = |name: &str, text: &str| Source {
+            name: name.to_owned(),
+            text: text.to_owned(),
+        };
+        let request = ResolveRequest {
+            builds: Builds::Refused,
+            strict: false,
+            jaco: &source("jaco.yaml", JACO),
+            compose: &source("compose.yaml", &compose(1, "scale: 3", others)),
+            overrides: &[],
+            compose_has_base_dir: true,
+            profiles: &[],
+        };
+        starter(&request, None, &Project::default()).unwrap().text
+    };
+
+    assert!(initialized("").contains("- name: web\n    volumes: shared"));
+    assert!(!initialized(FILES).contains("volumes:"));
 }

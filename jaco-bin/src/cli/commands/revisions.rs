@@ -2,6 +2,7 @@
 
 use jaco_core::view::changes::AppliedRevision;
 use jaco_core::view::deployment::DeploymentDetail;
+use jaco_core::view::volume::VolumeList;
 
 use super::confirm::confirm;
 use super::target::{CommandTarget, deployment_or_local};
@@ -68,11 +69,20 @@ pub(in crate::cli) async fn scale(
         .into_iter()
         .find(|it| it.service.as_str() == target.service);
     if let Some(service) = service
-        && service.data_per_replica
         && target.replicas as usize > service.wanted.max(1)
     {
-        confirm_data_split(context, &name, &target.service, yes)?;
+        let declared = deployment
+            .as_ref()
+            .map(|detail| &detail.compose["services"]);
+        let has_mounts = declared.is_some_and(|all| !all[&target.service]["volumes"].is_null());
+
+        if service.data_per_replica {
+            confirm_data_split(context, &name, &target.service, yes)?;
+        } else if has_mounts {
+            confirm_shared_data(context, &name, &target.service, yes).await?;
+        }
     }
+
     let request = messages::ScaleRequest {
         deployment: name,
         service: target.service,
@@ -101,6 +111,30 @@ fn confirm_data_split(
          start with an empty one; clients reach all replicas under the same name"
     ));
     confirm(context, "This splits the data between the replicas.", yes)
+}
+
+/// Names the volumes that new replicas will share, and asks for confirmation on a terminal.
+async fn confirm_shared_data(
+    context: &Context,
+    deployment: &str,
+    service: &str,
+    yes: bool,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let read = || client.volumes(messages::ReadRequest { consistent: false });
+    let list: VolumeList = with_retries(read).await?;
+
+    let shared = list.named_volumes_of(deployment, service);
+    if shared.is_empty() {
+        return Ok(());
+    }
+
+    context.printer.note(&format!(
+        "notice: the replicas of {deployment}/{service} share {}",
+        shared.join(" and ")
+    ));
+    let consequence = "Several containers will use the same files, which damages a database.";
+    confirm(context, consequence, yes)
 }
 
 pub(in crate::cli) async fn restart(

@@ -16,6 +16,7 @@ use crate::daemon::member::LocalMember;
 use crate::daemon::services::hosts::Hosts;
 use crate::daemon::signals::Signals;
 use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler};
+use crate::daemon::wiring::has_bridge_netfilter;
 
 /// Time that the previous run's table stays in place while no leader is known.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,7 +68,7 @@ impl Reconciler for FirewallLoop {
         let Some(wanted) = firewall::desired(state, &local, |host| hosts.get(host).copied()) else {
             return Ok(RESYNC_INTERVAL);
         };
-        let wanted = wanted.with_forwards(state, &self.member.name);
+        let wanted = self.with_forwards(wanted, state);
 
         if std::mem::take(&mut self.is_suspect) || self.verified.as_ref() != Some(&wanted) {
             let isolation = firewall::isolation(&self.load(&wanted).await);
@@ -91,6 +92,15 @@ impl Reconciler for FirewallLoop {
 }
 
 impl FirewallLoop {
+    fn with_forwards(&self, table: Ruleset, state: &ClusterState) -> Ruleset {
+        let table = table.with_forwards(state, &self.member.name);
+        if has_bridge_netfilter() {
+            table
+        } else {
+            table.with_masqueraded_forwards()
+        }
+    }
+
     /// Loads the last known table with the control plane open. The current leader may have joined
     /// while this node was down, and must be able to reach it.
     async fn load_permissive_table(&self) {
@@ -101,7 +111,7 @@ impl FirewallLoop {
         // With no networks there is nothing to filter, but the previous run's table may still be
         // loaded.
         let open = firewall::desired(&state, &local, resolve);
-        let open = open.map(|table| table.with_forwards(&state, &self.member.name));
+        let open = open.map(|table| self.with_forwards(table, &state));
         let open = open.unwrap_or_default();
         if let Err(error) = self.firewall.replace(&open).await {
             tracing::warn!(subsystem = "firewall", %error, "failed to open the control-plane \

@@ -215,6 +215,7 @@ pub fn starter(
                 head,
                 choice,
                 is_privileged,
+                &super::compose::with_own_volumes(&services),
                 binds,
             ))
         }

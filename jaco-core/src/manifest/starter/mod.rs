@@ -102,6 +102,7 @@ pub(crate) fn write(
     head: &str,
     choice: Option<DomainChoice<'_>>,
     is_privileged: impl Fn(&str) -> bool,
+    with_own_volumes: &BTreeSet<&str>,
     undecided: impl Fn(&str) -> Option<(String, &'static str)>,
 ) -> Starter {
     let services: Vec<_> = compose
@@ -142,7 +143,10 @@ pub(crate) fn write(
                 name.escape_debug()
             );
         }
-        let settings = settings(service, is_privileged(name), &undecided);
+        let mut settings = settings(service, is_privileged(name), &undecided);
+        if with_own_volumes.contains(name) {
+            settings += "    volumes: shared # between its replicas, as in compose; or per-node\n";
+        }
         if !settings.is_empty() {
             let _ = write!(entries, "  - name: {}\n{settings}", scalar(name));
         }

@@ -4,12 +4,14 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 
-use super::expression::{equal, interface, one_or_set, payload};
+use super::POOL;
+use super::expression::{equal, from, interface, one_or_set, payload, to};
 use super::ruleset::Ruleset;
 use crate::cluster::state::ClusterState;
 use crate::id::NodeName;
 use crate::node::bridges;
 use crate::node::forwarding::{AddressForward, forwards};
+use crate::node::mesh::INTERFACE;
 
 const CHAIN: &str = "prerouting";
 
@@ -31,6 +33,22 @@ impl Ruleset {
                 self.add_forward(forward, bridge);
             }
         }
+        self
+    }
+
+    /// Makes forwards work on a host without `br_netfilter`, where replies within a bridge bypass
+    /// nftables. They return through the gateway instead, which hides the client's address.
+    #[must_use]
+    pub fn with_masqueraded_forwards(mut self) -> Self {
+        let is_forwarded = equal("in", &json!({"ct": {"key": "status"}}), &json!("dnat"));
+        let matches = vec![
+            from(POOL),
+            to(POOL),
+            is_forwarded,
+            interface("oifname", "!=", INTERFACE),
+        ];
+
+        self.rule("postrouting", "former addresses", matches, "masquerade");
         self
     }
 

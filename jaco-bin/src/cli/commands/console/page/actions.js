@@ -27,7 +27,8 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
     text: isSplit
       ? "Each replica has its own volume, and new volumes start empty. Clients reach all replicas "
         + "under the same name, so a database would return different data from each."
-      : "The replica count is kept until the deployment is applied with a different count.",
+      : "The replica count is kept until the deployment is applied with a different count. "
+        + "Replicas share the named volumes of their service, which damages a database.",
     verb: "Scale",
     number: wanted,
     change: (number) => ({ action: "scale", deployment, service, replicas: number }),
