@@ -95,6 +95,11 @@ fn client_that_resolved_once_keeps_its_service() {
     })
     .unwrap();
 
+    poll_until(SOON, "the network passes its checks", || {
+        host.jaco(&["net", "check"]).unwrap().status.success()
+    })
+    .unwrap();
+
     let source = clients[0].fetch(addresses[0], "/cgi-bin/env");
     assert!(source.contains(&clients[0].on("_default").to_string()));
 }

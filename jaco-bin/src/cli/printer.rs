@@ -12,7 +12,7 @@ use super::go_output;
 
 /// Hint for when a command stops waiting for a rollout.
 const STILL_CONVERGING_HINT: &str =
-    "JACO keeps retrying or rolls back; follow the progress with `jaco status --watch`";
+    "`jaco status --watch` shows the current state; another apply retries what has failed";
 
 /// Converts a response to JSON, with the keys of all objects in alphabetical order.
 pub(super) fn sorted(answer: &impl Serialize) -> Result<serde_json::Value, Failure> {

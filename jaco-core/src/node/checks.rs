@@ -14,7 +14,7 @@ use crate::id::NodeName;
 use crate::node::bridges::{BridgeAction, ObservedBridge};
 use crate::node::firewall::Ruleset;
 use crate::node::mesh::{Peer, PeerAction, RouteAction};
-use crate::node::{bridges, firewall, mesh};
+use crate::node::{bridges, firewall, forwarding, mesh};
 use crate::view::check::{CheckKind, CheckRow};
 
 /// Size in bytes of an IPv4 packet that is small enough for any link.
@@ -145,7 +145,12 @@ pub fn differences(
         PeerAction::Set(peer) => format!("peer at {} is misconfigured", peer.endpoint),
         PeerAction::Remove(key) => format!("peer {key:?} is stale"),
     });
-    let routes = mesh::diff_routes(&wanted, &found.routes);
+
+    // Forwards change with the state of every replica, so only the firewall's own loop checks them.
+    let routes = &found.routes - &forwarding::kept_routes(state, node);
+    let ruleset = found.ruleset.clone().without_forwards();
+
+    let routes = mesh::diff_routes(&wanted, &routes);
     let routes = routes.iter().map(|action| match action {
         RouteAction::Add(to) => format!("route to {to} is missing"),
         RouteAction::Remove(to) => format!("route to {to} is stale"),
@@ -156,7 +161,7 @@ pub fn differences(
         BridgeAction::Remove(name) => format!("network {name} is stale"),
     });
     let rules = firewall::desired(state, local, &resolve).unwrap_or_default();
-    let rules = rules.differences(&found.ruleset);
+    let rules = rules.differences(&ruleset);
     peers.chain(routes).chain(bridges).chain(rules).collect()
 }
 

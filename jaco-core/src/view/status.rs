@@ -423,6 +423,14 @@ const MAX_RESTARTS: u64 = 7;
 pub fn wait_outcome(status: &Status) -> WaitOutcome {
     let present = status.replicas.iter().filter(|row| row.counts());
     let applied = status.deployments.first().map(|row| row.applied_revision);
+    // A failed job is about to fail the rollouts that wait for it, whose outcome says more.
+    let is_overtaken = |service: &ServiceName| {
+        let rollouts = status.deployments.iter().flat_map(|row| &row.rollouts);
+        let moving = rollouts.filter(|(_, status)| **status == RolloutStatus::InProgress);
+        let moving: Vec<&ServiceName> = moving.map(|(name, _)| name).collect();
+        !moving.is_empty() && !moving.contains(&service)
+    };
+
     let stuck = present.into_iter().find_map(|row| {
         let message = row.message.as_deref().unwrap_or_default();
         let number = |key| row.details.get(key)?.parse::<u64>().ok();
@@ -435,7 +443,7 @@ pub fn wait_outcome(status: &Status) -> WaitOutcome {
             ));
         }
         let is_stuck = match row.code? {
-            ErrorCode::RestartExhausted => true,
+            ErrorCode::RestartExhausted => !is_overtaken(&row.service),
             ErrorCode::ImagePullFailed => {
                 !is_of_old && number("attempt") >= Some(MAX_PULL_ATTEMPTS)
             }

@@ -14,6 +14,7 @@ use crate::node::forwarding::{AddressForward, forwards};
 use crate::node::mesh::INTERFACE;
 
 const CHAIN: &str = "prerouting";
+const MASQUERADE_COMMENT: &str = "former addresses";
 
 impl Ruleset {
     /// Adds the [forwards](crate::node::forwarding) for the containers of a node.
@@ -48,7 +49,18 @@ impl Ruleset {
             interface("oifname", "!=", INTERFACE),
         ];
 
-        self.rule("postrouting", "former addresses", matches, "masquerade");
+        self.rule("postrouting", MASQUERADE_COMMENT, matches, "masquerade");
+        self
+    }
+
+    /// Removes what [`Self::with_forwards`] and [`Self::with_masqueraded_forwards`] add.
+    pub(in crate::node) fn without_forwards(mut self) -> Self {
+        self.chains.remove(CHAIN);
+        self.rules.remove(CHAIN);
+
+        if let Some(rules) = self.rules.get_mut("postrouting") {
+            rules.retain(|rule| rule["comment"] != MASQUERADE_COMMENT);
+        }
         self
     }
 

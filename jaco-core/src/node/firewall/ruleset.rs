@@ -11,8 +11,8 @@ use super::expression::{object, sorted};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ruleset {
     sets: BTreeMap<String, Value>,
-    chains: BTreeMap<String, Value>,
-    rules: BTreeMap<String, Vec<Value>>,
+    pub(super) chains: BTreeMap<String, Value>,
+    pub(super) rules: BTreeMap<String, Vec<Value>>,
 }
 
 impl Ruleset {
