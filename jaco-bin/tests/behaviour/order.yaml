@@ -109,6 +109,3 @@ order-of-stopping:
   outcome: |
     app
     db
-  outcome_with_jaco: |
-    db
-    app
