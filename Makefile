@@ -93,11 +93,18 @@ test: deps ## Run every check, and all but the long tests
 .PHONY: test-all
 test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
-	@$(MAKE) test-compat test-behaviour test-engines test-benches test-cli test-arm64
+	@$(MAKE) test-compat test-apps test-behaviour test-engines test-benches test-cli test-arm64
 
 .PHONY: test-compat
 test-compat: deps ## Check the API, the data and an upgrade of the last release
 	@packaging/compat.sh $(RELEASED)
+
+.PHONY: test-apps
+test-apps: deps ## Take six real applications through updates and failures (APP=django for one)
+	@packaging/install-deps.sh debootstrap
+	@packaging/apps-root.sh target/apps/root
+	$(CARGO) test --workspace --test integration bed_apps::$(APP) -- \
+		--ignored --nocapture --test-threads 2
 
 .PHONY: test-behaviour
 test-behaviour: deps $(JACO_COMPOSE) ## Compare how small projects run with docker compose 5

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
 mod bed_address;
+mod bed_apps;
 mod bed_backup;
 mod bed_behaviour;
 mod bed_browser;

@@ -13,6 +13,7 @@ pub mod postgres;
 pub mod releases;
 pub mod replaced;
 pub mod ssh;
+pub mod stack;
 pub mod traffic;
 pub mod transcript;
 

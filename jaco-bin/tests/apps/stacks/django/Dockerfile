@@ -1,0 +1,6 @@
+ARG REGISTRY
+FROM ${REGISTRY}/python:debian
+WORKDIR /app
+COPY gallery gallery
+ARG RELEASE
+ENV RELEASE=${RELEASE} DJANGO_SETTINGS_MODULE=gallery.settings

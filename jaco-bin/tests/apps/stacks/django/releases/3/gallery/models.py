@@ -1,0 +1,7 @@
+from django.db import models
+
+
+class Upload(models.Model):
+    file = models.FileField()
+    size = models.IntegerField(null=True)
+    caption = models.TextField(null=True)

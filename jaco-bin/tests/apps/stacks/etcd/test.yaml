@@ -1,0 +1,4 @@
+images: [etcd]
+database: etcd1
+scaled: gateway
+is_replicated: true

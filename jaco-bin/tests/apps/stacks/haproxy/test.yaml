@@ -1,0 +1,4 @@
+images: [haproxy, python, redis]
+database: redis
+scaled: app
+gaps: [database_restart]

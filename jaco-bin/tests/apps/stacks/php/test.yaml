@@ -1,0 +1,4 @@
+images: [nginx, php-fpm, postgres]
+database: db
+scaled: php
+gaps: [database_restart]

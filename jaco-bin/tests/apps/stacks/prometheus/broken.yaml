@@ -1,0 +1,3 @@
+services:
+  prometheus:
+    command: [--config.file=/missing.yml]

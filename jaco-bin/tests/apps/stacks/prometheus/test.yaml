@@ -1,0 +1,3 @@
+images: [prometheus, node-exporter]
+database: prometheus
+scaled: exporter

@@ -1,0 +1,3 @@
+services:
+  wordpress:
+    command: [apache2, -DFOREGROUND, -c, NoSuchDirective on]

@@ -1,0 +1,4 @@
+images: [wordpress, mariadb]
+database: db
+scaled: wordpress
+gaps: [database_restart]

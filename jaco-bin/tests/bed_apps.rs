@@ -1,0 +1,127 @@
+//! Real applications through their life on three hosts: `make test-apps`.
+//!
+//! Each folder in `apps/stacks` is a compose project with a client. `apps/README.md` describes the
+//! files. Every stack goes through the same steps while its client reads and writes. After each
+//! step, the client verifies every write that the application has acknowledged so far.
+
+use std::collections::BTreeSet;
+
+use jaco_testkit::bed::Host;
+
+use crate::support::bed;
+use crate::support::stack::{Stack, Step};
+
+fn go_through_life(name: &str) {
+    let bed = bed(name, 3);
+    bed.form_cluster().unwrap();
+
+    let mut stack = Stack::new(&bed, name);
+    stack.deploy().unwrap();
+    stack.prepare();
+
+    for _ in 0..3 {
+        stack.raise_release();
+        stack.under_load(Step::Update, |stack| stack.deploy().unwrap());
+    }
+
+    stack.under_load(Step::BadUpdate, |stack| {
+        let error = stack.deploy_broken().unwrap_err().to_string();
+        assert!(error.contains("not converged"), "{error}");
+        stack.wait_for_rollback();
+    });
+
+    stack.under_load(Step::DatabaseRestart, |stack| {
+        let database = format!("{name}/{}", stack.plan.database);
+        stack.jaco(&["restart", &database]).unwrap();
+    });
+
+    stack.under_load(Step::Scale, |stack| {
+        let replicas = format!("{name}/{}=3", stack.plan.scaled);
+        stack.jaco(&["scale", &replicas]).unwrap();
+        stack.wait_for_replicas(&stack.plan.scaled, 3);
+    });
+
+    // A host without data is not needed, so the application must work before it returns.
+    let with_data = stack.nodes_with_volumes();
+    let replaceable = bed
+        .hosts()
+        .iter()
+        .filter(|host| !with_data.contains(&host.name()));
+    if let Some(host) = replaceable.max_by_key(|host| stack.replicas_on(host)) {
+        lose(&mut stack, host, Step::HostLoss, true);
+    }
+
+    let database_nodes: BTreeSet<String> = stack.nodes_of(&stack.plan.database);
+    let mut hosts = bed.hosts().iter();
+    let host = hosts.find(|host| database_nodes.contains(&host.name()));
+    let is_replicated = stack.plan.is_replicated;
+    lose(
+        &mut stack,
+        host.unwrap(),
+        Step::DatabaseHostLoss,
+        is_replicated,
+    );
+
+    stack.finish();
+}
+
+/// Cuts the power of a host under load, and restores it once the cluster has noticed.
+fn lose(stack: &mut Stack, host: &Host, step: Step, works_without: bool) {
+    stack.expect_loss_of(host);
+
+    stack.under_load(step, |stack| {
+        host.link_down().unwrap();
+        host.kill_daemon().unwrap();
+        let containers = host.docker_text(&["ps", "--quiet"]).unwrap();
+        let kill: Vec<&str> = ["kill"].into_iter().chain(containers.lines()).collect();
+        // This fails if the host has no container.
+        host.docker(&kill).unwrap();
+        host.kill_engine().unwrap();
+
+        stack.wait_for_node(host, "unreachable");
+        if works_without {
+            stack.wait_until_usable();
+        }
+
+        host.link_up().unwrap();
+        host.start_engine().unwrap();
+        host.start_daemon().unwrap();
+        stack.wait_for_node(host, "ready");
+    });
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn wordpress_with_mariadb() {
+    go_through_life("wordpress");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn nginx_with_php_fpm() {
+    go_through_life("php");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn django_with_celery_behind_nginx() {
+    go_through_life("django");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn etcd_with_three_members() {
+    go_through_life("etcd");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn haproxy_with_flask_and_redis() {
+    go_through_life("haproxy");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn prometheus_with_exporters() {
+    go_through_life("prometheus");
+}
