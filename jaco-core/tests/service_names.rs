@@ -2,12 +2,14 @@
 
 use std::net::Ipv4Addr;
 
+use jaco_core::cluster::Command;
 use jaco_core::cluster::addresses::gateway;
 use jaco_core::cluster::deployment::{Replica, ReplicaState};
 use jaco_core::node::dns::{DnsAnswer, QueryKind, Question, zones};
 use jaco_core::node::gates::gates;
 use jaco_testkit::builders::Cluster;
 
+use crate::support::Project;
 use crate::support::shop::{apply, observe, only, replicas, running};
 
 fn resolve(cluster: &Cluster, client: &Replica, name: &str) -> Vec<Ipv4Addr> {
@@ -94,4 +96,30 @@ fn service_started_does_not_wait_for_a_health_check() {
     let db = only(&cluster, "db");
     observe(&mut cluster, &db, ReplicaState::Starting);
     assert!(is_open(&cluster));
+}
+
+#[test]
+fn hostname_of_another_deployment_hides_no_service() {
+    let mut cluster = Cluster::of(1);
+    cluster.must(Command::NetworkCreate {
+        name: "common".to_owned(),
+    });
+
+    for (deployment, service) in [
+        ("a", "web: {image: w}"),
+        ("b", "other: {image: o, hostname: web}"),
+        ("c", "client: {image: c}"),
+    ] {
+        let network = "networks: {default: {name: common, external: true}}";
+        let compose = format!("services: {{{service}}}\n{network}");
+        let spec = Project::default().spec(&format!("deployment: {deployment}"), &compose);
+        cluster.deploy(spec).unwrap();
+    }
+    cluster.settle();
+
+    let client = only(&cluster, "client");
+    for (name, service) in [("web", "web"), ("web.b", "other")] {
+        let expected = address(&only(&cluster, service));
+        assert_eq!(resolve(&cluster, &client, name), [expected], "{name}");
+    }
 }

@@ -8,7 +8,7 @@ use jaco_core::id::NodeName;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
 use jaco_core::node::ingress::table;
 use jaco_core::scheduler::update_notices;
-use jaco_core::view::status::status;
+use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, converge, lose, nodes, observe, only, replicas, running, scale};
@@ -221,4 +221,28 @@ fn init_writes_the_meaning_that_compose_gives_to_volumes() {
 
     assert!(initialized("").contains("- name: web\n    volumes: shared"));
     assert!(!initialized(FILES).contains("volumes:"));
+}
+
+#[test]
+fn rollout_without_room_for_two_is_not_reported_as_stuck() {
+    let keys = "deploy: {placement: {max_replicas_per_node: 1}, \
+                update_config: {order: start-first}}";
+    let mut cluster = running(SHARED, &compose(1, keys, ""));
+
+    apply(&mut cluster, SHARED, &compose(2, keys, "")).unwrap();
+    converge(&mut cluster, |cluster| {
+        let outcome = wait_outcome(&status(&cluster.state, None, None).unwrap());
+        assert!(!matches!(outcome, WaitOutcome::Stuck(_)), "{outcome:?}");
+    });
+
+    assert_eq!(only(&cluster, "web").revision, 2);
+}
+
+#[test]
+fn status_names_a_stopped_service_with_a_route() {
+    let route = "routes: [{domain: a.test, service: web, port: 80}]";
+    let cluster = running(route, &compose(1, "scale: 0", ""));
+
+    let status = status(&cluster.state, None, None).unwrap();
+    assert!(status.deployments[0].status_details["web"].starts_with("stopped"));
 }

@@ -234,7 +234,8 @@ impl ServiceSpec {
         order: Option<UpdateOrder>,
         has_unnamed_volume: bool,
     ) -> Option<&'static str> {
-        let is_pinned = matches!(self.placement, Placement::Hosts(_) | Placement::Global);
+        let is_pinned = matches!(self.placement, Placement::Hosts(_) | Placement::Global)
+            || self.is_stateful() && self.max_replicas_per_node == Some(1);
 
         match order {
             _ if self.kind == ServiceKind::Job => Some("it is a job"),
@@ -242,8 +243,8 @@ impl ServiceSpec {
             _ if is_pinned => Some("its placement allows one replica on each node"),
             _ if has_unnamed_volume => Some("it has a volume without a name"),
             None if self.is_stateful() => Some(
-                "it has a volume; set `deploy.update_config.order: start-first` if two containers \
-                 can use it at once",
+                "it has a volume; for plain files, but never for a database, \
+                 `deploy.update_config.order: start-first` avoids the gap",
             ),
             Some(UpdateOrder::StartFirst) | None => None,
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::deployment_plan::is_gone;
 use super::placement::{Occupancy, PlacementRequest, Rejection, verdicts};
 use super::relocate;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
@@ -65,6 +66,14 @@ pub fn pending(
     if service.placement == Placement::Global || !is_short(deployment, name, service) {
         return None;
     }
+
+    // The room that a stopping replica still takes up is about to be free for its replacement.
+    let mut replicas = deployment.replicas_of(name);
+    let is_leaving = |replica: &Replica| replica.phase != Phase::Active && !is_gone(state, replica);
+    if replicas.any(|replica| is_leaving(replica)) {
+        return None;
+    }
+
     if let Some(message) = lost_volumes::obstacle(state, deployment, (name, service)) {
         return Some(Cause {
             code: None,

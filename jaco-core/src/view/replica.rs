@@ -211,6 +211,7 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
         }
         row.message = Some(match replica.restarts.total {
             0 => format!("not restarted: {last}"),
+            1 => format!("gave up after 1 restart: {last}"),
             restarts => format!("gave up after {restarts} restarts: {last}"),
         });
     } else if row.state == ReplicaState::Failed && replica.failures() > 0 {

@@ -287,6 +287,12 @@ fn condition(
     for failing in failing_routes::of(state, deployment) {
         details.insert(failing.label(), failing.reason());
     }
+    if steady {
+        for service in stopped_behind_routes(deployment) {
+            let detail = details.entry(service.to_string());
+            detail.or_insert_with(|| "stopped, so its routes answer 502".to_owned());
+        }
+    }
     let status = match (steady, pending) {
         _ if rolls_back => DeploymentStatus::RollingBack,
         (true, _) => DeploymentStatus::Active,
@@ -294,6 +300,17 @@ fn condition(
         (false, false) => DeploymentStatus::Progressing,
     };
     (status, details)
+}
+
+/// Returns the services that have a route, but are scaled to zero.
+fn stopped_behind_routes(deployment: &Deployment) -> impl Iterator<Item = &ServiceName> {
+    let spec = deployment.spec();
+    let routed = spec.routes.iter().map(|route| &route.service);
+
+    routed.filter(|name| {
+        let service = spec.services.get(*name);
+        service.is_some_and(|service| service.replicas == 0)
+    })
 }
 
 /// Returns a message for the first replica of a service that is waiting for its node, if any.

@@ -31,6 +31,12 @@ pub(in crate::cli) async fn run(context: &Context, args: &CopyArgs) -> Result<()
         })
     };
 
+    if args.source == "-" || args.destination == "-" {
+        return Err(invalid(
+            "`-` is not supported; to stream an archive, run `tar` with `jaco exec`",
+        ));
+    }
+
     match (remote(&args.source), remote(&args.destination)) {
         (Some((target, path)), None) => {
             container(target)
@@ -40,7 +46,8 @@ pub(in crate::cli) async fn run(context: &Context, args: &CopyArgs) -> Result<()
         }
         (None, Some((target, path))) => container(target).await?.upload(&args.source, path).await,
         _ => Err(invalid(
-            "exactly one path must be in a container, such as shop/web:/etc/hosts",
+            "exactly one path must be in a container, such as shop/web:/etc/hosts; start a local \
+             path that has a colon with ./",
         )),
     }
 }
@@ -112,12 +119,13 @@ impl CopyContainer<'_> {
         let local = PathBuf::from(source);
         fs::symlink_metadata(&local).map_err(|error| exit::file("read", &local, &error))?;
 
-        let probe = ["test", "-d", path];
-        let is_folder = self
-            .exec(&probe, ArchiveInput::default(), &mut io::sink())
-            .await?
-            .code
-            == 0;
+        let is_folder = self.test("-d", path).await?;
+        if !is_folder && local.is_dir() && self.test("-e", path).await? {
+            return Err(invalid(format!(
+                "cannot copy the folder {source} onto the file {path}"
+            )));
+        }
+
         let (folder, name) = match local.file_name() {
             _ if !is_folder && path.ends_with('/') && !local.is_dir() => {
                 return Err(invalid(format!("{} has no folder {path}", self.target)));
@@ -143,6 +151,16 @@ impl CopyContainer<'_> {
             )));
         }
         self.check(&exit)
+    }
+
+    /// Returns the result of `test` for a path in the container.
+    async fn test(&self, flag: &str, path: &str) -> Result<bool, Failure> {
+        let command = ["test", flag, path];
+        let exit = self
+            .exec(&command, ArchiveInput::default(), &mut io::sink())
+            .await?;
+
+        Ok(exit.code == 0)
     }
 
     /// Runs a command and writes its standard output to `output`.

@@ -242,7 +242,8 @@ impl Zone {
             for (name, addresses) in plain {
                 let full = zone.names.entry(format!("{name}{}", theirs.suffix));
                 full.or_default().extend(addresses);
-                if is_own || (client.is_some() && !own.contains(name)) {
+                let is_offered = !own.contains(name) && !is_only_hostname(deployment, name);
+                if is_own || (client.is_some() && is_offered) {
                     let short = zone.names.entry(name.clone()).or_default();
                     short.extend(addresses);
                     let owners = zone.owners.entry(name.clone()).or_default();
@@ -345,6 +346,23 @@ fn service_names<'a>(
     let others = aliases.chain(hostname).filter(|_| !name.is_one_off());
 
     std::iter::once(name.as_str()).chain(others.map(String::as_str))
+}
+
+/// Returns true for a `hostname` that is not also a service's name or alias. It is no short name
+/// for other deployments, where it would make the name of a service ambiguous.
+fn is_only_hostname(deployment: &Deployment, name: &str) -> bool {
+    let is_it = |other: &str| other.eq_ignore_ascii_case(name);
+    let services = || deployment.spec().services.iter();
+
+    let mut hostnames = services().filter_map(|(_, service)| service.container.hostname.as_deref());
+    let mut names = services().flat_map(|(name, service)| {
+        let aliases = service
+            .networks
+            .values()
+            .flat_map(|network| &network.aliases);
+        std::iter::once(name.as_str()).chain(aliases.map(String::as_str))
+    });
+    hostnames.any(is_it) && !names.any(is_it)
 }
 
 /// Returns a name as zones store it: in lower case, and without [`DOMAIN`].
