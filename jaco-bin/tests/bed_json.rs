@@ -51,6 +51,8 @@ const SUCCEED: &[&str] = &[
     "deploy shop",
     "status",
     "status shop/web",
+    "ps shop",
+    "cp seed/word shop/web:/word",
     "get deployments",
     "get deployment shop",
     "get replicas",
@@ -112,6 +114,8 @@ const SUCCEED: &[&str] = &[
     "explain reserved_port",
     "completion bash",
     "version",
+    "stop shop/web",
+    "start shop/web",
     "delete shop",
     "node remove node-2",
 ];
@@ -275,7 +279,7 @@ fn regression_every_command_prints_valid_json() {
     write_shop(&bed, &user.home);
     bed.start_daemons().unwrap();
     for line in SUCCEED {
-        if *line == "delete shop" {
+        if *line == "stop shop/web" {
             SERVE.iter().for_each(|line| user.serve(line));
         }
         assert!(user.run(line) || CHECKS.contains(line), "{line} failed");

@@ -1,4 +1,4 @@
-//! What applications rely on after their first deploy: addresses, names and their volumes.
+//! Addresses, names and volumes across updates and the loss of a host.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! An address that a name gave out keeps leading to its service.
+//! Every address that a name resolved to keeps leading to its service.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -152,8 +152,8 @@ impl Subnet {
         sibling(self.base, last)
     }
 
-    /// Assigns an address to a replica of `keeper`: one that it has kept, or else an unused one.
-    /// Only a full subnet gives away an address that is kept for something else.
+    /// Assigns an address to a replica of `keeper`: a kept address, or else an unused one.
+    /// Only a full subnet reassigns an address that is kept for something else.
     pub(super) fn allocate(
         &mut self,
         replica: &ReplicaId,

@@ -34,7 +34,7 @@ pub(crate) fn awaited_service<'a>(
         .iter()
         .filter(|(other, spec)| *other != name && spec.extras().group.as_ref() == Some(&group));
     let (awaited, _) = others.find(|(other, spec)| {
-        // A member that waits for a dependency gives up its turn, as that may be a later member.
+        // A member that waits for a dependency yields its turn, as that may be a later member.
         let goes_first = *other < name
             && deployment.is_rolling_out(other)
             && awaited_dependency(deployment, spec).is_none();

@@ -440,7 +440,7 @@ const MAX_RESTARTS: u64 = 7;
 pub fn wait_outcome(status: &Status) -> WaitOutcome {
     let present = status.replicas.iter().filter(|row| row.counts());
     let applied = status.deployments.first().map(|row| row.applied_revision);
-    // A failed job is about to fail the rollouts that wait for it, whose outcome says more.
+    // A failed job is about to fail the rollouts that wait for it, whose outcome is more useful.
     let is_overtaken = |service: &ServiceName| {
         let rollouts = status.deployments.iter().flat_map(|row| &row.rollouts);
         let moving = rollouts.filter(|(_, status)| **status == RolloutStatus::InProgress);

@@ -36,7 +36,7 @@ pub fn running(settings: &str, compose: &str) -> Cluster {
     cluster
 }
 
-/// Lets a minute pass in steps of a second, and calls `check` after each plan.
+/// Advances by a minute in steps of a second, and calls `check` after each plan.
 pub fn converge(cluster: &mut Cluster, mut check: impl FnMut(&Cluster)) {
     for _ in 0..60 {
         cluster.schedule();

@@ -137,7 +137,7 @@ impl Simulation {
         }
     }
 
-    /// Lets the services whose volumes were lost with a removed node start without them.
+    /// Accepts the loss of each volume of a removed node, as an operator would.
     pub(super) fn accept_losses(&mut self) {
         let states = self.nodes.iter().map(|node| &node.state);
         let Some(state) = states.max_by_key(|state| state.index) else {

@@ -11,6 +11,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs};
 use jaco_core::ports::container_runtime::Archive;
 use parking_lot::Mutex;
+use serde_json::json;
 
 use super::target;
 use crate::cli::args::CopyArgs;
@@ -37,7 +38,7 @@ pub(in crate::cli) async fn run(context: &Context, args: &CopyArgs) -> Result<()
         ));
     }
 
-    match (remote(&args.source), remote(&args.destination)) {
+    let copied = match (remote(&args.source), remote(&args.destination)) {
         (Some((target, path)), None) => {
             container(target)
                 .await?
@@ -49,7 +50,11 @@ pub(in crate::cli) async fn run(context: &Context, args: &CopyArgs) -> Result<()
             "exactly one path must be in a container, such as shop/web:/etc/hosts; start a local \
              path that has a colon with ./",
         )),
-    }
+    };
+    copied?;
+
+    let receipt = json!({"source": args.source, "destination": args.destination});
+    context.printer.document(&receipt, |_| String::new())
 }
 
 /// Splits `<target>:<path>`. A local path with a colon must start with `.` or be absolute.

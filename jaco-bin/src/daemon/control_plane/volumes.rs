@@ -210,7 +210,7 @@ impl Daemon {
         Ok(())
     }
 
-    /// Lets the services of a lost volume start without its data.
+    /// Clears the record of a lost volume, so that its services start without the data.
     async fn accept_loss(&self, caller: &Caller, lost: VolumeRow) -> Result<VolumeRow, Error> {
         // The log accepts only members, and the volume's own node is gone.
         let here = VolumeRow {

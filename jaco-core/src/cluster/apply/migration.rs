@@ -10,7 +10,7 @@ use crate::cluster::format::{FORMAT_2, FORMAT_2_SINCE};
 use crate::cluster::state::ClusterState;
 use crate::manifest::spec::{RestartPolicy, ServiceKind};
 
-/// The `max_attempts` that format 1 stored for a service that gave none.
+/// The `max_attempts` that format 1 stored for a service that set none.
 const FORMAT_1_ATTEMPTS: u32 = 3;
 
 /// Migrates the state if every member supports format 2 and `command` has other rules there.

@@ -348,8 +348,8 @@ fn service_names<'a>(
     std::iter::once(name.as_str()).chain(others.map(String::as_str))
 }
 
-/// Returns true for a `hostname` that is not also a service's name or alias. It is no short name
-/// for other deployments, where it would make the name of a service ambiguous.
+/// Returns true for a `hostname` that is not also a service's name or alias. Other deployments
+/// do not get it as a short name, since it could make the name of a service ambiguous.
 fn is_only_hostname(deployment: &Deployment, name: &str) -> bool {
     let is_it = |other: &str| other.eq_ignore_ascii_case(name);
     let services = || deployment.spec().services.iter();

@@ -37,7 +37,7 @@ impl Ruleset {
         self
     }
 
-    /// Makes forwards work on a host without `br_netfilter`, where replies within a bridge bypass
+    /// Masquerades forwards for a host without `br_netfilter`, where replies within a bridge bypass
     /// nftables. They return through the gateway instead, which hides the client's address.
     #[must_use]
     pub fn with_masqueraded_forwards(mut self) -> Self {

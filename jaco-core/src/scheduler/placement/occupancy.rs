@@ -161,7 +161,7 @@ impl Occupancy {
         active.chain(placed.map(|(_, i)| *i)).collect()
     }
 
-    /// Returns true if a new replica would start on an empty volume in place of one that had data.
+    /// Returns true if a new replica would mount a volume whose data was lost.
     pub(super) fn has_lost_volume(&self, demand: &PlacementRequest<'_>) -> bool {
         let spec = demand.deployment.spec();
         let mut lost = self.lost.iter();
