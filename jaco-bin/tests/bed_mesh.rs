@@ -109,7 +109,8 @@ fn mesh_recovers_from_engine_restart_and_partition() {
             .find(|container| container.host == host)
             .unwrap()
     };
-    assert!(!on(1).connects((on(3).on("front"), 80).into()));
+    // The probe starts on the isolated host, since the others forward its address to a replica.
+    assert!(!on(3).connects((on(1).on("front"), 80).into()));
     assert!(on(1).connects((on(2).on("front"), 80).into()));
     bed.heal().unwrap();
     wait_connected(&bed, SOON, 3, "all are connected after the partition");

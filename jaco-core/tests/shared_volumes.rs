@@ -7,7 +7,9 @@ use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
 use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
 use jaco_core::node::ingress::table;
+use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::update_notices;
+use jaco_core::view::doctor::examine;
 use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
 use jaco_testkit::builders::Cluster;
 
@@ -174,6 +176,11 @@ fn service_waits_for_the_volume_of_a_removed_node() {
         reason.contains("`jaco volume remove shop/data`"),
         "{reason}"
     );
+    let findings = examine(&cluster.state, &ConsensusStatus::default()).findings;
+    let reported = findings
+        .iter()
+        .filter(|finding| finding.advice.contains("`jaco volume remove shop/data`"));
+    assert_eq!(reported.count(), 1, "{findings:?}");
 
     let id = VolumeId {
         deployment: "shop".into(),

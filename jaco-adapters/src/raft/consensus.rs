@@ -50,6 +50,8 @@ pub(super) struct RaftShared {
     pub(super) publishing: tokio::sync::Mutex<()>,
     /// The most recently observed term, and the time at which it was first observed.
     pub(super) term_began: parking_lot::Mutex<(u64, std::time::Instant)>,
+    /// The index of the last entry that was in the log when this process started.
+    pub(super) last_index_at_start: u64,
 }
 
 /// The reason why a member did not commit a write as the leader.
@@ -151,10 +153,17 @@ impl RaftShared {
         let read = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match tokio::time::timeout(LEASE, read).await {
             Err(_) => Err(LeaderRefusal::QuorumLost),
-            Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
+            Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index().max(self.inherited_index())),
             Ok(Err(RaftError::Fatal(fatal))) => Err(LeaderRefusal::Failed(fatal.to_string())),
             Ok(Err(RaftError::APIError(_))) => Err(LeaderRefusal::NotLeader),
         }
+    }
+
+    /// Returns the last index that this member may have committed before it restarted. A leader
+    /// that restarts keeps its term, but its stored commit index can be older than that.
+    fn inherited_index(&self) -> u64 {
+        let last_index = self.metrics().last_log_index.unwrap_or(0);
+        last_index.min(self.last_index_at_start)
     }
 
     /// Records that this member is the leader or has just heard from the leader.

@@ -27,6 +27,7 @@ use jaco_core::id::MemberId;
 use jaco_core::ports::{Clock, MemberLog, Meter, Sealer};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
+use openraft::storage::RaftLogStorage;
 use openraft::{Config, SnapshotPolicy};
 use rustls::ClientConfig;
 use tokio::sync::watch;
@@ -74,7 +75,10 @@ pub async fn open(
     };
     std::fs::create_dir_all(dir).map_err(|error| log(error.to_string()))?;
     let db = open_database(&dir.join(LOG_FILE)).map_err(|error| log(error.to_string()))?;
-    let store = LogStore::new(db, Arc::clone(&sealer)).map_err(|error| log(error.to_string()))?;
+    let mut store =
+        LogStore::new(db, Arc::clone(&sealer)).map_err(|error| log(error.to_string()))?;
+    let stored = store.get_log_state().await;
+    let last_entry = stored.map_err(|error| log(error.to_string()))?.last_log_id;
     let machine = StateMachine::open(dir, sealer).map_err(|error| log(error.to_string()))?;
     let machine = machine.metered(Arc::clone(&meter));
     let state = machine.subscribe();
@@ -98,6 +102,7 @@ pub async fn open(
         leader_seen: parking_lot::Mutex::new(Instant::now()),
         publishing: tokio::sync::Mutex::new(()),
         term_began: parking_lot::Mutex::new((0, Instant::now())),
+        last_index_at_start: last_entry.map_or(0, |id| id.index()),
     });
     tokio::spawn(Arc::clone(&shared).follow_leader());
     tokio::spawn(save_new_formats(shared.raft.clone(), shared.state.clone()));

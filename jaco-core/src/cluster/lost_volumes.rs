@@ -65,6 +65,19 @@ pub(crate) fn obstacle(
     let spec = deployment.spec();
     let (volume, node) =
         all(state, deployment).find(|(volume, _)| is_mounted(spec, service, volume))?;
+    let (problem, advice) = describe(state, deployment, volume, node);
+
+    Some(format!("{problem}; {advice}"))
+}
+
+/// Returns the message for a lost volume, and the commands that restore it or accept the loss.
+pub(crate) fn describe(
+    state: &ClusterState,
+    deployment: &Deployment,
+    volume: &str,
+    node: &NodeName,
+) -> (String, String) {
+    let spec = deployment.spec();
     let target = format!("{}/{}", deployment.name, display_key(spec, volume));
 
     let record = state.volume_copies.record(&deployment.name, volume);
@@ -76,10 +89,10 @@ pub(crate) fn obstacle(
         String::new()
     };
 
-    Some(format!(
-        "volume {target} was lost with {node}; {restore}start without its data with \
-         `jaco volume remove {target}`"
-    ))
+    (
+        format!("volume {target} was lost with {node}"),
+        format!("{restore}start without its data with `jaco volume remove {target}`"),
+    )
 }
 
 /// Returns true for a job that wrote to volumes on a node that has since been removed.

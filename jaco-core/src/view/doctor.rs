@@ -10,6 +10,7 @@ use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
@@ -139,6 +140,7 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
             .extend(copies.map(|(topic, problem, advice)| Problem::new(topic, problem, advice)));
         problems.extend(rollout(deployment));
         problems.extend(exhausted_replicas(state, deployment));
+        problems.extend(lost_data(state, deployment));
         problems.extend(routes(state, deployment));
         let failing = failing::services(state, deployment).into_iter();
         problems.extend(
@@ -375,6 +377,25 @@ fn exhausted_replicas(state: &ClusterState, deployment: &Deployment) -> Vec<Prob
         Problem::new(topic, problem, advice)
     };
     services.into_iter().map(problem).collect()
+}
+
+/// Reports the volumes that services wait for because they were lost with a removed node.
+fn lost_data(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
+    let spec = deployment.spec();
+    let is_awaited = |volume: &str| {
+        let mut services = spec.services.iter();
+        services.any(|service| lost_volumes::is_mounted(spec, service, volume))
+    };
+
+    lost_volumes::all(state, deployment)
+        .filter(|(volume, _)| is_awaited(volume))
+        .map(|(volume, node)| {
+            let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
+            let subject = format!("{}/volume {volume}", deployment.name);
+            let topic = Topic::of(ProblemKind::ReplicaGivenUp, &subject);
+            Problem::new(topic, problem, advice)
+        })
+        .collect()
 }
 
 fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
