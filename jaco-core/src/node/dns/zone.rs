@@ -37,11 +37,11 @@ pub struct Zones {
 /// The names under which a container always finds itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OwnNames {
-    /// The suffix `.<deployment>`.
+    /// The suffix `.<deployment>`, which a query may add to any of the names.
     pub(super) suffix: String,
     pub(super) names: BTreeSet<String>,
-    /// The addresses that these names omit. A single replica does not find the one that it is
-    /// replacing, which could otherwise answer its health check.
+    /// The addresses that these names omit. A single replica does not find its predecessor, which
+    /// could otherwise answer its health check.
     pub(super) hidden: BTreeSet<Ipv4Addr>,
 }
 
