@@ -27,7 +27,7 @@ pub use RESTORE_TERM_OFFSET as TERMS_AHEAD;
 /// The metadata of a backup. It is stored unencrypted so that operators can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMeta {
-    /// The [format](super::format) of the backed-up state.
+    /// The state format of the backup.
     pub format: u32,
     /// The JACO version that created the backup.
     pub version: String,
