@@ -39,3 +39,4 @@ services:
     needs: host # options of its volume
     environment: 1
     mounts: {/var/lib/registry: volume cache}
+    shares_volumes: true

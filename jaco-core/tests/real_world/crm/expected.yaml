@@ -21,6 +21,7 @@ services:
       /etc/nginx/conf.d/limits.conf: file, ro
     depends_on: {db: service_started}
     networks: {"@nginx-proxy": , backend: }
+    shares_volumes: true
   api:
     image: handshake-crm:local
     command: [php, artisan, "octane:start", --host=0.0.0.0, --port=9000]
@@ -39,3 +40,4 @@ services:
     environment: 4
     mounts: {/var/lib/mysql: volume db}
     networks: {backend: {aliases: [mysql]}}
+    shares_volumes: true

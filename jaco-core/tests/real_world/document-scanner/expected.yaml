@@ -20,6 +20,7 @@ services:
       /usr/src/scanner: bind /mnt/scanner rslave, ro
     ports: ["8000:8000"]
     depends_on: {broker: service_started, office: service_started}
+    shares_volumes: true
   recognise:
     image: paper-trail/vision:cuda12
     gpus: [{driver: nvidia, device_ids: ["0"], capabilities: [gpu]}]
@@ -30,6 +31,7 @@ services:
     image: docker.io/library/redis:7
     command: [redis-server, --save, 60, 1]
     mounts: {/data: volume redis}
+    shares_volumes: true
   office:
     image: docker.io/papermill/office-to-pdf:8
     command: [papermill, convert, --offline, --paper=A4]

@@ -23,6 +23,7 @@ services:
       /etc/tallyman: folder of 1
       /opt/tallyman/reports: folder of 2, ro
       /run/secrets/db_password: secret
+    shares_volumes: true
   firebird:
     restart: {condition: on_failure}
     image: tallyman/firebird:5
@@ -32,3 +33,4 @@ services:
     mounts:
       /firebird/data: volume db
       /run/secrets/db_password: "secret 400 999:999"
+    shares_volumes: true

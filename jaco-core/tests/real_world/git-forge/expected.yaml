@@ -16,6 +16,7 @@ services:
       /etc/anvil: volume ./forge/conf
       /etc/timezone: bind /etc/timezone, ro
     depends_on: {db: service_healthy}
+    shares_volumes: true
   db:
     image: mysql:8
     needs: host # SYS_NICE
@@ -29,3 +30,4 @@ services:
     mounts: {/var/lib/mysql: volume ./mysql}
     healthcheck: {test: [CMD, mysqladmin, ping, -h, localhost], start_period: 90s, interval: 20s}
     cap_add: [SYS_NICE]
+    shares_volumes: true

@@ -15,6 +15,7 @@ services:
       /config: volume ./hub
       /etc/localtime: bind /etc/localtime, ro
       /run/dbus: bind /run/dbus, ro
+    shares_volumes: true
   broker:
     image: quietbus/mqtt:2.0
     networks: {_default: {aliases: [mqtt]}}
@@ -25,6 +26,7 @@ services:
       /broker/broker.conf: file
       /broker/data: volume ./broker/data
       /broker/log: volume ./broker/log
+    shares_volumes: true
   zigbee:
     image: ghcr.io/hearth-home/zigbee-bridge:1.40.1
     needs: host
@@ -36,9 +38,11 @@ services:
     ports: ["127.0.0.1:8081:8080"]
     annotations: {org.example.stick: "ConBee, second drawer"}
     post_start: [{command: [/app/permit-join, "off"]}]
+    shares_volumes: true
   flows:
     restart: {condition: never}
     image: knotwork/flows:3.1-minimal
     ports: ["1880:1880"]
     mounts: {/data: volume ./flows}
     logging: {driver: none}
+    shares_volumes: true

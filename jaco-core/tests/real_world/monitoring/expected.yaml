@@ -14,6 +14,7 @@ services:
     extra_hosts: ["host.docker.internal:host-gateway"]
     ports: ["127.0.0.1:9090:9090"]
     stop_grace_period: 60s
+    shares_volumes: true
   dashboards:
     image: docker.io/gauge-boards/gauge-boards:11.1
     user: 472
@@ -24,6 +25,7 @@ services:
       /var/lib/gauge-boards: volume boards
       /etc/gauge-boards/provisioning: folder of 1, ro
     ports: ["3000:3000"]
+    shares_volumes: true
   node-agent:
     image: quay.io/hostwatch/node-agent:1.8.2
     command: [--path.rootfs=/host, --no-collector.wifi]

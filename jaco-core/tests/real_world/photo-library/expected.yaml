@@ -23,6 +23,7 @@ services:
     environment: 5 # .env and the base; there is no faces.env
     gpus: [{driver: nvidia, count: 1, capabilities: [gpu, video]}]
     mounts: {/models: volume models}
+    shares_volumes: true
   cache:
     image: docker.io/redis:7.2-alpine
     healthcheck: {test: [CMD-SHELL, redis-cli ping || exit 1]}
@@ -35,3 +36,4 @@ services:
       POSTGRES_INITDB_ARGS: --data-checksums
       TZ: Europe/Vienna # a key without a value takes that of .env
     mounts: {/var/lib/postgresql/data: volume pgdata}
+    shares_volumes: true

@@ -11,6 +11,7 @@ services:
       /app/templates: folder of 2, ro
       /media/recordings: volume recordings
       /run/secrets/studio_password: secret
+    shares_volumes: true
   stream:
     image: ghcr.io/airwave/icecast:2.4
     ports: ["8000:8000"]

@@ -8,9 +8,11 @@ services:
     depends_on: {db: service_healthy}
     environment: 5
     mounts: {/srv/wiki/uploads: volume uploads}
+    shares_volumes: true
   db:
     image: postgres:16-alpine
     networks: {_default: {aliases: [wiki-db]}}
     environment: {POSTGRES_DB: wiki, POSTGRES_USER: wiki, POSTGRES_PASSWORD: notsosecret}
     mounts: {/var/lib/postgresql/data: volume ./db}
     healthcheck: {test: [CMD-SHELL, pg_isready -U wiki], interval: 10s, timeout: 5s, retries: 5}
+    shares_volumes: true
