@@ -49,17 +49,17 @@ fn unreachable_replica_is_temporarily_ejected() {
     let other = Upstream::text("other");
     let gone = closed_address();
     rig.add("a.test", route("", false, &[gone, other.address]));
+    let start = Instant::now();
     // Send enough requests that one of them picks the unreachable replica first.
     for _ in 0..40 {
         assert_eq!(rig.get("/").text(), "other");
     }
-    let start = Instant::now();
     let _back = Upstream::at(gone, "back");
     until("the replica is tried again", || {
         rig.get("/").text() == "back"
     });
-    // Use a low bound, since the 40 requests may have used up part of the ejection time.
-    assert!(start.elapsed() > Duration::from_millis(50));
+    // The ejection began after `start`, so this holds on a machine of any speed.
+    assert!(start.elapsed() > Duration::from_millis(450));
 }
 
 #[test]

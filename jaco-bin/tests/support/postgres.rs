@@ -55,7 +55,9 @@ pub fn push_image(bed: &Bed, project: &Project) -> Result<String> {
 
 /// Returns the rows of a statement, through a published port of a node.
 pub fn query(host: &Host, port: u16, statement: &str) -> Result<String> {
-    let mut psql = Command::new(programs()?.join("psql"));
+    // A connection that is open when the database's host is lost gets no reset.
+    let mut psql = Command::new("timeout");
+    psql.arg("60").arg(programs()?.join("psql"));
     let address = format!(
         "host={} port={port} user=postgres connect_timeout=3",
         host.address()
