@@ -242,14 +242,19 @@ fn released_cluster_upgrades_under_load() {
         })
         .unwrap();
 
-        // The new version reads the same files as the same containers.
-        let applied = first.shell("jaco apply /root/jaco.yaml --wait -o json");
-        let applied: Value = serde_json::from_str(&applied.unwrap()).unwrap();
-        assert_eq!(applied["changed"], false, "{applied}");
+        let after: Vec<String> = machines.iter().map(container_starts).collect();
+        assert_eq!(after, before);
+
+        // The first apply stores the keys that the released version did not honour.
+        for is_changed in [true, false] {
+            let applied = first.shell("jaco apply /root/jaco.yaml --wait -o json");
+            let applied: Value = serde_json::from_str(&applied.unwrap()).unwrap();
+            assert_eq!(applied["changed"], is_changed, "{applied}");
+        }
     });
 
     let after: Vec<String> = machines.iter().map(container_starts).collect();
-    assert_eq!(after, before);
+    assert_eq!(after, before, "the first apply restarted a container");
 }
 
 /// Deploys a routed service, two services that share a volume, and a job.

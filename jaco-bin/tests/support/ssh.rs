@@ -39,5 +39,8 @@ pub fn authorize(laptop: &Laptop, machines: &[Machine]) {
         let public = format!("{key}.pub");
         machine.put(Path::new(&public), "/root/key.pub").unwrap();
         machine.shell(users).unwrap();
+        // A login can block for minutes while systemd stops the previous login's user manager.
+        let no_manager = "sed -i /pam_systemd/d /etc/pam.d/common-session";
+        machine.shell(no_manager).unwrap();
     }
 }
