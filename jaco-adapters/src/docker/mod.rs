@@ -33,6 +33,7 @@ mod volume_store;
 mod volumes;
 mod watch;
 mod worker;
+mod worker_container;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -53,8 +54,8 @@ use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeE
 use parking_lot::Mutex;
 
 pub use guard::{GUARD_COMMAND, run_guard};
-pub use helpers::WORKER_COMMAND;
 pub use launch::DockerHelpers;
+pub use worker_container::WORKER_COMMAND;
 
 use attached::Attached;
 use engine::DockerEngine;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use super::volume_worker::{JobFailure, JobOutcome, JobRequest};
 use super::{BackupStoreError, RuntimeError};
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::manifest::host_access::Granted;
@@ -115,7 +116,7 @@ pub enum WorkerStep {
     /// Makes the volume equal to a snapshot.
     Restore {
         id: String,
-        /// If true, existing files with the right size and time are not read.
+        /// Has no effect: equal sizes and times do not prove equal contents.
         trusts_times: bool,
     },
     /// Reads the volume back, and fails unless it is equal to a snapshot.
@@ -150,6 +151,25 @@ pub trait VolumeWorker: Send {
         request: &WorkerRequest,
         files: &dyn RepositoryFiles,
     ) -> Result<WorkerReply, String>;
+
+    /// Runs a job, serving the worker's file calls from `files`. By default, only steps succeed.
+    async fn perform(
+        &mut self,
+        request: &JobRequest,
+        files: &dyn RepositoryFiles,
+    ) -> Result<JobOutcome, JobFailure> {
+        let unsupported = || JobFailure::other("this worker runs only steps");
+        let step = request.to_step().ok_or_else(unsupported)?;
+        let reply = self.run(&step, files).await.map_err(JobFailure::other)?;
+
+        Ok(JobOutcome {
+            reply,
+            ..JobOutcome::default()
+        })
+    }
+
+    /// Gives the worker a high CPU weight while a service waits for it, or its low one again.
+    async fn set_urgent(&mut self, _is_urgent: bool) {}
 
     /// Ends the worker, and waits until its volumes are no longer mounted.
     async fn close(self: Box<Self>);

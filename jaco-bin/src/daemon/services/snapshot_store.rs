@@ -9,7 +9,10 @@ use jaco_core::cluster::volume_copies::STORE_PASSWORD;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{
     FileCall, FileListing, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply,
-    WorkerRequest, WorkerStep,
+    WorkerStep,
+};
+use jaco_core::ports::volume_worker::{
+    JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
 use jaco_core::ports::{BackupStoreError, RuntimeError, Sealer};
 use jaco_core::view::volume_copies::SnapshotList;
@@ -36,6 +39,19 @@ pub(crate) enum CopyError {
     /// The text of a worker, a command or another node.
     #[error("{0}")]
     Failed(String),
+    /// A snapshot cannot be unpacked next to the volume's data, which is unchanged.
+    #[error("{0}")]
+    NoRoom(String),
+    /// Data of a snapshot is missing from its repository, or damaged.
+    #[error("{0}")]
+    Damaged(String),
+    #[error("{0}")]
+    WrongPassword(String),
+    #[error("{0}")]
+    NoRepository(String),
+    /// A switch names a snapshot that is not prepared.
+    #[error("{0}")]
+    NotPrepared(String),
     #[error("{}", .0.message)]
     Refused(#[from] jaco_core::error::Error),
     #[error(transparent)]
@@ -48,6 +64,19 @@ pub(crate) enum CopyError {
     Format(#[from] serde_json::Error),
     #[error(transparent)]
     Disk(#[from] std::io::Error),
+}
+
+impl From<JobFailure> for CopyError {
+    fn from(failure: JobFailure) -> Self {
+        match failure.kind {
+            JobFailureKind::NoRoom => Self::NoRoom(failure.message),
+            JobFailureKind::Damaged => Self::Damaged(failure.message),
+            JobFailureKind::WrongPassword => Self::WrongPassword(failure.message),
+            JobFailureKind::NoRepository => Self::NoRepository(failure.message),
+            JobFailureKind::NotPrepared => Self::NotPrepared(failure.message),
+            _ => Self::Failed(failure.message),
+        }
+    }
 }
 
 /// The repositories of one deployment in one place.
@@ -85,14 +114,21 @@ impl DeploymentRepositories {
         volume: &str,
         step: WorkerStep,
     ) -> Result<WorkerReply, CopyError> {
-        let request = WorkerRequest {
-            deployment: self.deployment.to_string(),
-            volume: volume.to_owned(),
-            password: self.password.clone(),
-            is_shared: self.is_shared,
-            step,
-        };
-        worker.run(&request, self).await.map_err(CopyError::Failed)
+        let outcome = self.perform(worker, volume, WorkerJob::Step(step)).await?;
+        Ok(outcome.reply)
+    }
+
+    /// Runs a job on the repository of a volume.
+    pub(crate) async fn perform(
+        &self,
+        worker: &mut dyn VolumeWorker,
+        volume: &str,
+        job: WorkerJob,
+    ) -> Result<JobOutcome, CopyError> {
+        let mut request = JobRequest::new(self.deployment.as_str(), volume, &self.password, job);
+        request.is_shared = self.is_shared;
+
+        Ok(worker.perform(&request, self).await?)
     }
 }
 

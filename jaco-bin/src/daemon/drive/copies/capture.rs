@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::ports::volume_copies::{VolumeWorker, WorkerStep};
+use jaco_core::ports::volume_worker::{JobOutcome, WorkerJob};
 use jaco_core::time::format_duration;
 use jaco_core::volumes::snapshots::{Retention, origin};
 use jaco_core::volumes::tasks::CopyTask;
@@ -36,6 +37,8 @@ pub(super) struct CopySession<'a> {
     pub(super) deployment: Option<String>,
     /// True if a restore is about to replace the data.
     pub(super) is_replaced: bool,
+    /// The warnings of all jobs so far, by volume: sentences about what was not copied exactly.
+    pub(super) warnings: BTreeMap<String, Vec<String>>,
 }
 
 impl CopySession<'_> {
@@ -45,8 +48,25 @@ impl CopySession<'_> {
         volume: &str,
         step: WorkerStep,
     ) -> Result<Vec<VolumeSnapshot>, CopyError> {
-        let reply = self.repositories.run(&mut *self.worker, volume, step);
-        Ok(reply.await?.snapshots)
+        let outcome = self.perform(volume, WorkerJob::Step(step)).await?;
+        Ok(outcome.reply.snapshots)
+    }
+
+    /// Runs a job for one volume, and logs and collects its warnings.
+    pub(super) async fn perform(
+        &mut self,
+        volume: &str,
+        job: WorkerJob,
+    ) -> Result<JobOutcome, CopyError> {
+        let performed = self.repositories.perform(&mut *self.worker, volume, job);
+        let outcome = performed.await?;
+
+        for warning in &outcome.warnings {
+            tracing::warn!(subsystem = "runtime", volume, warning, "copy is not exact");
+            let collected = self.warnings.entry(volume.to_owned()).or_default();
+            collected.push(warning.clone());
+        }
+        Ok(outcome)
     }
 
     fn step(&self, is_still: bool) -> WorkerStep {

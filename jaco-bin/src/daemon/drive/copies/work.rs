@@ -140,6 +140,7 @@ impl Copier {
             repositories,
             deployment: None,
             is_replaced: false,
+            warnings: Default::default(),
         })
     }
 

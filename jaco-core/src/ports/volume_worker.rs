@@ -1,0 +1,209 @@
+//! The jobs of the worker that copies volumes, and its messages (ADR 0033).
+
+use serde::{Deserialize, Serialize};
+
+use super::volume_copies::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
+use crate::time::Timestamp;
+
+/// A job of a worker, on the repository and the mount of one volume. Strings are snapshot IDs.
+///
+/// A snapshot of running containers takes `Draft`, `Recheck`, `Freeze` if anything has changed,
+/// `Seal` and [`WorkerStep::Commit`]. A restore takes `Prepare` and `Switch`.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum WorkerJob {
+    /// Runs a step.
+    Step(WorkerStep),
+    /// Fails unless the repository exists and the password opens it. From then on, this worker does
+    /// not create the repository.
+    RequireRepository,
+    /// Reads each changed file once and uploads it, even if it changes meanwhile.
+    Draft {
+        /// The cluster that takes the snapshot.
+        origin: String,
+        /// If true, also records the block hashes that shorten `Freeze`.
+        precedes_pause: bool,
+    },
+    /// Sets [`JobOutcome::is_changed`] if the volume differs from the draft. In that case, it also
+    /// does the work of `Freeze` that needs no pause.
+    Recheck,
+    /// Saves on the local disk what has changed since the draft. The containers must be paused.
+    Freeze,
+    /// Uploads what `Freeze` has saved, and turns the draft into a snapshot that is not visible yet.
+    Seal {
+        at: Timestamp,
+        is_replaced: bool,
+        /// The contents of `deployment.json`.
+        deployment: Option<String>,
+    },
+    /// Unpacks a snapshot next to the volume's data, writes it to disk and verifies it. Reuses the
+    /// tree that was prepared before. Needs a writable mount.
+    Prepare(String),
+    /// Makes the prepared tree the volume, and removes the old data. Can be repeated after a crash,
+    /// and does not read the repository. No other container may be running on the volume.
+    Switch(String),
+    /// Verifies a snapshot, empties the volume, and then unpacks and verifies the files.
+    Overwrite(String),
+    /// Removes the prepared tree, and the record that lets `Switch` be repeated. Needs a writable
+    /// mount, and does not read the repository.
+    DropPrepared,
+    /// Reads every blob of a snapshot and checks its hash. Needs no mount.
+    Verify(String),
+    /// Reads the entire repository and removes what is damaged, so that the next capture stores it
+    /// again. Keeps the intact blobs of damaged files. Needs no mount.
+    Repair,
+}
+
+/// A job, and the repository that it is for.
+#[derive(Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobRequest {
+    pub deployment: String,
+    pub volume: String,
+    /// The password from which the repository's key is derived.
+    pub password: String,
+    /// True for the store. Other programs can open its repositories, and several nodes may write.
+    pub is_shared: bool,
+    pub job: WorkerJob,
+}
+
+impl JobRequest {
+    /// Creates a request for a repository that is not shared.
+    pub fn new(deployment: &str, volume: &str, password: &str, job: WorkerJob) -> Self {
+        Self {
+            deployment: deployment.to_owned(),
+            volume: volume.to_owned(),
+            password: password.to_owned(),
+            is_shared: false,
+            job,
+        }
+    }
+
+    /// Returns the request as one for a step, if its job is a step.
+    pub(super) fn to_step(&self) -> Option<WorkerRequest> {
+        let WorkerJob::Step(step) = &self.job else {
+            return None;
+        };
+
+        Some(WorkerRequest {
+            deployment: self.deployment.clone(),
+            volume: self.volume.clone(),
+            password: self.password.clone(),
+            is_shared: self.is_shared,
+            step: step.clone(),
+        })
+    }
+}
+
+impl From<&WorkerRequest> for JobRequest {
+    fn from(request: &WorkerRequest) -> Self {
+        let job = WorkerJob::Step(request.step.clone());
+
+        Self {
+            is_shared: request.is_shared,
+            ..Self::new(&request.deployment, &request.volume, &request.password, job)
+        }
+    }
+}
+
+/// The result of a job.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobOutcome {
+    /// The result of a step.
+    pub reply: WorkerReply,
+    /// The result of `Recheck`.
+    pub is_changed: bool,
+    /// The number of the repository's files that `Repair` found missing or damaged.
+    pub damaged_files: u64,
+    /// Sentences for the user about what was not copied exactly: files that kept changing while
+    /// they were read without a pause, and attributes that the file system rejected.
+    pub warnings: Vec<String>,
+}
+
+/// The kinds of failure that callers handle differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum JobFailureKind {
+    /// The snapshot cannot be unpacked next to the volume's data, which is unchanged.
+    NoRoom,
+    /// Data of the snapshot is missing from the repository, or damaged.
+    Damaged,
+    /// The password does not open the repository.
+    WrongPassword,
+    /// The repository does not exist.
+    NoRepository,
+    /// `Switch` names a snapshot that is not prepared.
+    NotPrepared,
+    Other,
+}
+
+/// The reason why a job failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+#[non_exhaustive]
+pub struct JobFailure {
+    pub kind: JobFailureKind,
+    pub message: String,
+}
+
+impl JobFailure {
+    /// Creates a failure.
+    pub fn new(kind: JobFailureKind, message: impl Into<String>) -> Self {
+        Self {
+            kind,
+            message: message.into(),
+        }
+    }
+
+    /// Creates a failure of the kind [`JobFailureKind::Other`].
+    pub fn other(message: impl Into<String>) -> Self {
+        Self::new(JobFailureKind::Other, message)
+    }
+}
+
+/// The contract between `jacod` and the worker of the same version.
+///
+/// Every message on the socket is its JSON followed by any data, both preceded by their length as
+/// 32 bits, big-endian.
+#[doc(hidden)]
+pub mod wire {
+    use super::{Deserialize, FileCall, JobFailure, JobOutcome, JobRequest, Serialize};
+
+    /// A directory in the worker's container, on the disk of the volumes. It is removed with the
+    /// container.
+    pub const SCRATCH_DIRECTORY: &str = "/scratch";
+    /// The name, below a volume's directory in the container, of the mount of the directory in
+    /// which the engine keeps the volume.
+    pub const HOME: &str = "home";
+    /// The name of the volume's data in [`HOME`].
+    pub const DATA: &str = "_data";
+    /// The environment variable with the host's IDs of the containers' root, as `<uid>.<gid>`.
+    pub const ROOT_IDS_VARIABLE: &str = "JACO_ROOT_IDS";
+
+    /// A message from the worker.
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[non_exhaustive]
+    pub enum FromWorker {
+        /// Calls may overlap. They are answered in order.
+        File(FileCall),
+        Done(Result<JobOutcome, JobFailure>),
+    }
+
+    /// A message from the daemon.
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[non_exhaustive]
+    pub enum FromDaemon {
+        Job(JobRequest),
+        /// The call succeeded, and the data is its result.
+        Answer,
+        /// The file does not exist.
+        Missing,
+        /// The call failed for a reason that may pass.
+        Failed(String),
+    }
+}
