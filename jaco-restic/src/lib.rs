@@ -1,54 +1,72 @@
-//! The worker that copies volumes to and from restic repositories (ADR 0029).
+//! The worker that copies volumes to and from restic repositories (ADR 0029 and ADR 0033).
 //!
-//! It runs in a container that has the volumes and no network. The daemon sends it steps, and
-//! stores the files of the repositories for it. The messages are in
-//! `jaco_core::ports::volume_copies`.
+//! It runs in a container that has the volumes and no network. The daemon sends it jobs, and stores
+//! the files of the repositories for it. The messages are in `jaco_core::ports::volume_worker`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `format` | restic's encodings, without IO |
+//! | `repository` | reads, writes, prunes and repairs a repository |
+//! | `tree` | describes the files of a volume, on disk or in a snapshot |
+//! | `capture` | turns a volume into a snapshot |
+//! | `restore` | turns a snapshot into a volume |
 
-mod backend;
+mod capture;
+mod disk;
+mod failure;
+mod format;
 mod link;
+mod parallel;
 mod repository;
 mod restore;
-mod source;
-mod warnings;
+mod tree;
+mod worker;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use jaco_core::ports::volume_copies::{WORKER_SOCKET, WorkerRequest, worker_directory};
+use jaco_core::ports::volume_copies::{WORKER_SOCKET, worker_directory};
+use jaco_core::ports::volume_worker::JobFailure;
+use jaco_core::ports::volume_worker::wire::{ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY};
 
 use link::DaemonLink;
-use repository::VolumeRepository;
+pub use repository::{CallError, FileCalls};
+pub use tree::RootIds;
+pub use worker::{Worker, WorkerHost};
 
-type AnyResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-/// Serves the daemon's steps. The process exits when the daemon closes the socket.
+/// Serves the daemon's jobs. The process exits when the daemon closes the socket.
 ///
 /// # Errors
 ///
 /// Fails if the socket cannot be used.
 pub fn serve() -> io::Result<()> {
-    let link = Arc::new(DaemonLink::new(UnixStream::connect(WORKER_SOCKET)?)?);
-    warnings::collect();
-    let reporter = Arc::clone(&link);
-    // The library panics when it cannot write a restored file, as on a full disk.
+    let (link, jobs) = DaemonLink::connect(UnixStream::connect(WORKER_SOCKET)?)?;
+    report_panics(Arc::clone(&link));
+
+    let root_ids = std::env::var(ROOT_IDS_VARIABLE).unwrap_or_default();
+    let host = WorkerHost {
+        volumes: worker_directory("").into(),
+        scratch: SCRATCH_DIRECTORY.into(),
+        root_ids: RootIds::parse(&root_ids).unwrap_or_default(),
+    };
+
+    let mut worker = Worker::new(Arc::clone(&link) as _, host);
+    for request in jobs {
+        link.finish(worker.perform(&request))?;
+    }
+    Ok(())
+}
+
+fn report_panics(link: Arc<DaemonLink>) {
     std::panic::set_hook(Box::new(move |panic| {
-        let reason = panic.payload_as_str().unwrap_or("the worker crashed");
-        drop(reporter.finish(Err(reason.to_owned())));
+        let place = panic.location().map(ToString::to_string);
+        let message = format!(
+            "the worker that copies the volume crashed at {}; this is a bug in JACO",
+            place.unwrap_or_default()
+        );
+
+        drop(link.finish(Err(JobFailure::other(message))));
         std::process::exit(1);
     }));
-    let mut repositories = BTreeMap::new();
-    loop {
-        let request: WorkerRequest = link.request()?;
-        let repository = repositories
-            .entry(request.volume.clone())
-            .or_insert_with(|| {
-                let directory = PathBuf::from(worker_directory(&request.volume));
-                VolumeRepository::new(Arc::clone(&link) as _, &request, directory)
-            });
-        let outcome = repository.run(&request.step);
-        link.finish(outcome.map_err(|error| warnings::describe(&*error)))?;
-    }
 }

@@ -34,6 +34,7 @@ mod volumes;
 mod watch;
 mod worker;
 mod worker_container;
+mod worker_privileges;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

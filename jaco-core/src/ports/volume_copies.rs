@@ -116,7 +116,7 @@ pub enum WorkerStep {
     /// Makes the volume equal to a snapshot.
     Restore {
         id: String,
-        /// Has no effect: equal sizes and times do not prove equal contents.
+        /// Ignored, since equal sizes and times do not prove equal contents.
         trusts_times: bool,
     },
     /// Reads the volume back, and fails unless it is equal to a snapshot.

@@ -13,12 +13,12 @@ use crate::time::Timestamp;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum WorkerJob {
-    /// Runs a step.
+    /// Runs one of the released steps.
     Step(WorkerStep),
     /// Fails unless the repository exists and the password opens it. From then on, this worker does
     /// not create the repository.
     RequireRepository,
-    /// Reads each changed file once and uploads it, even if it changes meanwhile.
+    /// Reads each changed file once and uploads it, even if it changes during the read.
     Draft {
         /// The cluster that takes the snapshot.
         origin: String,
@@ -30,7 +30,7 @@ pub enum WorkerJob {
     Recheck,
     /// Saves on the local disk what has changed since the draft. The containers must be paused.
     Freeze,
-    /// Uploads what `Freeze` has saved, and turns the draft into a snapshot that is not visible yet.
+    /// Uploads what `Freeze` has saved, and turns the draft into an unpublished snapshot.
     Seal {
         at: Timestamp,
         is_replaced: bool,
@@ -40,8 +40,8 @@ pub enum WorkerJob {
     /// Unpacks a snapshot next to the volume's data, writes it to disk and verifies it. Reuses the
     /// tree that was prepared before. Needs a writable mount.
     Prepare(String),
-    /// Makes the prepared tree the volume, and removes the old data. Can be repeated after a crash,
-    /// and does not read the repository. No other container may be running on the volume.
+    /// Replaces the volume's data with the prepared tree. Can be repeated after a crash, and
+    /// does not read the repository. No other container may be running on the volume.
     Switch(String),
     /// Verifies a snapshot, empties the volume, and then unpacks and verifies the files.
     Overwrite(String),
@@ -150,7 +150,7 @@ pub struct JobFailure {
 }
 
 impl JobFailure {
-    /// Creates a failure.
+    /// Creates a failure with a message for the user.
     pub fn new(kind: JobFailureKind, message: impl Into<String>) -> Self {
         Self {
             kind,

@@ -1,0 +1,197 @@
+//! Runs jobs, and keeps the snapshots that are being taken between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use jaco_core::ports::volume_copies::{WorkerReply, WorkerStep};
+use jaco_core::ports::volume_worker::{
+    JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
+};
+
+use crate::capture::{Capture, SnapshotLabel};
+use crate::failure::{JobResult, Warnings};
+use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
+use crate::restore::{Restore, VolumePlace};
+use crate::tree::RootIds;
+
+/// The surroundings of a worker.
+pub struct WorkerHost {
+    /// The directory with one directory for each volume, in which the mounts are.
+    pub volumes: PathBuf,
+    /// A directory for temporary files, on the disk of the volumes.
+    pub scratch: PathBuf,
+    pub root_ids: RootIds,
+}
+
+/// The state of a worker.
+pub struct Worker {
+    calls: Arc<dyn FileCalls>,
+    host: WorkerHost,
+    /// The snapshots that are not committed yet, by volume. A failed job drops its volume's.
+    captures: BTreeMap<String, Capture>,
+    /// The volumes whose repositories must not be created.
+    required: BTreeSet<String>,
+    warnings: Warnings,
+}
+
+impl Worker {
+    /// Creates a worker whose repositories are behind `calls`.
+    pub fn new(calls: Arc<dyn FileCalls>, host: WorkerHost) -> Self {
+        Self {
+            calls,
+            host,
+            captures: BTreeMap::new(),
+            required: BTreeSet::new(),
+            warnings: Warnings::default(),
+        }
+    }
+
+    /// Runs a job.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`WorkerJob`] describes.
+    pub fn perform(&mut self, request: &JobRequest) -> Result<JobOutcome, JobFailure> {
+        let outcome = self.run_job(request);
+        let warnings = self.warnings.take();
+        if outcome.is_err() {
+            self.captures.remove(&request.volume);
+        }
+
+        let mut outcome = outcome?;
+        outcome.warnings = warnings;
+        Ok(outcome)
+    }
+
+    fn run_job(&mut self, request: &JobRequest) -> JobResult<JobOutcome> {
+        let mut outcome = JobOutcome::default();
+        match &request.job {
+            WorkerJob::Step(step) => outcome.reply = self.run_step(request, step)?,
+            WorkerJob::RequireRepository => {
+                self.required.insert(request.volume.clone());
+                self.open(request)?;
+            }
+            WorkerJob::Draft {
+                origin,
+                precedes_pause,
+            } => {
+                self.begin_capture(request, origin)?;
+                started(&mut self.captures, request)?.draft(*precedes_pause)?;
+            }
+            WorkerJob::Recheck => {
+                outcome.is_changed = started(&mut self.captures, request)?.recheck()?;
+            }
+            WorkerJob::Freeze => started(&mut self.captures, request)?.freeze()?,
+            WorkerJob::Seal {
+                at,
+                is_replaced,
+                deployment,
+            } => started(&mut self.captures, request)?.seal(&SnapshotLabel {
+                at: *at,
+                is_replaced: *is_replaced,
+                deployment: deployment.as_deref(),
+            })?,
+            WorkerJob::Prepare(id) => self.restore(request, id)?.prepare(&self.place(request))?,
+            WorkerJob::Switch(id) => self.place(request).switch(id, &self.warnings)?,
+            WorkerJob::Overwrite(id) => {
+                self.restore(request, id)?.overwrite(&self.place(request))?;
+            }
+            WorkerJob::DropPrepared => self.place(request).drop_prepared()?,
+            WorkerJob::Verify(id) => self.restore(request, id)?.verify_stored().map(drop)?,
+            WorkerJob::Repair => outcome.damaged_files = repair(&mut self.open(request)?)?,
+            _ => return Err(JobFailure::other("the worker does not support this job")),
+        }
+        Ok(outcome)
+    }
+
+    fn run_step(&mut self, request: &JobRequest, step: &WorkerStep) -> JobResult<WorkerReply> {
+        let mut reply = WorkerReply::default();
+        match step {
+            WorkerStep::Capture {
+                is_still,
+                at,
+                origin,
+                is_replaced,
+                deployment,
+            } => {
+                self.begin_capture(request, origin)?;
+                let capture = started(&mut self.captures, request)?;
+                if *is_still {
+                    capture.read_still()?;
+                } else {
+                    capture.read_live(&self.warnings)?;
+                }
+                capture.seal(&SnapshotLabel {
+                    at: *at,
+                    is_replaced: *is_replaced,
+                    deployment: deployment.as_deref(),
+                })?;
+            }
+            WorkerStep::Commit => {
+                let snapshot = started(&mut self.captures, request)?.commit()?;
+                self.captures.remove(&request.volume);
+                reply.snapshots.push(snapshot);
+            }
+            WorkerStep::List => match self.open(request) {
+                Err(failure) if failure.kind == JobFailureKind::NoRepository => {}
+                repository => reply.snapshots = repository?.describe_snapshots()?,
+            },
+            WorkerStep::Forget(ids) => prune(&self.open(request)?, ids)?,
+            WorkerStep::Restore { id, .. } => {
+                let place = self.place(request);
+                self.restore(request, id)?.prepare(&place)?;
+                place.switch(id, &self.warnings)?;
+            }
+            WorkerStep::Compare(id) => self.restore(request, id)?.compare(&self.place(request))?,
+            WorkerStep::Deployment(id) => reply.deployment = self.open(request)?.deployment(id)?,
+        }
+        Ok(reply)
+    }
+
+    fn folder(&self, request: &JobRequest) -> RepositoryFolder {
+        let root = format!("{}/{}", request.deployment, request.volume);
+        RepositoryFolder::new(Arc::clone(&self.calls), root)
+    }
+
+    fn open(&self, request: &JobRequest) -> JobResult<Repository> {
+        Repository::open(self.folder(request), request)
+    }
+
+    fn place(&self, request: &JobRequest) -> VolumePlace {
+        VolumePlace::find(&self.host.volumes.join(&request.volume))
+    }
+
+    fn restore(&self, request: &JobRequest, id: &str) -> JobResult<Restore<'_>> {
+        Restore::load(self.open(request)?, id, self.host.root_ids, &self.warnings)
+    }
+
+    /// Starts a snapshot of the request's volume, unless one is being taken.
+    fn begin_capture(&mut self, request: &JobRequest, origin: &str) -> JobResult<()> {
+        if self.captures.contains_key(&request.volume) {
+            return Ok(());
+        }
+
+        let may_create = !self.required.contains(&request.volume);
+        let repository = match self.open(request) {
+            Err(failure) if failure.kind == JobFailureKind::NoRepository && may_create => {
+                Repository::new(self.folder(request), request)
+            }
+            repository => repository?,
+        };
+
+        let scratch = self.host.scratch.join(&request.volume);
+        let root = self.place(request).data;
+        let capture = Capture::begin(repository, root, scratch, origin, self.host.root_ids)?;
+        self.captures.insert(request.volume.clone(), capture);
+        Ok(())
+    }
+}
+
+fn started<'a>(
+    captures: &'a mut BTreeMap<String, Capture>,
+    request: &JobRequest,
+) -> JobResult<&'a mut Capture> {
+    let capture = captures.get_mut(&request.volume);
+    capture.ok_or_else(|| JobFailure::other("no snapshot is being taken"))
+}

@@ -1,0 +1,12 @@
+//! Tests of the worker on real file systems, with repositories in memory. They need root.
+
+#![allow(clippy::unwrap_used)]
+
+mod capture;
+mod damage;
+mod formats;
+mod pauses;
+mod property;
+mod restore;
+mod support;
+mod switch;
