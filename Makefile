@@ -168,6 +168,11 @@ bench: ## Run the benchmarks of the core
 soak: deps build ## Kill random daemons under a stream of applies (ROUNDS=200)
 	@$(BIN)/jaco-lab soak kills --rounds $(ROUNDS)
 
+.PHONY: soak-copies
+soak-copies: deps ## Copy random trees through backups, restores, moves and promotions (2,000 seeds)
+	JACO_COPY_SEEDS=$(or $(JACO_COPY_SEEDS),2000) \
+		$(CARGO) test --workspace --test volume_worker property::
+
 .PHONY: soak-days
 soak-days: deps build ## A simulated day, then every kind of fault on a cluster in use (MINUTES=30)
 	@$(BIN)/jaco-sim --hours 24
@@ -214,8 +219,12 @@ bench-rollout: deps release ## A rolling update of three replicas, compared with
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) rollout
 
 .PHONY: bench-backup
-bench-backup: deps release ## Backups of a 20 GB volume, compared with restic (needs 45 GB of disk)
-	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) backup
+bench-backup: deps release ## Backups and restores, compared with restic (needs 45 GB of disk)
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) backup $(DATA)
+
+.PHONY: bench-pause
+bench-pause: deps release ## The longest pause of a PostgreSQL of 2 GB under load, on ext4 and XFS
+	@JACO_BIN_DIR=$(or $(JACO_BIN_DIR),$(CURDIR)/$(RELEASE)) $(BENCH) pause
 
 .PHONY: soak-cuts
 soak-cuts: deps release ## Faults during copies, restores and promotions of a volume (ROUNDS=100)

@@ -3,13 +3,11 @@
 pub mod balancer;
 pub mod browser;
 pub mod console;
-pub mod debian_image;
 pub mod guides;
 pub mod laptop;
 pub mod lets_encrypt;
 pub mod network;
 pub mod packages;
-pub mod postgres;
 pub mod releases;
 pub mod replaced;
 pub mod ssh;
@@ -24,6 +22,7 @@ use std::process::{Command, Stdio};
 
 use jaco_testkit::bed::{Bed, BedBuilder, Host, cluster_status};
 use jaco_testkit::project::Project;
+pub use jaco_testkit::{debian_image, postgres};
 use serde_json::Value;
 
 /// Builds a test cluster that runs the binaries under test, or those in `$JACO_BIN_DIR`.

@@ -1,75 +1,110 @@
-//! `make bench-backup`: a second backup of a large volume of which 1 % has changed, compared with
-//! restic on the same files. The changes are single megabytes, spread over all files.
+//! `make bench-backup`: a first backup, a second one after 1 % has changed, and a restore, compared
+//! with restic on the same files.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Read;
-use std::os::unix::fs::FileExt;
+mod data_sets;
+
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 use jaco_benches::Row;
-use jaco_benches::peer::setting;
 use jaco_testkit::bed::{Bed, Host};
 use jaco_testkit::project::Project;
 
-const MB: u64 = 1_000_000;
-const FILE_MB: u64 = 1_000;
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) use data_sets::DataSet;
 
-/// The cost of one backup.
+const MB: u64 = 1_000_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The cost of one backup or restore.
 struct BackupCost {
     seconds: f64,
     sent_mb: f64,
     memory_mb: f64,
 }
 
-pub(crate) fn main() -> Result<()> {
+/// Measures one data set, or all.
+pub(crate) fn main(only: Option<DataSet>) -> Result<()> {
+    match only {
+        Some(data_set) => compare(data_set),
+        None => DataSet::value_variants()
+            .iter()
+            .copied()
+            .try_for_each(compare),
+    }
+}
+
+fn compare(data_set: DataSet) -> Result<()> {
     let bed = Bed::builder().name("bbackup").hosts(1).build()?;
     bed.form_cluster()?;
-    let (host, project) = (bed.host(1), Project::new("bbackup")?);
+    let host = bed.host(1);
+    let project = Project::new("bbackup")?;
     let data = deploy(&bed, &project)?;
-    let files = (0..setting("JACO_BENCH_GIGABYTES", 20)).map(|it| data.join(it.to_string()));
-    let files: Vec<PathBuf> = files.collect();
-    overwrite(&files, 0, 1)?;
-    let change = |first| overwrite(&files, first, 100);
+    data_set.write(&data, 0, 1)?;
 
     let store = host.directory().join("backups");
     host.jaco_text(&["volume", "store", &store.to_string_lossy()])?;
     let first = ours(host, &project, &store)?;
-    change(10)?;
+    data_set.write(&data, 10, 100)?;
     let second = ours(host, &project, &store)?;
+
+    // A restore first saves the current data, which restic does not do.
+    data_sets::empty(&data)?;
+    let restore = our_restore(host, &store)?;
+
     // The disk need not hold both repositories.
     host.stop_daemon()?;
     fs::remove_dir_all(&store)?;
 
     restic(&store, &["init"])?;
-    let arguments = ["backup", "--quiet", &*data.to_string_lossy()];
-    let peer_first = restic(&store, &arguments)?;
-    change(60)?;
-    let peer_second = restic(&store, &arguments)?;
+    let target = data.to_string_lossy();
+    let peer_first = restic(&store, &["backup", "--quiet", &target])?;
+    data_set.write(&data, 60, 100)?;
+    let peer_second = restic(&store, &["backup", "--quiet", &target])?;
+
+    let arguments = ["restore", "latest", "--quiet", "--target", &target];
+    data_sets::empty(&data)?;
+    let peer_restore = restic(&store, &arguments)?;
+    data_sets::empty(&data)?;
+    let peer_verified = restic(&store, &[&arguments[..], &["--verify"]].concat())?;
+
+    let prefix = data_set.prefix();
     for (name, ours, peer) in [
         ("first", first, peer_first),
         ("second", second, peer_second),
     ] {
-        for (figure, unit, ours, peer) in [
-            ("time", "s", ours.seconds, peer.seconds),
-            ("sent", "MB", ours.sent_mb, peer.sent_mb),
-            ("memory", "MB", ours.memory_mb, peer.memory_mb),
-        ] {
-            let figure = Row::new(&format!("backup_{name}_{figure}"), ours, unit);
-            figure.with_peer("restic", peer).print();
-        }
+        print_costs(&format!("{prefix}_{name}"), &ours, &peer);
+        let sent = Row::new(&format!("{prefix}_{name}_sent"), ours.sent_mb, "MB");
+        sent.with_peer("restic", peer.sent_mb).print();
     }
+
+    // JACO always reads the restored files back, and restic only with `--verify`.
+    print_costs(&format!("{prefix}_restore"), &restore, &peer_restore);
+    print_costs(
+        &format!("{prefix}_verified_restore"),
+        &restore,
+        &peer_verified,
+    );
     Ok(())
+}
+
+fn print_costs(name: &str, ours: &BackupCost, peer: &BackupCost) {
+    let time = Row::new(&format!("{name}_time"), ours.seconds, "s");
+    time.with_peer("restic", peer.seconds).print();
+
+    let memory = Row::new(&format!("{name}_memory"), ours.memory_mb, "MB");
+    memory.with_peer("restic", peer.memory_mb).print();
 }
 
 /// Deploys a service with a volume, and returns the volume's directory.
 fn deploy(bed: &Bed, project: &Project) -> Result<PathBuf> {
     let image = bed.image("sleep:1");
     let compose = format!(
-        "services: {{db: {{image: '{image}', volumes: ['db:/db']}}}}\nvolumes: {{db: {{}}}}\n"
+        "services: {{db: {{image: '{image}', stop_signal: SIGKILL, volumes: ['db:/db']}}}}\n\
+         volumes: {{db: {{}}}}\n"
     );
     project.write("compose.yaml", &compose)?;
     project.write("jaco.yaml", "deployment: big\n")?;
@@ -83,24 +118,6 @@ fn deploy(bed: &Bed, project: &Project) -> Result<PathBuf> {
         "jaco_big_db",
     ];
     Ok(host.docker_text(&inspect)?.into())
-}
-
-/// Writes random bytes to every `step`th megabyte of each file, starting at `first`.
-fn overwrite(files: &[PathBuf], first: u64, step: usize) -> Result<()> {
-    let (mut random, mut block) = (File::open("/dev/urandom")?, vec![0; MB as usize]);
-    for path in files {
-        let file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)?;
-        for megabyte in (first..FILE_MB).step_by(step) {
-            random.read_exact(&mut block)?;
-            file.write_all_at(&block, megabyte * MB)?;
-        }
-        file.sync_all()?;
-    }
-    Ok(())
 }
 
 fn megabytes_in(directory: &Path) -> Result<f64> {
@@ -174,6 +191,26 @@ fn ours(host: &Host, project: &Project, store: &Path) -> Result<BackupCost> {
     );
     apply("")?;
     cost
+}
+
+fn our_restore(host: &Host, store: &Path) -> Result<BackupCost> {
+    let daemon = host.daemon().config_file();
+    let markers = ["volume-worker", &daemon.to_string_lossy()];
+    let arguments = [
+        "volume",
+        "restore",
+        "big/db",
+        "--snapshot",
+        "latest",
+        "--yes",
+    ];
+
+    std::thread::scope(|scope| {
+        let restore = scope.spawn(|| host.jaco_text(&arguments));
+        let cost = measure(store, &markers, 0.0, || Ok(restore.is_finished()));
+        restore.join().expect("running a command does not panic")?;
+        cost
+    })
 }
 
 fn restic(store: &Path, arguments: &[&str]) -> Result<BackupCost> {

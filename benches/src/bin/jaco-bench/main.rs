@@ -10,6 +10,7 @@ mod ingress;
 mod limits;
 mod mesh;
 mod parity;
+mod pause;
 mod rollout;
 mod scale;
 mod soak_busy;
@@ -35,8 +36,11 @@ struct Arguments {
 enum Action {
     /// Time from `apply` to running containers, compared with Docker Swarm.
     Apply,
-    /// Backups of a large volume, compared with restic.
-    Backup,
+    /// Backups and restores of a volume, compared with restic.
+    Backup {
+        /// The volume's contents. By default, each kind is measured.
+        data: Option<backup::DataSet>,
+    },
     /// Queries for cluster names, compared with dnsmasq.
     Dns,
     /// Loss of the leader and of a host, compared with Docker Swarm.
@@ -53,6 +57,8 @@ enum Action {
     Conformance,
     /// Container settings, compared key by key with docker-compose.
     Parity,
+    /// The longest pause of a database under load that has a standby copy.
+    Pause,
     /// A rolling update of three replicas, compared with Docker Swarm.
     Rollout,
     /// Commands, memory and a restart with a thousand replicas.
@@ -82,7 +88,7 @@ enum Action {
 fn main() -> Result<()> {
     match Arguments::parse().command {
         Action::Apply => apply::main(),
-        Action::Backup => backup::main(),
+        Action::Backup { data } => backup::main(data),
         Action::Dns => dns::main(),
         Action::Failover => failover::main(),
         Action::Ingress => ingress::main(),
@@ -91,6 +97,7 @@ fn main() -> Result<()> {
         Action::Mesh => mesh::main(),
         Action::Conformance => conformance::main(),
         Action::Parity => parity::main(),
+        Action::Pause => pause::main(),
         Action::Rollout => rollout::main(),
         Action::Scale => scale::main(),
         Action::SoakBusy => soak_busy::main(),

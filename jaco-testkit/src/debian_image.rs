@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use jaco_testkit::bed::Bed;
-use jaco_testkit::project::Project;
+
+use crate::bed::Bed;
+use crate::project::Project;
 
 /// The files of an image, starting with busybox.
 pub struct DebianImage {
@@ -14,6 +15,7 @@ pub struct DebianImage {
 }
 
 impl DebianImage {
+    /// Starts an image in a directory of the project.
     pub fn new(project: &Project, name: &str) -> Result<Self> {
         let image = Self {
             root: project.dir().join(format!("image-{name}")),

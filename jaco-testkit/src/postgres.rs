@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use jaco_testkit::bed::{Bed, Host};
-use jaco_testkit::project::Project;
 
-use super::debian_image::DebianImage;
+use crate::bed::{Bed, Host};
+use crate::debian_image::DebianImage;
+use crate::project::Project;
 
 /// The path of the volume that the image declares.
 pub const DATA: &str = "/var/lib/postgresql/data";
@@ -76,4 +76,16 @@ pub fn query(host: &Host, port: u16, statement: &str) -> Result<String> {
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.success(), "{statement}: {stderr}");
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}
+
+/// Runs pgbench through a published port of a node.
+pub fn pgbench(host: &Host, port: u16, arguments: &[&str]) -> Result<()> {
+    let address = format!("host={} port={port} user=postgres", host.address());
+    let mut pgbench = Command::new(programs()?.join("pgbench"));
+    pgbench.args(arguments).arg(address);
+
+    let output = host.enter(|| pgbench.output())??;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "pgbench {arguments:?}: {stderr}");
+    Ok(())
 }

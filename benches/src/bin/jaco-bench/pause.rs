@@ -1,0 +1,152 @@
+//! `make bench-pause`: the longest pause of a PostgreSQL that has a standby copy and is under
+//! pgbench, on a file system without reflinks and on one with them.
+//!
+//! A loop in the database's container writes the time every 10 ms. The longest gap is the pause.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use jaco_benches::Row;
+use jaco_benches::peer::{install, setting};
+use jaco_testkit::bed::{Bed, Host, poll_ok};
+use jaco_testkit::postgres::{DATA, pgbench, push_image, query};
+use jaco_testkit::project::Project;
+use serde_json::Value;
+
+const PORT: u16 = 5432;
+/// The scale of pgbench for a database of about 1 GB.
+const SCALE_PER_GIGABYTE: usize = 66;
+const DISK_BYTES: u64 = 20 << 30;
+const TIMEOUT: Duration = Duration::from_secs(900);
+const HEARTBEAT: &str = "while usleep 10000; do read now rest </proc/uptime; echo $$now; done";
+
+/// A file system on a loop device, which holds the volumes of a host.
+struct VolumeDisk(PathBuf);
+
+pub(crate) fn main() -> Result<()> {
+    install(&["xfsprogs"])?;
+    ["ext4", "xfs"].into_iter().try_for_each(measure)
+}
+
+fn measure(file_system: &str) -> Result<()> {
+    let bed = Bed::builder().name("bpause").hosts(2).build()?;
+    let disks = bed
+        .hosts()
+        .iter()
+        .map(|host| VolumeDisk::mount(host, file_system));
+    let _disks = disks.collect::<Result<Vec<_>>>()?;
+    bed.form_cluster()?;
+
+    let host = bed.host(1);
+    let project = Project::new("bpause")?;
+    deploy_database(&bed, &project)?;
+    apply(host, &project, "volumes: {db: {standby: 5s, pause: 60s}}\n")?;
+    let first_copy = standby_after(host, &Value::Null)?;
+
+    let beats = heartbeat_file(&bed)?;
+    let beats_before = fs::read_to_string(&beats)?.lines().count();
+    let seconds = setting("JACO_BENCH_SECONDS", 120).to_string();
+    pgbench(host, PORT, &["--client", "4", "--time", &seconds])?;
+    standby_after(host, &first_copy)?;
+
+    let beats = fs::read_to_string(&beats)?;
+    let times: Vec<f64> = beats
+        .lines()
+        .skip(beats_before)
+        .flat_map(str::parse)
+        .collect();
+    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
+    Row::new(
+        &format!("pause_{file_system}"),
+        gaps.fold(0.0, f64::max),
+        "s",
+    )
+    .print();
+    Ok(())
+}
+
+fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {
+    let image = push_image(bed, project)?;
+    let compose = format!(
+        "services:\n  db:\n    image: {image}\n    ports: ['{PORT}:{PORT}']\n    \
+         command: [sh, -c, '{HEARTBEAT} >/tmp/beats & exec /start']\n    \
+         volumes: ['db:{DATA}']\nvolumes: {{db: {{}}}}\n"
+    );
+    project.write("compose.yaml", &compose)?;
+
+    let host = bed.host(1);
+    apply(host, project, "")?;
+    poll_ok(TIMEOUT, "the database answers", || {
+        query(host, PORT, "SELECT 1")
+    })?;
+
+    let scale = (setting("JACO_BENCH_GIGABYTES", 2) * SCALE_PER_GIGABYTE).to_string();
+    pgbench(
+        host,
+        PORT,
+        &["--initialize", "--init-steps", "dtGvp", "--scale", &scale],
+    )
+}
+
+fn apply(host: &Host, project: &Project, settings: &str) -> Result<()> {
+    project.write("jaco.yaml", &format!("deployment: shop\n{settings}"))?;
+    host.jaco_text(&["apply", &project.path("jaco.yaml"), "--wait"])
+        .map(drop)
+}
+
+/// Waits until the time of the standby copy differs from `previous`, and returns it.
+fn standby_after(host: &Host, previous: &Value) -> Result<Value> {
+    poll_ok(TIMEOUT, "the standby copy is updated", || {
+        let mut row = host.jaco_json(&["volume", "status"])?["volumes"][0].take();
+        ensure!(row["standby_at"] != *previous, "{row}");
+        Ok(row["standby_at"].take())
+    })
+}
+
+/// Returns the path through which this machine sees the heartbeats of the database's container.
+fn heartbeat_file(bed: &Bed) -> Result<PathBuf> {
+    for host in bed.hosts() {
+        for container in host.docker_text(&["ps", "--quiet"])?.lines() {
+            // A helper container may be gone by now.
+            let pid = host.docker_text(&["inspect", "--format", "{{.State.Pid}}", container]);
+            let path = PathBuf::from(format!("/proc/{}/root/tmp/beats", pid.unwrap_or_default()));
+            if path.exists() {
+                return Ok(path);
+            }
+        }
+    }
+    anyhow::bail!("the database's container does not run")
+}
+
+impl VolumeDisk {
+    fn mount(host: &Host, file_system: &str) -> Result<Self> {
+        let image = host.directory().join("volumes.img");
+        File::create(&image)?.set_len(DISK_BYTES)?;
+        run(Command::new(format!("mkfs.{file_system}"))
+            .arg("-q")
+            .arg(&image))?;
+
+        let disk = Self(host.directory().join("docker/volumes"));
+        host.stop_engine()?;
+        run(Command::new("mount").arg("-oloop").arg(&image).arg(&disk.0))?;
+        host.start_engine()?;
+        Ok(disk)
+    }
+}
+
+impl Drop for VolumeDisk {
+    fn drop(&mut self) {
+        drop(run(Command::new("umount").arg("--lazy").arg(&self.0)));
+    }
+}
+
+fn run(command: &mut Command) -> Result<()> {
+    let output = command
+        .output()
+        .with_context(|| format!("run {command:?}"))?;
+    ensure!(output.status.success(), "{command:?}: {output:?}");
+    Ok(())
+}
