@@ -171,7 +171,7 @@ soak: deps build ## Kill random daemons under a stream of applies (ROUNDS=200)
 .PHONY: soak-copies
 soak-copies: deps ## Copy random trees through backups, restores, moves and promotions (2,000 seeds)
 	JACO_COPY_SEEDS=$(or $(JACO_COPY_SEEDS),2000) \
-		$(CARGO) test --workspace --test volume_worker property::
+		$(CARGO) test --workspace --test volume_worker copies_of_random_trees
 
 .PHONY: soak-days
 soak-days: deps build ## A simulated day, then every kind of fault on a cluster in use (MINUTES=30)

@@ -55,7 +55,7 @@ pub(super) struct PreparedRecord {
     pub(super) snapshot: String,
     /// The inode of the tree's root. Once the volume's root has it, the exchange has happened.
     pub(super) inode: u64,
-    /// The modification time of the tree's root, which changes when entries are moved out of it.
+    /// The modification time of the tree's root, which a switch can change.
     pub(super) modified: FileTime,
     pub(super) is_in_volume: bool,
     pub(super) phase: Phase,

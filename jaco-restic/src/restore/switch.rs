@@ -31,9 +31,15 @@ impl VolumePlace {
             exchange(&self.require_tree(record)?, &self.data).or_cannot("replace", root)?;
         }
 
+        // XFS sets the time of a directory that is exchanged with one of another parent.
+        let stage = self.stage(false);
+        if stage.directory.exists() {
+            self.restore_root_time(record)?;
+        }
+
         // The old data may go only once the exchange is on disk.
         sync_directory(&self.home).or_cannot("replace", root)?;
-        if let Err(failure) = self.stage(false).remove() {
+        if let Err(failure) = stage.remove() {
             warnings.add(format!("the volume's old data remains on disk: {failure}"));
         }
         Ok(())
@@ -59,8 +65,7 @@ impl VolumePlace {
             }
             stage.remove()?;
 
-            let times = record.modified.to_timestamps();
-            utimensat(CWD, &self.data, &times, AtFlags::empty()).or_cannot("fill", root)?;
+            self.restore_root_time(&record)?;
             flush(&self.data)?;
 
             record.phase = Phase::Moved;
@@ -79,6 +84,12 @@ impl VolumePlace {
         root.attributes = attributes::of_path(tree)?;
         attributes::clear(&self.data);
         set_metadata(&self.data, &root)
+    }
+
+    fn restore_root_time(&self, record: &PreparedRecord) -> JobResult<()> {
+        let times = record.modified.to_timestamps();
+        let set = utimensat(CWD, &self.data, &times, AtFlags::empty());
+        set.or_cannot("set the time of", Path::new(""))
     }
 
     fn require_tree(&self, record: &PreparedRecord) -> JobResult<PathBuf> {

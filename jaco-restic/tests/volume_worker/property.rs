@@ -16,6 +16,7 @@ use crate::support::volume::{Volume, capture};
 use crate::switch::{assert_no_stage, crash_in_switch};
 
 const DEFAULT_SEEDS: u64 = 12;
+const SEEDS_PER_FILE_SYSTEM: u64 = 6;
 
 /// A snapshot, and the files that it must have.
 struct Taken {
@@ -38,12 +39,24 @@ fn copies_of_random_trees_equal_their_source() {
     let disk = Disk::in_memory("size=1g");
 
     for seed in (first..).take(setting("JACO_COPY_SEEDS").unwrap_or(DEFAULT_SEEDS) as usize) {
-        eprintln!("seed {seed}");
-        let mut scenario = Scenario::new(&disk, seed);
-        scenario.restore_older_backup();
-        scenario.move_away();
-        scenario.promote_standby();
+        run_scenario(&disk, seed);
     }
+}
+
+#[test]
+fn copies_equal_their_source_on_ext4_and_xfs() {
+    for file_system in ["ext4", "xfs"] {
+        let disk = Disk::formatted(file_system);
+        (0..SEEDS_PER_FILE_SYSTEM).for_each(|seed| run_scenario(&disk, seed));
+    }
+}
+
+fn run_scenario(disk: &Disk, seed: u64) {
+    eprintln!("seed {seed}");
+    let mut scenario = Scenario::new(disk, seed);
+    scenario.restore_older_backup();
+    scenario.move_away();
+    scenario.promote_standby();
 }
 
 impl<'a> Scenario<'a> {
