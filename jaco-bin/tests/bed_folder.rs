@@ -54,6 +54,18 @@ node-1$ jaco cp site/. web:/tmp/site/css && jaco cp web:/tmp/site/css/. back && 
   one
 node-1$ jaco cp site/css/a web:/tmp/b && jaco cp shop-web-1:/tmp/b . && cat b
   one
+node-1$ jaco exec web -- sh -c 'cd /tmp; mkdir www in; ln -s ../www in/site'
+node-1$ jaco exec web -- sh -c 'cd /tmp; ln -s site now; ln -s b c'
+node-1$ chmod 700 site && jaco cp site/. web:/tmp/www && jaco exec web -- stat -c %a /tmp/www
+  755
+node-1$ ! jaco cp site web:/tmp/in
+  cannot copy a folder onto the file or symlink /tmp/in/site
+node-1$ jaco cp web:/tmp/now/ linked && test -f linked/css/a && test ! -L linked
+node-1$ echo new >new && jaco cp new web:/tmp/c && jaco exec web -- cat /tmp/b
+  new
+node-1$ mkfifo pipe
+node-1$ ! jaco cp web:/tmp/b pipe
+  neither a file nor a folder
 node-1$ ! jaco cp web:/nothing .
   No such file
 node-1$ ! jaco cp b web:/nothing/

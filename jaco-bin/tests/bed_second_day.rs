@@ -1,6 +1,6 @@
 //! Addresses, names and volumes across updates and the loss of a host.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -102,6 +102,39 @@ fn client_that_resolved_once_keeps_its_service() {
 
     let source = clients[0].fetch(addresses[0], "/cgi-bin/env");
     assert!(source.contains(&clients[0].on("_default").to_string()));
+}
+
+#[test]
+fn steady_udp_sender_follows_an_update() {
+    let bed = bed("udpflow", 1);
+    bed.form_cluster().unwrap();
+    let host = bed.host(1);
+    let project = Project::new("udpflow").unwrap();
+
+    let deploy = |version: u32| {
+        let compose = format!(
+            "services:\n  \
+             sender: {{image: '{image}'}}\n  \
+             sink: {{image: '{image}', environment: [N={version}]}}\n",
+            image = bed.image("sleep:1"),
+        );
+        write(&project, "deployment: web\n", &compose);
+        apply(host, &project);
+    };
+    deploy(1);
+
+    let address = containers_of(&bed, "sink")[0].on("_default");
+    let sender = containers_of(&bed, "sender")[0].enter(|| UdpSocket::bind("0.0.0.0:0").unwrap());
+    sender.send_to(b"first", (address, 8125)).unwrap();
+    deploy(2);
+
+    let sink = containers_of(&bed, "sink")[0].enter(|| UdpSocket::bind("0.0.0.0:8125").unwrap());
+    sink.set_nonblocking(true).unwrap();
+    poll_until(SOON, "the new replica gets a packet", || {
+        let _ = sender.send_to(b"next", (address, 8125));
+        sink.recv(&mut [0; 8]).is_ok()
+    })
+    .unwrap();
 }
 
 #[test]

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use jaco_core::cluster::Command;
-use jaco_core::node::forwarding::{forwards, kept_routes};
+use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::node::forwarding::{forwards, is_misdirected, kept_routes};
 use jaco_testkit::builders::Cluster;
 
-use crate::support::shop::{apply, converge, lose, only, replicas, running, scale};
+use crate::support::shop::{apply, converge, lose, observe, only, replicas, running, scale};
 
 fn compose(replicas: u32, version: u32) -> String {
     format!(
@@ -88,6 +89,46 @@ fn connections_wait_while_a_service_has_no_replica() {
     let forwards = forwards(&cluster.state, &only(&cluster, "proxy").node);
     let targets: Vec<_> = forwards.iter().map(|f| (f.address, f.target)).collect();
     assert_eq!(targets, [(address, None)]);
+}
+
+#[test]
+fn udp_flow_to_a_replaced_replica_is_misdirected() {
+    let mut cluster = running("", &compose(1, 0));
+    let old = only(&cluster, "web").address().unwrap();
+    apply(&mut cluster, "", &compose(1, 1)).unwrap();
+    converge(&mut cluster, |_| {});
+
+    let (proxy, new) = (only(&cluster, "proxy"), only(&cluster, "web"));
+    let (client, new) = (proxy.address().unwrap(), new.address().unwrap());
+    let forwards = forwards(&cluster.state, &proxy.node);
+    let pool = cluster.state.ipam_pool;
+
+    assert!(is_misdirected(&forwards, pool, client, old, old));
+    assert!(!is_misdirected(&forwards, pool, client, old, new));
+    assert!(!is_misdirected(&forwards, pool, client, new, new));
+    assert!(is_misdirected(&forwards, pool, client, new, old));
+    assert!(!is_misdirected(
+        &forwards,
+        pool,
+        Ipv4Addr::LOCALHOST,
+        old,
+        old
+    ));
+}
+
+#[test]
+fn address_of_a_failed_local_replica_is_routed() {
+    let mut cluster = running("", &compose(1, 0));
+    let web = only(&cluster, "web");
+    let is_routed = |cluster: &Cluster| {
+        kept_routes(&cluster.state, &web.node).contains(&web.address().unwrap())
+    };
+
+    observe(&mut cluster, &web, ReplicaState::Failed);
+    assert!(is_routed(&cluster));
+
+    observe(&mut cluster, &web, ReplicaState::Starting);
+    assert!(!is_routed(&cluster));
 }
 
 #[test]

@@ -55,6 +55,7 @@ fn restarts_continue_with_a_growing_delay() {
         "restart: always",
         "restart: unless-stopped",
         "restart: on-failure",
+        "restart: 'on-failure:0'",
     ] {
         let (mut cluster, runs) = failing(&service(keys), "app");
         assert!((15..25).contains(&runs), "{keys}: {runs}");

@@ -83,6 +83,17 @@ fn hostname_and_container_name_resolve() {
 }
 
 #[test]
+fn dotted_hostname_keeps_its_public_records() {
+    let cluster = running("", "services: {mail: {image: m, hostname: example.test}}");
+    let mail = only(&cluster, "mail");
+    let zones = zones(&cluster.state, &mail.node);
+    let is_public = |name| zones.is_public_name(gateway(address(&mail)), address(&mail), name);
+
+    assert!(is_public("Example.test."));
+    assert!(!is_public("mail") && !is_public("mail.shop"));
+}
+
+#[test]
 fn service_started_does_not_wait_for_a_health_check() {
     let mut cluster = placed(
         "services:\n  app: {image: a, depends_on: [db]}\n  \

@@ -94,6 +94,12 @@ pub(super) fn kind_of(query: &Query) -> QueryKind {
     }
 }
 
+/// Returns true for a query whose answer tells a client where to connect.
+pub(super) fn asks_for_host(query: &Query) -> bool {
+    use RecordType::{A, AAAA, ANY, MX, PTR};
+    matches!(query.query_type, A | AAAA | ANY | MX | PTR)
+}
+
 /// Builds the authoritative reply for an answer from the zones.
 pub(super) fn authoritative(request: &Message, answer: DnsAnswer<'_>) -> Message {
     let code = match &answer {

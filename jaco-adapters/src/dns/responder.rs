@@ -99,7 +99,14 @@ impl Responder {
         self.random.set(random.wrapping_add(1));
         let mut served = self.served.borrow_mut();
         let served = served.load();
-        let answer = served.zones.answer(gateway, client, &question, random);
+        let zones = &served.zones;
+        let answer = if !message::asks_for_host(query)
+            && zones.is_public_name(gateway, client, question.name)
+        {
+            DnsAnswer::Forward
+        } else {
+            zones.answer(gateway, client, &question, random)
+        };
         if let DnsAnswer::Addresses(addresses) = &answer {
             served.record_answer(addresses);
         }

@@ -4,13 +4,17 @@
 //! Only our own table is ever listed, because other tables may contain rules that `nft` cannot
 //! print.
 
+mod conntrack;
+
 use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::cluster::addresses::Pool;
 use jaco_core::node::firewall::{Ruleset, TABLE};
+use jaco_core::node::forwarding::AddressForward;
 use jaco_core::ports::{Firewall, HostError};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
@@ -66,6 +70,20 @@ impl Firewall for Nftables {
 
     async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    async fn redirect_udp_flows(
+        &self,
+        forwards: &[AddressForward],
+        pool: Pool,
+    ) -> Result<(), HostError> {
+        let forwards = forwards.to_vec();
+        let forgotten =
+            tokio::task::spawn_blocking(move || conntrack::forget_misdirected(&forwards, pool))
+                .await;
+
+        let forgotten = forgotten.unwrap_or_else(|error| Err(io::Error::other(error)));
+        forgotten.map_err(|error| HostError::Failed(format!("conntrack: {error}")))
     }
 }
 

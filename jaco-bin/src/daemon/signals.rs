@@ -1,8 +1,11 @@
 //! Values that one loop publishes and other loops wait for.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+use jaco_core::cluster::deployment::Replica;
 use jaco_core::cluster::node::{Isolation, MeshEnd};
 use jaco_core::ports::RuntimeError;
 use tokio::sync::{Notify, watch};
@@ -11,6 +14,8 @@ use super::supervisor::without_deadline;
 
 /// Maximum time that a container start waits for the firewall.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time that a container's start waits for the removal of routes to its addresses.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The progress of this node's loops.
 #[derive(Default)]
@@ -22,6 +27,8 @@ pub(super) struct Signals {
     /// The highest log index whose isolation was verified, or `None` while isolation is not in
     /// effect.
     pub(super) isolated_at: watch::Sender<Option<u64>>,
+    /// The addresses that are routed into the mesh.
+    pub(super) meshed: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// Notified once, after the first attempt to bring up the mesh.
     pub(super) mesh_restored: Notify,
     pub(super) network: watch::Sender<NetworkFacts>,
@@ -85,6 +92,16 @@ impl Signals {
         let mut verified = self.isolated_at.subscribe();
         // This cannot fail: the sender lives as long as the member.
         let _ = verified.wait_for(Option::is_some).await.is_ok();
+    }
+
+    /// Waits until none of a replica's addresses is routed into the mesh, where the answers to its
+    /// first DNS queries would be lost. A broken mesh does not prevent the start.
+    pub(super) async fn addresses_released(&self, replica: &Replica) {
+        let mut meshed = self.meshed.subscribe();
+        let own = || replica.addresses.values();
+
+        let released = meshed.wait_for(|routes| own().all(|address| !routes.contains(address)));
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
     }
 
     /// Waits until DNS resolves the names as of `index`. A container might never retry a lookup

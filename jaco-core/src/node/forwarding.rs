@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::bridges;
-use crate::cluster::addresses::Scope;
-use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::addresses::{Pool, Scope};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -64,13 +64,61 @@ pub fn forwards(state: &ClusterState, node: &NodeName) -> Vec<AddressForward> {
     forwards
 }
 
-/// Returns the addresses without a replica that need a route into the mesh. A bridge answers ARP
+/// Returns true if a container's flow to `destination` reaches `receiver`, although a new flow
+/// would not.
+pub fn is_misdirected(
+    forwards: &[AddressForward],
+    pool: Pool,
+    client: Ipv4Addr,
+    destination: Ipv4Addr,
+    receiver: Ipv4Addr,
+) -> bool {
+    if !pool.contains(client) || !pool.contains(destination) {
+        return false;
+    }
+
+    let mut forwards = forwards.iter();
+    let expected = match forwards.find(|forward| forward.address == destination) {
+        Some(forward) => forward.receiver(client),
+        None => Some(destination),
+    };
+    expected != Some(receiver)
+}
+
+impl AddressForward {
+    /// Returns the address that gets a new flow of `client`, or `None` if it is dropped.
+    fn receiver(&self, client: Ipv4Addr) -> Option<Ipv4Addr> {
+        if self.exempt.contains(&client) {
+            Some(self.address)
+        } else if self.target == Some(client) {
+            self.fallback.or(Some(self.address))
+        } else {
+            self.target
+        }
+    }
+}
+
+/// Returns the addresses without a container that need a route into the mesh. A bridge answers ARP
 /// only for addresses with such a route, and without an answer the client would send nothing.
 pub fn kept_routes(state: &ClusterState, node: &NodeName) -> BTreeSet<Ipv4Addr> {
     let hosted = bridges::hosted(state, node);
     let subnets = hosted.iter().filter_map(|scope| state.subnets.get(scope));
     let kept = subnets.flat_map(|subnet| subnet.kept());
-    kept.map(|(address, _)| address).collect()
+
+    let local = state.replicas().filter(|replica| replica.node == *node);
+    let waiting = local.filter(|replica| is_held_up(replica));
+    let unused = waiting.flat_map(|replica| replica.addresses.values().copied());
+
+    kept.map(|(address, _)| address).chain(unused).collect()
+}
+
+/// Returns true if a replica has no running container, and is not about to get one.
+fn is_held_up(replica: &Replica) -> bool {
+    match replica.state() {
+        ReplicaState::Failed | ReplicaState::Pulling => true,
+        ReplicaState::Pending => replica.observed.cause.is_some(),
+        _ => false,
+    }
 }
 
 /// Returns the addresses of each long-running service in a network.

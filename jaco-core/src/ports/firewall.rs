@@ -3,7 +3,9 @@
 use async_trait::async_trait;
 
 use super::HostError;
+use crate::cluster::addresses::Pool;
 use crate::node::firewall::Ruleset;
+use crate::node::forwarding::AddressForward;
 
 /// One table of the kernel's packet filter. All calls are idempotent.
 #[async_trait]
@@ -17,4 +19,14 @@ pub trait Firewall: Send + Sync + 'static {
     /// Waits for any change to the packet filter. Never returns if the kernel does not report
     /// changes, so callers must also poll.
     async fn changed(&self);
+
+    /// Makes the UDP flows that began under other forwards follow `forwards`, which are loaded.
+    /// `pool` has the addresses of all containers.
+    async fn redirect_udp_flows(
+        &self,
+        _forwards: &[AddressForward],
+        _pool: Pool,
+    ) -> Result<(), HostError> {
+        Ok(())
+    }
 }

@@ -22,6 +22,17 @@ use crate::cli::{Context, Failure, archive, exit};
 const CONTENTS: &str = ".";
 /// Maximum number of bytes of the container's error output that are kept.
 const MAX_ERROR_BYTES: usize = 4 << 10;
+/// A command that prints the first of its arguments that exists and is not a real folder.
+const FIND_NON_FOLDER: [&str; 4] = [
+    "sh",
+    "-c",
+    r#"for path; do
+        if [ -L "$path" ] || { [ -e "$path" ] && [ ! -d "$path" ]; }; then echo "$path"; break; fi
+    done"#,
+    "sh",
+];
+/// Number of paths that one command checks.
+const PATHS_PER_CHECK: usize = 200;
 
 pub(in crate::cli) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failure> {
     let container = async |text: &str| {
@@ -108,10 +119,26 @@ impl CopyContainer<'_> {
                 destination.to_owned(),
             )
         };
+        let existing = fs::metadata(&destination);
+        if existing.is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir()) {
+            return Err(invalid(format!(
+                "{} is neither a file nor a folder",
+                destination.display()
+            )));
+        }
         let staging = StagingFolder::create(parent).map_err(failed)?;
 
+        // A trailing slash follows a symlink to a folder.
+        let inside = if path.ends_with('/') { "/." } else { "" };
+        let command = [
+            "tar",
+            "-cf",
+            "-",
+            "-C",
+            folder,
+            &format!("./{name}{inside}"),
+        ];
         let mut spool = File::create(staging.archive()).map_err(failed)?;
-        let command = ["tar", "-cf", "-", "-C", folder, &format!("./{name}")];
         let exit = self
             .exec(&command, ArchiveInput::default(), &mut spool)
             .await?;
@@ -125,20 +152,22 @@ impl CopyContainer<'_> {
         fs::symlink_metadata(&local).map_err(|error| exit::file("read", &local, &error))?;
 
         let is_folder = self.test("-d", path).await?;
-        if !is_folder && local.is_dir() && self.test("-e", path).await? {
-            return Err(invalid(format!(
-                "cannot copy the folder {source} onto the file {path}"
-            )));
-        }
+        let path = &if !is_folder && self.test("-L", path).await? {
+            self.link_target(path).await?
+        } else {
+            path.to_owned()
+        };
 
         let (folder, name) = match local.file_name() {
             _ if !is_folder && path.ends_with('/') && !local.is_dir() => {
                 return Err(invalid(format!("{} has no folder {path}", self.target)));
             }
             _ if !is_folder => split(path).map(|(folder, name)| (folder, PathBuf::from(name)))?,
-            Some(name) if !source.ends_with("/.") => (path, PathBuf::from(name)),
-            _ => (path, PathBuf::from(CONTENTS)),
+            Some(name) if !source.ends_with("/.") => (path.as_str(), PathBuf::from(name)),
+            // An entry for the folder itself would replace the mode of the destination.
+            _ => (path.as_str(), PathBuf::new()),
         };
+        self.check_folders(&local, folder, &name).await?;
 
         let input = ArchiveInput {
             archive: Some(archive::produce(move |output| pack(&local, &name, output))),
@@ -156,6 +185,53 @@ impl CopyContainer<'_> {
             )));
         }
         self.check(&exit)
+    }
+
+    /// Fails if a local folder would replace a file or a symlink, which `tar` deletes silently.
+    async fn check_folders(&self, local: &Path, parent: &str, name: &Path) -> Result<(), Failure> {
+        if !local.is_dir() {
+            return Ok(());
+        }
+
+        let top = match name.to_string_lossy() {
+            name if name.is_empty() => format!("{parent}/."),
+            name => format!("{parent}/{name}"),
+        };
+        let mut folders = Vec::new();
+        list_folders(local, top, &mut folders)
+            .map_err(|error| exit::file("read", local, &error))?;
+
+        for batch in folders.chunks(PATHS_PER_CHECK) {
+            let paths = batch.iter().map(String::as_str);
+            let command: Vec<&str> = FIND_NON_FOLDER.into_iter().chain(paths).collect();
+            let mut found = Vec::new();
+            let exit = self
+                .exec(&command, ArchiveInput::default(), &mut found)
+                .await?;
+
+            self.check(&exit)?;
+            if !found.is_empty() {
+                return Err(invalid(format!(
+                    "cannot copy a folder onto the file or symlink {}",
+                    String::from_utf8_lossy(&found).trim_end()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the path that a symlink in the container leads to.
+    async fn link_target(&self, path: &str) -> Result<String, Failure> {
+        let mut target = Vec::new();
+        let command = ["readlink", "-f", path];
+        let exit = self
+            .exec(&command, ArchiveInput::default(), &mut target)
+            .await?;
+
+        if exit.code != 0 {
+            return Err(invalid(format!("cannot follow the symlink {path}")));
+        }
+        Ok(String::from_utf8_lossy(&target).trim_end().to_owned())
     }
 
     /// Returns the result of `test` for a path in the container.
@@ -210,7 +286,7 @@ impl CopyContainer<'_> {
         match exit.code {
             0 => Ok(()),
             126 | 127 => Err(invalid(format!(
-                "cannot run `tar` in {target}, which `jaco cp` needs"
+                "cannot run `tar` or `sh` in {target}, which `jaco cp` needs"
             ))),
             code => Err(invalid(format!(
                 "`tar` in {target} exited with code {code}: {}",
@@ -218,6 +294,20 @@ impl CopyContainer<'_> {
             ))),
         }
     }
+}
+
+/// Adds `remote`, and the path in the container of each folder below `local`.
+fn list_folders(local: &Path, remote: String, folders: &mut Vec<String>) -> io::Result<()> {
+    for entry in fs::read_dir(local)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            let below = format!("{remote}/{}", entry.file_name().to_string_lossy());
+            list_folders(&entry.path(), below, folders)?;
+        }
+    }
+
+    folders.push(remote);
+    Ok(())
 }
 
 /// Writes an archive that has the file or folder `local` under `name`.

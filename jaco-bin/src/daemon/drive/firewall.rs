@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use jaco_core::cluster::node::Isolation;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::firewall::{self, FirewallStep, LocalFirewallInputs, Ruleset};
+use jaco_core::node::forwarding::{AddressForward, forwards};
 use jaco_core::node::intervals::{FIREWALL_DEBOUNCE, FIREWALL_RETRY_AFTER, RESYNC_INTERVAL};
 use jaco_core::ports::{Firewall, HostError};
 
@@ -32,6 +33,8 @@ pub(super) struct FirewallLoop {
     pub(super) verified: Option<Ruleset>,
     /// True if another program may have changed the table since then.
     pub(super) is_suspect: bool,
+    /// The forwards that UDP flows were last made to follow.
+    pub(super) redirected: Option<Vec<AddressForward>>,
 }
 
 #[async_trait]
@@ -81,6 +84,8 @@ impl Reconciler for FirewallLoop {
             self.verified = Some(wanted);
         }
         self.signals.isolated_at.send_replace(Some(state.index));
+        self.redirect_udp_flows(state).await;
+
         // Ports opened for an unknown leader must close soon after a leader is known, even if the
         // state does not change.
         Ok(if local == self.configured {
@@ -99,6 +104,19 @@ impl FirewallLoop {
         } else {
             table.with_masqueraded_forwards()
         }
+    }
+
+    async fn redirect_udp_flows(&mut self, state: &ClusterState) {
+        let forwards = forwards(state, &self.member.name);
+        if self.redirected.as_ref() == Some(&forwards) {
+            return;
+        }
+
+        let redirected = self.firewall.redirect_udp_flows(&forwards, state.ipam_pool);
+        if let Err(error) = redirected.await {
+            tracing::warn!(subsystem = "firewall", %error, "failed to redirect UDP flows");
+        }
+        self.redirected = Some(forwards);
     }
 
     /// Loads the last known table with the control plane open. The current leader may have joined

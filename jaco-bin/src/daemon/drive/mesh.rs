@@ -116,6 +116,7 @@ impl MeshLoop {
                 RouteAction::Remove(_) => {}
             }
         }
+        self.signals.meshed.send_replace(config.routes.clone());
         Ok(())
     }
 }

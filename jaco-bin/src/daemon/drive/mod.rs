@@ -180,6 +180,7 @@ fn start_container_loops(
         resync: Resync::new(),
         verified: None,
         is_suspect: true,
+        redirected: None,
     };
     supervisor.spawn_loop(member, firewall);
     let image = cleanup::ImageLoop {

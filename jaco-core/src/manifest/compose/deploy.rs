@@ -220,7 +220,10 @@ pub(super) fn restart(view: View<'_>, policy: &mut RestartPolicy) -> Option<()> 
     if policy.condition.is_always() {
         policy.condition = condition;
     }
-    policy.max_attempts = attempts.flatten().unwrap_or(policy.max_attempts);
+
+    // In Docker, `on-failure:0` sets no limit.
+    let limit = attempts.flatten().filter(|attempts| *attempts > 0);
+    policy.max_attempts = limit.unwrap_or(policy.max_attempts);
     Some(())
 }
 

@@ -80,6 +80,16 @@ impl Zones {
         DnsAnswer::Addresses(addresses)
     }
 
+    /// Returns true for a name such as `hostname: example.com`. Only its addresses belong to the
+    /// cluster: as in Docker, records such as TXT and SOA come from an upstream.
+    pub fn is_public_name(&self, gateway: Ipv4Addr, client: Ipv4Addr, name: &str) -> bool {
+        let name = lower(name);
+        let zones = self.visible(gateway, client);
+        let is_qualified = zones.iter().any(|zone| name.ends_with(&zone.suffix));
+
+        name.contains('.') && name != DOMAIN && below_domain(&name).is_none() && !is_qualified
+    }
+
     /// Leads with the client's address if `name` is its own, so that it can listen on that name.
     fn put_client_first(&self, client: Ipv4Addr, name: &str, addresses: &mut Vec<Ipv4Addr>) {
         let Some(own) = self.own.get(&client) else {

@@ -190,6 +190,8 @@ impl ReplicaTasks {
         }
         self.signals.isolation_ready(member.state().index).await?;
         self.signals.dns_ready(member.state().index).await;
+        let placed = &desired[replica].replica;
+        self.signals.addresses_released(placed).await;
         // Check again: a path may have been replaced by a symlink during the waits above.
         self.check_host_access(&request)?;
         tracing::info!(subsystem = "runtime", %replica, "starting container");
