@@ -227,8 +227,8 @@ bench-pause: deps release ## The longest pause of a PostgreSQL of 2 GB under loa
 	@JACO_BIN_DIR=$(or $(JACO_BIN_DIR),$(CURDIR)/$(RELEASE)) $(BENCH) pause
 
 .PHONY: soak-cuts
-soak-cuts: deps release ## Faults during copies, restores and promotions of a volume (ROUNDS=100)
-	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),100,$(ROUNDS)) \
+soak-cuts: deps release ## Faults during copies, restores and promotions of a volume (ROUNDS=200)
+	@JACO_SOAK_ROUNDS=$(ROUNDS) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) \
 		$(CARGO) test -p jaco-bin --test integration bed_cuts -- --nocapture
 

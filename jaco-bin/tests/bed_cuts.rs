@@ -1,20 +1,23 @@
-//! Random faults during copies, backups, moves, restores and promotions of a volume in use.
+//! Faults at each step of copies, backups, moves, restores and promotions of a volume in use.
 //!
 //! After each fault: there never were two writers, the service never started on an incomplete copy,
 //! it has everything older than the stated time of its data, and newer data still exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 use jaco_core::time::Timestamp;
-use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
+use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::support::{apply, bed};
@@ -32,8 +35,23 @@ done
 "#;
 /// The size of the disk that holds a host's volumes.
 const VOLUME_DISK: u64 = 96 << 20;
+/// Maximum time to wait for a step of an operation.
+const AIM_TIMEOUT: Duration = Duration::from_secs(30);
 const OPERATIONS: [&str; 6] = ["move", "promotion", "restore", "backup", "standby", "move"];
-const FAULTS: [&str; 5] = ["daemon", "partition", "worker", "volume disk", "data disk"];
+const FAULTS: [&str; 11] = [
+    "daemon",
+    "partition",
+    "worker",
+    "volume disk",
+    "data disk",
+    "dead engine",
+    "hung engine",
+    "removed volume",
+    "damaged pack",
+    "missing pack",
+    "unmounted store",
+];
+const VOLUME: &str = "jaco_cuts_db";
 
 fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |it| it.parse().unwrap())
@@ -100,6 +118,8 @@ fn settled(bed: &Bed) -> Value {
         );
         let row = status(bed.host(1))?;
         ensure!(row["transfer"].is_null(), "{row}");
+        restore_if_lost(bed, &row)?;
+
         let home = named(bed, &row["node"]);
         let before = log(home).len();
         thread::sleep(Duration::from_millis(400));
@@ -107,6 +127,26 @@ fn settled(bed: &Bed) -> Value {
         Ok(row)
     })
     .unwrap()
+}
+
+/// Restores a volume that has vanished without a standby copy, as an operator would.
+fn restore_if_lost(bed: &Bed, row: &Value) -> Result<()> {
+    let host = bed.host(1);
+    if row["standby_node"].is_null()
+        && host
+            .jaco_text(&["volume", "status"])?
+            .contains("is missing")
+    {
+        host.jaco_text(&[
+            "volume",
+            "restore",
+            "cuts/db",
+            "--snapshot",
+            "latest",
+            "--no-wait",
+        ])?;
+    }
+    Ok(())
 }
 
 fn isolate(bed: &Bed, host: &Host) {
@@ -125,7 +165,7 @@ fn begin(bed: &Bed, operation: &str, row: &Value, dice: &mut Dice) {
         "move" => run("volume move cuts/db --no-wait"),
         "backup" => run("volume snapshot cuts/db --no-wait"),
         "restore" => run("volume restore cuts/db --snapshot latest --no-wait"),
-        "standby" => dice.wait(3_000),
+        "standby" => {}
         _ => {
             // In both cases, the container is still running.
             match dice.below(2) {
@@ -145,18 +185,133 @@ fn begin(bed: &Bed, operation: &str, row: &Value, dice: &mut Dice) {
     }
 }
 
+/// Waits for a random step of an operation, and returns its name. A step that is too short to be
+/// seen ends the wait at the next one.
+fn aim(bed: &Bed, operation: &str, row: &Value, dice: &mut Dice) -> &'static str {
+    let steps: &[&str] = match operation {
+        "move" => &["sending", "loading", "stopping", "finishing"],
+        "restore" => &["loading", "stopping", "finishing"],
+        "promotion" => &["finishing"],
+        _ => &["worker"],
+    };
+    let target = dice.below(steps.len());
+    let (home, standby) = (named(bed, &row["node"]), named(bed, &row["standby_node"]));
+
+    let deadline = Instant::now() + AIM_TIMEOUT;
+    while Instant::now() < deadline {
+        if steps[target] == "worker" {
+            if !workers(home).is_empty() {
+                return "worker";
+            }
+        } else if let Ok(now) = status(standby) {
+            let Some(stage) = steps
+                .iter()
+                .position(|step| now["transfer"]["stage"] == *step)
+            else {
+                break;
+            };
+            if stage >= target {
+                return steps[stage];
+            }
+        }
+    }
+    "end"
+}
+
+fn workers(host: &Host) -> Vec<String> {
+    let listed = host.docker_text(&["ps", "--quiet", "--filter", "name=jaco-worker"]);
+    listed.unwrap().lines().map(str::to_owned).collect()
+}
+
+fn store(bed: &Bed) -> PathBuf {
+    bed.host(1).directory().join("backups")
+}
+
+/// Removes the volume from a host, as the replacement of Docker's disk would.
+fn remove_volume(host: &Host) {
+    host.daemon().pause().unwrap();
+
+    let filter = format!("volume={VOLUME}");
+    let users = host.docker_text(&["ps", "--all", "--quiet", "--filter", &filter]);
+    for id in users.unwrap().lines() {
+        drop(host.docker(&["rm", "--force", id]));
+    }
+    drop(host.docker(&["volume", "rm", VOLUME]));
+
+    host.daemon().resume().unwrap();
+}
+
+/// Damages or removes a random pack below `root`. Returns its path if it was damaged.
+fn spoil_pack(root: &Path, fault: &str, dice: &mut Dice) -> Option<PathBuf> {
+    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+    let folders = entries(&root.join("cuts").join(VOLUME).join("data"));
+    let packs: Vec<_> = folders.flat_map(|folder| entries(&folder.path())).collect();
+    let pack = packs.get(dice.below(packs.len().max(1)))?.path();
+
+    if fault == "missing pack" {
+        drop(fs::remove_file(pack));
+        return None;
+    }
+
+    let file = fs::File::options().write(true).open(&pack).ok()?;
+    let middle = file.metadata().ok()?.len() / 2;
+    file.write_all_at(b"damage", middle).ok().map(|()| pack)
+}
+
+/// Takes backups until one passes its test, which is the documented repair of a repository.
+fn repair_store(bed: &Bed) {
+    let snapshot = || bed.host(1).jaco_text(&["volume", "snapshot", "cuts"]);
+    poll_ok(SOON, "a good backup", snapshot).unwrap();
+}
+
+/// Waits until a damaged pack is gone, and the standby copy has been updated since.
+fn await_repair(bed: &Bed, pack: Option<&Path>) {
+    poll_until(SOON, "the damaged pack is removed", || {
+        !pack.is_some_and(Path::exists)
+    })
+    .unwrap();
+
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    poll_ok(SOON, "a new standby copy", || {
+        let row = status(bed.host(1))?;
+        let at: Timestamp = serde_json::from_value(row["standby_at"].clone())?;
+        ensure!(at.0 > since, "{row}");
+        Ok(())
+    })
+    .unwrap();
+}
+
 fn cut(bed: &Bed, fault: &str, victim: &Host, dice: &mut Dice) {
     let filler = match fault {
+        "dead engine" => {
+            victim.kill_engine().unwrap();
+            dice.wait(4_000);
+            return victim.start_engine().unwrap();
+        }
+        "hung engine" => {
+            let engine = Pid::from_raw(victim.engine().pid().unwrap());
+            kill(engine, Signal::SIGSTOP).unwrap();
+            dice.wait(12_000);
+            return kill(engine, Signal::SIGCONT).unwrap();
+        }
+        "removed volume" => return remove_volume(victim),
+        "unmounted store" => {
+            let (mount_point, aside) = (store(bed), store(bed).with_extension("aside"));
+            fs::rename(&mount_point, &aside).unwrap();
+            fs::create_dir(&mount_point).unwrap();
+            dice.wait(4_000);
+
+            fs::remove_dir(&mount_point).expect("nothing is written to the empty mount point");
+            return fs::rename(aside, mount_point).unwrap();
+        }
         "daemon" => return drop(victim.kill_daemon()),
         "partition" => {
             isolate(bed, victim);
             return dice.wait(7_000);
         }
         "worker" => {
-            let workers = victim.docker_text(&["ps", "--quiet", "--filter", "name=jaco-worker"]);
-            return workers
-                .unwrap()
-                .lines()
+            return workers(victim)
+                .iter()
                 .for_each(|id| drop(victim.docker(&["kill", id])));
         }
         "volume disk" => {
@@ -173,7 +328,8 @@ fn cut(bed: &Bed, fault: &str, victim: &Host, dice: &mut Dice) {
 }
 
 /// Checks the data after a round, given the volume's status and its log before the round.
-fn check(bed: &Bed, before: &Value, old_log: &str, after: &Value) {
+fn check(bed: &Bed, before: &Value, old_log: &str, after: &Value, fault: &str) {
+    let keeps_old_data = fault != "removed volume";
     let has_arrived = after["arrival"] != before["arrival"];
     let data_at = serde_json::from_value::<Timestamp>(after["arrival"]["data_at"].clone()).ok();
     let until = data_at
@@ -186,13 +342,13 @@ fn check(bed: &Bed, before: &Value, old_log: &str, after: &Value) {
         new_log.starts_with(&due.join("\n")),
         "lines were lost: {after}"
     );
-    if has_arrived && after["arrival"]["kind"] == "promotion" {
+    if has_arrived && after["arrival"]["kind"] == "promotion" && keeps_old_data {
         let mut aside = after["set_aside_on"].as_array().unwrap().iter();
         let is_kept = |node| log(named(bed, node)).starts_with(&due.join("\n"));
         assert!(aside.any(is_kept), "the newer data is gone: {after}");
     }
     for node in after["set_aside_on"].as_array().unwrap() {
-        if *node == before["node"] && before["arrival"]["kind"] != "restore" {
+        if *node == before["node"] && before["arrival"]["kind"] != "restore" && keeps_old_data {
             assert!(log(named(bed, node)).starts_with(old_log), "{after}");
         }
         let remove = [
@@ -233,8 +389,7 @@ fn deploy(bed: &Bed, project: &Project, marker: &str) {
         project.write(name, text).unwrap();
     }
     let host = bed.host(1);
-    let store = host.directory().join("backups");
-    host.jaco_text(&["volume", "store", store.to_str().unwrap()])
+    host.jaco_text(&["volume", "store", store(bed).to_str().unwrap()])
         .unwrap();
     apply(host, project);
     host.jaco_text(&["volume", "snapshot", "cuts"]).unwrap();
@@ -254,21 +409,46 @@ fn play(bed: &Bed, rounds: usize, dice: &mut Dice) {
         .unwrap();
         let old_log = log(named(bed, &before["node"]));
         begin(bed, operation, &before, dice);
-        dice.wait(if *operation == "promotion" {
-            500
-        } else {
-            2_500
-        });
+        let step = aim(bed, operation, &before, dice);
+        dice.wait(300);
+
         let fault = FAULTS[dice.below(FAULTS.len())];
         let victim = named(bed, &before[["node", "standby_node"][dice.below(2)]]);
-        println!("round {round}: {operation}, {fault} of {}", victim.name());
-        cut(bed, fault, victim, dice);
+        println!(
+            "round {round}: {operation} at {step}, {fault} of {}",
+            victim.name()
+        );
+
+        let uses_store = matches!(*operation, "backup" | "restore");
+        let mut damaged = None;
+        match fault {
+            "damaged pack" | "missing pack" if uses_store => {
+                drop(spoil_pack(&store(bed), fault, dice));
+            }
+            "damaged pack" | "missing pack" => {
+                let copies = named(bed, &before["standby_node"])
+                    .daemon()
+                    .data()
+                    .join("standby");
+                damaged = spoil_pack(&copies, fault, dice);
+            }
+            _ => cut(bed, fault, victim, dice),
+        }
+
         bed.heal().unwrap();
         for host in bed.hosts().iter().filter(|it| it.daemon().pid().is_none()) {
             host.start_daemon().unwrap();
         }
         let after = settled(bed);
-        check(bed, &before, &old_log, &after);
+        check(bed, &before, &old_log, &after, fault);
+
+        // The next round must not meet a second fault in the same copy.
+        if fault.ends_with("pack") && uses_store {
+            repair_store(bed);
+        } else if fault.ends_with("pack") {
+            await_repair(bed, damaged.as_deref());
+        }
+
         let end = if after["arrival"] == before["arrival"] {
             "stayed"
         } else {
@@ -278,9 +458,7 @@ fn play(bed: &Bed, rounds: usize, dice: &mut Dice) {
     }
     println!("{rounds} faults: {outcomes:?}");
     // The store has survived too.
-    bed.host(1)
-        .jaco_text(&["volume", "snapshot", "cuts"])
-        .unwrap();
+    repair_store(bed);
 }
 
 #[test]

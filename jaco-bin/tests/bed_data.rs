@@ -200,11 +200,12 @@ fn exec_forward_and_volumes_work_across_nodes() {
         "{listed}"
     );
     check_sealed(host, &project);
-    let left = bed
-        .host(2)
-        .docker_text(&["ps", "--all", "--quiet"])
-        .unwrap();
-    assert_eq!(left.lines().count(), 1, "{left}");
+
+    // The guard of the pauses stays for a minute.
+    let names = ["ps", "--all", "--format", "{{.Names}}"];
+    let left = bed.host(2).docker_text(&names).unwrap();
+    let others = left.lines().filter(|name| *name != "jaco-guard");
+    assert_eq!(others.count(), 1, "{left}");
 
     poll_until(SOON, "the volume's size is reported", || {
         let top = host.jaco_json(&["top"]).unwrap();

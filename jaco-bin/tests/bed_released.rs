@@ -134,3 +134,69 @@ fn released_member_blocks_new_settings() {
         assert_eq!(output.status.success(), host.index() == 2, "{printed}");
     }
 }
+
+#[test]
+#[ignore = "needs the binaries of the last release: make test-compat"]
+fn released_copies_restore_and_promote() {
+    let released = released_binaries();
+    let bed = builder("oldcopies", 3).binaries(&released).build().unwrap();
+    bed.form_cluster().unwrap();
+
+    let (first, project) = (bed.host(1), Project::new("oldcopies").unwrap());
+    let compose = format!(
+        "services: {{db: {{image: '{}', volumes: ['db:/db']}}}}\nvolumes: {{db: {{}}}}\n",
+        bed.image("sleep:1")
+    );
+    project.write("compose.yaml", &compose).unwrap();
+    let deploy = |settings: &str| {
+        let jaco = format!("deployment: shop\nbackup: '0 0 1 1 *'\n{settings}");
+        project.write("jaco.yaml", &jaco).unwrap();
+        apply(first, &project);
+    };
+    let inside = |host: &Host, line: &str| {
+        let run = || host.jaco_text(&["exec", "shop/db", "--", "sh", "-c", line]);
+        poll_ok(SOON, line, run).unwrap()
+    };
+
+    let store = first.directory().join("backups");
+    first
+        .jaco_text(&["volume", "store", store.to_str().unwrap()])
+        .unwrap();
+    deploy("");
+    inside(first, "seq 500000 >/db/rows");
+    first.jaco_text(&["volume", "snapshot", "shop"]).unwrap();
+
+    // With this interval, the release writes the only standby copy.
+    inside(first, "echo last >>/db/rows");
+    deploy("volumes: {db: {standby: 24h}}");
+    let row = poll_ok(SOON, "a standby copy", || {
+        let row = first.jaco_json(&["volume", "status"])?["volumes"][0].take();
+        ensure!(row["standby_node"].is_string(), "{row}");
+        Ok(row)
+    });
+    let row = row.unwrap();
+
+    for host in bed.hosts() {
+        host.stop_daemon().unwrap();
+        host.daemon()
+            .replace_program(Some(&binaries().join("jacod")));
+    }
+    let survivors = bed.hosts().iter().filter(|host| row["node"] != host.name());
+    let survivors: Vec<&Host> = survivors.collect();
+    for host in &survivors {
+        host.start_daemon().unwrap();
+    }
+
+    let host = survivors[0];
+    let promote = || host.jaco_text(&["volume", "promote", "shop/db"]);
+    poll_ok(SOON, "the promotion", promote).unwrap();
+    assert_eq!(inside(host, "wc -l </db/rows"), "500001");
+
+    host.jaco_text(&["volume", "restore", "shop/db", "--snapshot", "latest"])
+        .unwrap();
+    assert_eq!(
+        inside(host, "seq 500000 | cmp - /db/rows && echo same"),
+        "same"
+    );
+    host.jaco_text(&["volume", "snapshot", "shop"]).unwrap();
+}

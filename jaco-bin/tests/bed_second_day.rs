@@ -124,11 +124,17 @@ fn steady_udp_sender_follows_an_update() {
     deploy(1);
 
     let address = containers_of(&bed, "sink")[0].on("_default");
-    let sender = containers_of(&bed, "sender")[0].enter(|| UdpSocket::bind("0.0.0.0:0").unwrap());
+    let socket_in = |service| {
+        let namespace = containers_of(&bed, service)[0].namespace();
+        namespace
+            .enter(|| UdpSocket::bind("0.0.0.0:8125").unwrap())
+            .unwrap()
+    };
+    let sender = socket_in("sender");
     sender.send_to(b"first", (address, 8125)).unwrap();
     deploy(2);
 
-    let sink = containers_of(&bed, "sink")[0].enter(|| UdpSocket::bind("0.0.0.0:8125").unwrap());
+    let sink = socket_in("sink");
     sink.set_nonblocking(true).unwrap();
     poll_until(SOON, "the new replica gets a packet", || {
         let _ = sender.send_to(b"next", (address, 8125));

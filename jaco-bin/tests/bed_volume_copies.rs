@@ -50,7 +50,7 @@ fn write_project(project: &Project, image: &str) {
 }
 
 /// Serves the bucket to a test cluster, and sets it as the store.
-fn set_store(bed: &Bed, project: &Project, arguments: &str) {
+fn set_store(bed: &Bed, project: &Project, arguments: &str) -> anyhow::Result<()> {
     let (address, _) = bed.registry().address().rsplit_once(':').unwrap();
     let listener = bed
         .switch()
@@ -64,7 +64,7 @@ fn set_store(bed: &Bed, project: &Project, arguments: &str) {
          --endpoint http://{endpoint} {arguments}"
     );
     let folder = project.dir().to_owned();
-    Reader { folder }.types(bed.host(1), &line).unwrap();
+    Reader { folder }.types(bed.host(1), &line).map(drop)
 }
 
 /// Waits until the volume's row in `jaco volume status` satisfies a condition.
@@ -189,7 +189,9 @@ fn check_with_restic(project: &Project) {
         assert!(output.status.success(), "{arguments:?}: {output:?}");
     };
     restic(&["check", "--read-data"]);
-    restic(&["restore", "latest", "--target", "restored"]);
+    restic(&[
+        "restore", "latest", "--tag", "backup", "--target", "restored",
+    ]);
     for file in ["restored/volume/shop.dump", "restored/deployment.json"] {
         assert!(Path::new(&project.path(file)).is_file(), "{file}");
     }
@@ -198,11 +200,9 @@ fn check_with_restic(project: &Project) {
 /// Restores the deployment into a new cluster, then its volume over newer data and back.
 fn restore_elsewhere(bed: &Bed, project: &Project, acked: &Acknowledged, backup_at: Timestamp) {
     let host = bed.host(1);
-    set_store(bed, project, "");
-    let refused = refusal(host, &["volume", "restore-deployment", "shop"]);
-    assert_eq!(refused["code"], "volume_copy_failed");
+    let refused = set_store(bed, project, "").unwrap_err();
     assert!(refused.to_string().contains("--password-file"), "{refused}");
-    set_store(bed, project, "--password-file password");
+    set_store(bed, project, "--password-file password").unwrap();
     host.jaco_text(&["volume", "restore-deployment", "shop"])
         .unwrap();
     check_rows(host, acked, backup_at);
@@ -246,7 +246,7 @@ fn postgres_outlives_its_host_and_its_cluster() {
     project.write("word", "of the cluster").unwrap();
     host.jaco_text(&["secret", "set", "word", &project.path("word")])
         .unwrap();
-    set_store(&first, &project, "> password");
+    set_store(&first, &project, "--save-password password").unwrap();
     apply(host, &project);
     let create = || query(host, PORT, "CREATE TABLE IF NOT EXISTS acked (number int)");
     poll_ok(SOON, "the database answers", create).unwrap();

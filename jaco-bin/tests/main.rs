@@ -55,6 +55,8 @@ mod bed_traefik;
 mod bed_up;
 mod bed_upgrade;
 mod bed_volume_copies;
+mod bed_volume_guard;
+mod bed_volume_store;
 mod cli_page;
 mod config;
 mod documented_commands;

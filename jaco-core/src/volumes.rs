@@ -1,11 +1,17 @@
 //! Resolves the volume that a `jaco volume` command refers to, and picks the node for a new one.
 
+pub mod backups;
+pub mod failover;
 pub mod group;
 pub mod ownership;
+pub mod presence;
+pub mod restores;
 pub mod snapshots;
 pub mod standby;
+pub mod store;
 pub mod tasks;
 pub mod transfers;
+pub mod unprotected;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +28,10 @@ use crate::manifest::is_same_path;
 use crate::manifest::spec::{Placement, ServiceSpec, VolumeSpec};
 use crate::scheduler::placement::static_rejection;
 use crate::view::volume::{VolumeList, VolumeRow};
+
+/// A deployment and the Docker name of one of its volumes. The name alone does not identify it,
+/// since any deployment can declare any name.
+pub type OwnedVolume = (DeploymentName, String);
 
 /// A volume as specified by an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +104,12 @@ pub fn only_recorded(
 ) -> Option<VolumeRow> {
     let (node, key, volume) = destination(state, wanted).ok()?;
     let volumes = state.volumes.get(&wanted.deployment)?;
-    let is_recorded = volumes.get(&volume.engine_name)?.contains_key(&node);
+    let record = state
+        .volume_copies
+        .record(&wanted.deployment, &volume.engine_name);
+    let is_recorded = volumes.get(&volume.engine_name)?.contains_key(&node)
+        || record.is_some_and(|record| record.former.contains_key(&node));
+
     (is_recorded && !list.silent.contains_key(&node)).then(|| VolumeRow {
         deployment: wanted.deployment.clone(),
         volume: key,
@@ -111,7 +126,9 @@ pub fn lost(state: &ClusterState, wanted: &Wanted) -> Option<VolumeRow> {
     lost_volumes::all(state, deployment).find_map(|(volume, node)| {
         let key = lost_volumes::display_key(deployment.spec(), volume);
         let is_wanted = is_same_path(key, &wanted.key) && wanted.node.is_none();
-        is_wanted.then(|| VolumeRow {
+        let is_removed = !lost_volumes::is_missing(state, &wanted.deployment, volume);
+
+        (is_wanted && is_removed).then(|| VolumeRow {
             deployment: wanted.deployment.clone(),
             volume: key.to_owned(),
             node: node.clone(),

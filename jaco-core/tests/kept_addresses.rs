@@ -101,7 +101,7 @@ fn udp_flow_to_a_replaced_replica_is_misdirected() {
     let (proxy, new) = (only(&cluster, "proxy"), only(&cluster, "web"));
     let (client, new) = (proxy.address().unwrap(), new.address().unwrap());
     let forwards = forwards(&cluster.state, &proxy.node);
-    let pool = cluster.state.ipam_pool;
+    let pool = cluster.state.cluster.as_ref().unwrap().ipam_pool;
 
     assert!(is_misdirected(&forwards, pool, client, old, old));
     assert!(!is_misdirected(&forwards, pool, client, old, new));

@@ -72,6 +72,10 @@ fn check_requires_action_if_a_service_would_start_empty() {
             true,
             "volume b would start empty: its data is in jaco_v2_0f",
         ),
+        (
+            false,
+            "web: `volumes: a: name shared` needs the right `host`",
+        ),
         (false, "web is no longer restarted after exit code 0"),
         (false, "volumes.b.driver now takes effect"),
     ];

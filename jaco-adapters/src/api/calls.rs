@@ -116,9 +116,13 @@ calls! {
         volume_status = VolumeClient::status(StatusRequest) -> view::volume_copies::CopyStatus;
         /// Sets the store for backups of volumes.
         set_volume_store = VolumeClient::set_store(VolumeStoreRequest)
-            -> view::volume_copies::VolumeStoreSet;
+            -> view::volume_copies::StoreReceipt;
         /// Lists the snapshots of a deployment.
-        snapshots = VolumeClient::snapshots(SnapshotRequest) -> view::volume_copies::SnapshotList;
+        snapshots = VolumeClient::snapshots(SnapshotRequest)
+            -> view::volume_copies::SnapshotHistory;
+        /// Returns the notices of a restore without beginning it.
+        preview_restore = VolumeClient::preview_restore(SnapshotRequest)
+            -> view::volume_copies::CopyStatus;
         /// Begins a backup of volumes.
         snapshot = VolumeClient::snapshot(VolumeRequest) -> view::volume_copies::CopyStatus;
         /// Begins to restore a volume from the store.

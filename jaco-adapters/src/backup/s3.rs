@@ -46,6 +46,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CONTENT_MD5: &str = "content-md5";
 
 const RANGE: &str = "range";
+const BUCKET_REGION: &str = "x-amz-bucket-region";
+/// Maximum length of a server's explanation, in characters.
+const MAX_EXPLANATION: usize = 200;
 
 type Body = BoxBody<Bytes, io::Error>;
 
@@ -129,17 +132,19 @@ impl ObjectStore {
         if status.is_success() {
             return Ok(answer);
         }
+        let region = answer.headers().get(BUCKET_REGION);
+        let region = region
+            .and_then(|value| value.to_str().ok())
+            .map(str::to_owned);
+        let region = region.filter(|region| region != self.bucket.region());
+
         let text = text(answer).await.unwrap_or_default();
-        let code = text
-            .split_once("<Code>")
-            .and_then(|(_, rest)| rest.split_once("</Code>"));
-        let code = code.map(|(code, _)| code.to_owned());
-        if status == StatusCode::NOT_FOUND && code.as_deref() != Some("NoSuchBucket") {
+        if status == StatusCode::NOT_FOUND && element(&text, "Code") != Some("NoSuchBucket") {
             return Err(BackupStoreError::NotFound);
         }
         Err(BackupStoreError::Http {
             status: status.as_u16(),
-            code,
+            code: explanation(&text, region.as_deref()),
         })
     }
 
@@ -309,13 +314,36 @@ impl RepositoryFiles for ObjectStore {
             }
             FileCall::List(_) => self.list(&key, false).await?.0,
             FileCall::Folders(_) => {
-                let (_, folders) = self.list(&format!("{key}/"), true).await?;
+                let prefix = if path.is_empty() { key } else { key + "/" };
+                let (_, folders) = self.list(&prefix, true).await?;
                 let names = folders.iter().filter_map(|it| it.rsplit('/').nth(1));
                 names.map(|name| (name.to_owned(), 0)).collect()
             }
         };
         Ok(serde_json::to_vec(&listing).map_err(io::Error::from)?)
     }
+}
+
+/// Returns the text of the first XML element with this name.
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    Some(rest.split_once(&format!("</{name}>"))?.0)
+}
+
+/// Returns the code of an error with its message, which distinguishes a wrong clock from a wrong
+/// key. `region` is that of the bucket, if it is not the configured one.
+fn explanation(xml: &str, region: Option<&str>) -> Option<String> {
+    // Some servers quote the request, whose signature is a credential.
+    let message = element(xml, "Message").filter(|message| !message.contains("X-Amz-Signature="));
+    let parts: Vec<&str> = element(xml, "Code").into_iter().chain(message).collect();
+
+    let text = parts.join(": ");
+    let text = text.chars().filter(|letter| !letter.is_control());
+    let mut text: String = text.take(MAX_EXPLANATION).collect();
+    if let Some(region) = region {
+        text += &format!("; pass --region {region:.40}");
+    }
+    (!text.is_empty()).then_some(text)
 }
 
 /// Parses one page of an object listing.
@@ -358,6 +386,18 @@ async fn text(answer: Response<Incoming>) -> Result<String, BackupStoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn error_names_its_message_and_the_region() {
+        let xml = "<Error><Code>AccessDenied</Code><Message>Request has expired</Message></Error>";
+        assert_eq!(
+            explanation(xml, Some("garage")).unwrap(),
+            "AccessDenied: Request has expired; pass --region garage"
+        );
+
+        let quoted = xml.replace("expired", "X-Amz-Signature=1");
+        assert_eq!(explanation(&quoted, None).unwrap(), "AccessDenied");
+    }
 
     #[test]
     fn parses_amazon_and_google_listings() {

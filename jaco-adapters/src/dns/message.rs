@@ -94,7 +94,7 @@ pub(super) fn kind_of(query: &Query) -> QueryKind {
     }
 }
 
-/// Returns true for a query whose answer tells a client where to connect.
+/// Returns true for a query about the address or the name of a host.
 pub(super) fn asks_for_host(query: &Query) -> bool {
     use RecordType::{A, AAAA, ANY, MX, PTR};
     matches!(query.query_type, A | AAAA | ANY | MX | PTR)

@@ -1,6 +1,5 @@
-//! The helpers that work on volumes: workers, checks and the guard.
+//! The helpers that work on volumes: workers and checks.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,9 +10,10 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
 
-use super::guard;
+use super::guard_folder;
 use super::launch::{DockerHelpers, confined, containers_on, local_error, unique_name};
 use super::volume_store::{LABEL, SCRATCH_LABEL, mount, remove};
+use super::worker::ContainerWorker;
 
 /// The memory limit of a check, in bytes.
 const CHECK_MEMORY: i64 = 1 << 30;
@@ -23,7 +23,8 @@ const CHECK_CPU_SHARES: i64 = 256;
 #[async_trait]
 impl VolumeHelpers for DockerHelpers {
     async fn worker(&self, wanted: &WorkerMounts) -> Result<Box<dyn VolumeWorker>, RuntimeError> {
-        Ok(Box::new(self.start_worker(wanted).await?))
+        let (stream, container) = self.start_worker(wanted).await?;
+        Ok(Box::new(ContainerWorker { stream, container }))
     }
 
     fn scratch(&self, volume: &VolumeSpec) -> VolumeSpec {
@@ -85,10 +86,6 @@ impl VolumeHelpers for DockerHelpers {
     }
 
     fn uptime(&self) -> Result<Duration, RuntimeError> {
-        guard::uptime().map_err(|error| local_error(&error))
-    }
-
-    async fn fence(&self, deadlines: &BTreeMap<String, Duration>) -> Result<(), RuntimeError> {
-        guard::update(self, deadlines).await
+        guard_folder::uptime().map_err(|error| local_error(&error))
     }
 }

@@ -18,6 +18,7 @@ use jaco_core::ports::{Ids, RuntimeError};
 
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
+use super::guard_folder::{GuardFolder, GuardLink};
 use super::volume_store::{IMAGE, LABEL, ensure_image, remove};
 use super::{DockerRuntime, attached};
 use crate::system::SystemIds;
@@ -35,6 +36,7 @@ pub struct DockerHelpers {
     /// A directory in memory, which the engine sees at the same path.
     pub(super) directory: PathBuf,
     pub(super) engine_socket: PathBuf,
+    pub(super) guard: GuardLink,
 }
 
 /// A container that is removed when this is dropped.
@@ -50,7 +52,9 @@ impl HelperContainer {
         let docker = self.engine.client().await?.docker;
         let options = LogsOptionsBuilder::new().stdout(true).stderr(true);
         let lines = docker.logs(&self.name, Some(options.tail(LAST_LINES).build()));
-        let lines = lines.filter_map(async |line| Some(format!("{:.300}", line.ok()?.to_string())));
+        let lines = lines.filter_map(|line| {
+            std::future::ready(line.ok().map(|line| format!("{:.300}", line.to_string())))
+        });
         let lines: Vec<String> = lines.take(10).collect().await;
         Ok((code, lines.concat().trim().replace('\n', "; ")))
     }
@@ -130,7 +134,13 @@ impl DockerHelpers {
         program: PathBuf,
         directory: PathBuf,
     ) -> Self {
+        runtime
+            .lifecycle
+            .guard
+            .get_or_init(|| GuardFolder::below(&directory));
+
         Self {
+            guard: GuardLink::default(),
             runtime,
             program,
             directory,

@@ -1,6 +1,6 @@
 //! Starts and removes containers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bollard::models::{ContainerInspectResponse, NetworkConnectRequest};
@@ -8,10 +8,11 @@ use bollard::query_parameters::{
     CreateContainerOptionsBuilder, InspectContainerOptions, KillContainerOptions,
     RemoveContainerOptionsBuilder, StartContainerOptions, StopContainerOptions,
 };
-use jaco_core::id::ReplicaId;
+use jaco_core::id::{DeploymentName, ReplicaId};
 use jaco_core::manifest::spec::Hook;
 use jaco_core::node::labels::{
-    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL, VOLUMES_LABEL,
+    CLUSTER_LABEL, DEPLOYMENT_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL,
+    VOLUMES_LABEL,
 };
 use jaco_core::node::stop_timing::StopTiming;
 use jaco_core::ports::RuntimeError;
@@ -22,6 +23,7 @@ use super::convert::{create_body, endpoint};
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::{DockerFailure, ignore_not_found};
 use super::files::FileStore;
+use super::guard_folder::GuardFolder;
 use super::mounts::mounts;
 use super::observe::Labels;
 use super::{copies, hooks, volumes};
@@ -35,6 +37,8 @@ pub(super) struct Lifecycle {
     pub(super) engine: Arc<DockerEngine>,
     pub(super) files: FileStore,
     pub(super) attached: Attached,
+    /// The folder in which containers are recorded for the guard, once there are helpers.
+    pub(super) guard: OnceLock<GuardFolder>,
 }
 
 impl Lifecycle {
@@ -54,6 +58,7 @@ impl Lifecycle {
             }
             Ok(id) => id,
         };
+        self.enrol(&id, request)?;
         copies::copy_into(&self.engine, &id, request).await?;
         self.connect(request, &id).await?;
         if request.is_attached {
@@ -69,6 +74,28 @@ impl Lifecycle {
         }
         self.after_start(&id, &request.spec.post_start).await?;
         Ok(id)
+    }
+
+    /// Records the volumes of a container for the guard.
+    fn enrol(&self, id: &str, request: &ContainerRequest) -> Result<(), RuntimeError> {
+        let (Some(guard), Some(owner)) = (self.guard.get(), request.labels.get(DEPLOYMENT_LABEL))
+        else {
+            return Ok(());
+        };
+
+        let names = request
+            .volumes
+            .values()
+            .map(|volume| volume.engine_name.clone());
+        let volumes: Vec<_> = names
+            .map(|name| (DeploymentName::new(owner), name))
+            .collect();
+
+        guard.enrol(id, &volumes).map_err(|error| {
+            RuntimeError::Refused(format!(
+                "cannot record the container for the guard: {error}"
+            ))
+        })
     }
 
     /// Stops a container with its configured signal and grace period, then removes it with its

@@ -15,6 +15,7 @@ mod exec;
 mod files;
 mod forward;
 mod guard;
+mod guard_folder;
 mod helpers;
 mod hooks;
 mod images;
@@ -38,7 +39,7 @@ mod worker_privileges;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::Engine as EngineFacts;
@@ -82,6 +83,7 @@ impl DockerRuntime {
                 engine: Arc::new(DockerEngine::new(docker_host)),
                 files: FileStore::new(files_dir),
                 attached: Attached::default(),
+                guard: OnceLock::new(),
             },
             inspections: Mutex::default(),
         }

@@ -1,7 +1,7 @@
 //! Exports and imports entire volumes. The engine copies files only to and from containers, so each
 //! volume is mounted in a helper container that never runs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -223,6 +223,21 @@ impl VolumeStore for DockerRuntime {
         Ok(unlabelled.map(|volume| volume.name).collect())
     }
 
+    async fn labels(&self, name: &str) -> Result<Option<BTreeMap<String, String>>, RuntimeError> {
+        volumes::check_name(name)?;
+        let docker = self.engine().client().await?.docker;
+
+        match self
+            .engine()
+            .within(SHORT_TIMEOUT, docker.inspect_volume(name))
+            .await
+        {
+            Ok(volume) => Ok(Some(volume.labels.into_iter().collect())),
+            Err(failure) if failure.is_not_found() => Ok(None),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError> {
         let mounted = Mounted::new(self.engine(), name).await?;
         let (sender, receiver) = mpsc::channel(1);
@@ -239,7 +254,11 @@ impl VolumeStore for DockerRuntime {
     }
 
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
-        volumes::ensure(self.engine(), volume, Granted::default()).await?;
+        let adopts = Granted {
+            host: true,
+            ..Granted::NONE
+        };
+        volumes::ensure(self.engine(), volume, adopts).await?;
         self.has_no_files(&volume.engine_name).await
     }
 

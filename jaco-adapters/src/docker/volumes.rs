@@ -84,7 +84,7 @@ async fn create(engine: &DockerEngine, spec: &VolumeSpec) -> Result<(), RuntimeE
         .within(LONG_TIMEOUT, docker.create_volume(request))
         .await?;
     // If a concurrent call created the volume first, the engine returns the existing one.
-    check_owner(spec, volume.labels, Granted::default())
+    check_owner(spec, volume.labels, Granted::NONE)
 }
 
 /// Checks that an external volume does not belong to another deployment, unless host access was

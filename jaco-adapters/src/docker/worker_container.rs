@@ -11,14 +11,13 @@ use bollard::query_parameters::InspectContainerOptions;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{WORKER_SOCKET, WorkerMounts, worker_directory};
 use jaco_core::ports::volume_worker::wire::{DATA, HOME, ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY};
-use tokio::net::UnixListener;
+use tokio::net::{UnixListener, UnixStream};
 
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::launch::{DockerHelpers, HelperContainer, bind, local_error, unique_name};
 use super::volume_store::{SCRATCH_LABEL, check_plain, mount};
-use super::worker::ContainerWorker;
-use super::{guard, volumes, worker_privileges};
+use super::{guard_folder, volumes, worker_privileges};
 
 /// The argument with which `jaco` runs as a worker.
 pub const WORKER_COMMAND: &str = "volume-worker";
@@ -44,12 +43,12 @@ impl DockerHelpers {
     pub(super) async fn start_worker(
         &self,
         wanted: &WorkerMounts,
-    ) -> Result<ContainerWorker, RuntimeError> {
+    ) -> Result<(UnixStream, WorkerContainer), RuntimeError> {
         let (mut mounts, root_ids) = self.volume_mounts(wanted).await?;
 
         let name = unique_name("worker");
         let socket = SocketFile(self.directory.join(&name));
-        let listener = guard::private_directory(&self.directory)
+        let listener = guard_folder::private_directory(&self.directory)
             .and_then(|()| UnixListener::bind(&socket.0))
             .map_err(|error| local_error(&error))?;
         mounts.push(bind(&socket.0, WORKER_SOCKET));
@@ -74,7 +73,7 @@ impl DockerHelpers {
             name,
             helper,
         };
-        Ok(ContainerWorker { stream, container })
+        Ok((stream, container))
     }
 
     /// Returns the mounts for the volumes, and the IDs to which the engine maps root, if it does.

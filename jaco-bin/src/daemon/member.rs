@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::access::Author;
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep};
 use jaco_core::cluster::{Applied, ClusterState, Command};
-use jaco_core::id::{ClusterId, NodeName};
+use jaco_core::id::{ClusterId, DeploymentName, NodeName};
 use jaco_core::node::firewall::LocalFirewallInputs;
 use jaco_core::node::intervals::WRITE_RETRY_AFTER;
 use jaco_core::ports::{Clock, Consensus, ConsensusError};
+use jaco_core::volumes::OwnedVolume;
 
 use super::supervisor::without_deadline;
 
@@ -52,6 +55,26 @@ impl LocalMember {
             }
             without_deadline(tokio::time::sleep(WRITE_RETRY_AFTER)).await;
         }
+    }
+
+    /// Commits a finding about a volume, like [`Self::write`].
+    pub(super) async fn report_finding(
+        &self,
+        (deployment, volume): &OwnedVolume,
+        finding: &CopyFinding,
+    ) {
+        if let Some(event) = finding.event(&self.state(), volume) {
+            self.write(self.copy_report(deployment, event)).await;
+        }
+    }
+
+    /// Returns the command that records this node's work on volumes.
+    pub(super) fn copy_report(&self, deployment: &DeploymentName, event: CopyEvent) -> Command {
+        Command::VolumeCopies(CopyStep::Report {
+            node: self.name.clone(),
+            deployment: deployment.clone(),
+            event,
+        })
     }
 
     /// Returns the configured firewall rules, opened for a new leader while none is known.

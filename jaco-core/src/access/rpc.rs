@@ -162,6 +162,12 @@ pub const RPCS: &[Rpc] = &[
         false,
         "volume restore-deployment",
     ),
+    rpc(
+        "Volume/PreviewRestore",
+        DEPLOY,
+        true,
+        "volume restore --snapshot latest",
+    ),
     rpc("Volume/MoveTo", DEPLOY, true, "volume move"),
     rpc("Volume/Promote", DEPLOY, true, "volume promote"),
     rpc("Volume/Cancel", DEPLOY, true, "volume cancel"),

@@ -66,7 +66,7 @@ pub const WORKLOAD_RULES: &[WorkloadRule] = &[
         declared: "",
     },
     WorkloadRule {
-        access: "An external volume that is not named `jaco_<deployment>_<key>`",
+        access: "A volume, external or not, that is not named `jaco_<deployment>_<key>`",
         right: ExtraRight::Host,
         example: "volumes: [data:/data]",
         declared: "volumes: {data: {external: true}}",

@@ -6,7 +6,9 @@
 //! open such a state.
 //!
 //! In format 2, services keep their addresses, an apply retries failed replicas, jobs and
-//! dependents can be restarted, and the volumes of a removed node are recorded as lost.
+//! dependents can be restarted, and volumes that are missing or were on a removed node are recorded
+//! as lost. A node without Docker can be failed over, and `scale` and `rollback` grant no new
+//! rights.
 
 use super::state::{ClusterState, STATE_FORMAT};
 use crate::id::NodeName;
@@ -30,6 +32,12 @@ impl ClusterState {
     /// Returns true if the rules of format 2 apply.
     pub(crate) fn has_format_2(&self) -> bool {
         self.format >= FORMAT_2
+    }
+
+    /// Returns true if the rules of format 2 apply, or will from the next command that has any.
+    pub(crate) fn supports_format_2(&self) -> bool {
+        let mut versions = self.member_versions();
+        self.has_format_2() || versions.all(|(_, version)| version >= Some(FORMAT_2_SINCE))
     }
 
     /// Returns each member, up or down, with the version that it last reported, if it is known.

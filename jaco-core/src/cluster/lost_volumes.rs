@@ -1,15 +1,17 @@
-//! Volumes whose data was on a node that has been removed. Their services wait until an operator
-//! restores the data or accepts the loss. See `docs/guides/data.md`.
+//! Volumes that are missing on their node, or whose node has been removed. Their services wait
+//! until an operator restores the data or accepts the loss. See `docs/guides/data.md`.
+
+use std::collections::BTreeMap;
 
 use super::apply::mounts_volume;
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volumes::{of_service, unnamed_key};
-use crate::id::{NodeName, ServiceName};
+use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 
 /// Returns the lost volumes of a deployment, by their keys in [`super::volumes::VolumeNodes`], each
-/// with the removed node. A volume that is being restored or is in use does not count.
+/// with the node that had it. A volume that is being restored or is in use does not count.
 pub(crate) fn all<'a>(
     state: &'a ClusterState,
     deployment: &'a Deployment,
@@ -19,17 +21,27 @@ pub(crate) fn all<'a>(
 
     records.filter_map(move |(volume, record)| {
         let node = record.lost_with.as_ref()?;
-        let is_awaited = copies.transfer(&deployment.name, volume).is_none()
-            && users(deployment, volume).next().is_none();
+        let is_in_use = users(deployment, volume).next().is_some()
+            && !is_missing(state, &deployment.name, volume);
+        let is_awaited = !is_in_use && copies.transfer(&deployment.name, volume).is_none();
         is_awaited.then_some((volume.as_str(), node))
     })
 }
 
+/// Returns true for a lost volume whose node is still a member.
+pub(crate) fn is_missing(state: &ClusterState, deployment: &DeploymentName, volume: &str) -> bool {
+    let record = state.volume_copies.record(deployment, volume);
+    let node = record.and_then(|record| record.lost_with.as_ref());
+
+    node.is_some_and(|node| {
+        state
+            .holders(deployment, volume)
+            .any(|holder| holder == node)
+    })
+}
+
 /// Returns the replicas that mount a volume and have not ended.
-pub(super) fn users<'a>(
-    deployment: &'a Deployment,
-    volume: &'a str,
-) -> impl Iterator<Item = &'a Replica> {
+fn users<'a>(deployment: &'a Deployment, volume: &'a str) -> impl Iterator<Item = &'a Replica> {
     let replicas = deployment.replicas.values().map(AsRef::as_ref);
     replicas.filter(move |replica| {
         let has_ended = replica.is_stopped() || replica.has_completed() || replica.has_ended();
@@ -81,18 +93,41 @@ pub(crate) fn describe(
     let target = format!("{}/{}", deployment.name, display_key(spec, volume));
 
     let record = state.volume_copies.record(&deployment.name, volume);
-    let restore = if record.is_some_and(|record| record.backup.is_some()) {
-        format!("restore it with `jaco volume restore {target} --snapshot latest`, or ")
-    } else if spec.volumes.contains_key(display_key(spec, volume)) {
-        format!("fill it from an archive with `jaco volume restore {target} <file>`, or ")
+    let standby = record.and_then(|record| record.standby.as_ref());
+    let backup = record.and_then(|record| record.backup.as_ref());
+    let policy = spec.policies.get(display_key(spec, volume));
+    let is_backed_up = backup.is_some() || policy.is_some_and(|policy| policy.backup.is_some());
+
+    let mut remedies = Vec::new();
+    let problem = if is_missing(state, &deployment.name, volume) {
+        remedies.push("mount its disk again and restart Docker".to_owned());
+        format!("volume {target} is missing on {node}")
     } else {
-        String::new()
+        format!("volume {target} was lost with {node}")
     };
 
-    (
-        format!("volume {target} was lost with {node}"),
-        format!("{restore}start without its data with `jaco volume remove {target}`"),
-    )
+    if let Some(copy) = standby {
+        let at = copy.snapshot.at;
+        remedies.push(format!(
+            "continue from the standby copy of {at} with `jaco volume promote {target}`"
+        ));
+    }
+    if is_backed_up {
+        let from = backup.map(|backup| format!(" from the backup of {}", backup.at));
+        let from = from.filter(|_| standby.is_some()).unwrap_or_default();
+        remedies.push(format!(
+            "restore it{from} with `jaco volume restore {target} --snapshot latest`"
+        ));
+    } else if spec.volumes.contains_key(display_key(spec, volume)) {
+        remedies.push(format!(
+            "fill it from an archive with `jaco volume restore {target} <file>`"
+        ));
+    }
+    remedies.push(format!(
+        "start without its data with `jaco volume remove {target}`"
+    ));
+
+    (problem, remedies.join(", or "))
 }
 
 /// Returns true for a job that wrote to volumes on a node that has since been removed.
@@ -130,4 +165,34 @@ fn local_volumes<'a>(
     keys.filter_map(|key| spec.volumes.get(key))
         .filter(|volume| volume.is_plain())
         .map(|volume| volume.engine_name.as_str())
+}
+
+/// Returns true for a volume that the deployment mounts and that no driver stores elsewhere.
+fn is_on_disk(deployment: &Deployment, volume: &str) -> bool {
+    let spec = deployment.spec();
+    let mut declared = spec.volumes.values();
+    let has_driver = declared.any(|other| other.engine_name == volume && !other.is_plain());
+
+    let mut services = spec.services.iter();
+    !deployment.deleting && !has_driver && services.any(|service| is_mounted(spec, service, volume))
+}
+
+/// Returns true if the volume was last used on `node`, and no replica has its own copy elsewhere.
+pub(crate) fn is_only_copy(
+    deployment: &Deployment,
+    volume: &str,
+    holders: &BTreeMap<NodeName, u64>,
+    node: &NodeName,
+) -> bool {
+    if !is_on_disk(deployment, volume) {
+        return false;
+    }
+
+    let mut users = users(deployment, volume).peekable();
+    if users.peek().is_some() {
+        return users.all(|replica| replica.node == *node);
+    }
+
+    let last_use = holders.get(node);
+    last_use.is_some() && last_use == holders.values().max()
 }

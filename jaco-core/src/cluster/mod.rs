@@ -8,6 +8,7 @@ pub mod audit;
 pub mod backup;
 pub mod certs;
 pub mod command;
+pub mod copy_findings;
 pub mod crash;
 pub mod deployment;
 pub mod failed_run;

@@ -17,6 +17,7 @@ use crate::access::{Author, Caller, Rights, Role};
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 pub use deployments::{MAX_CLUSTER_PORTS, check_revision, may_publish_ports};
+pub(crate) use host::check_shared_network;
 
 /// Failed logins can fill at most one in this many entries of the audit log.
 const LOGIN_SHARE_DIVISOR: usize = 10;

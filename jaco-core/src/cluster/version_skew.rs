@@ -46,7 +46,10 @@ fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static
         Command::Apply { spec, .. } => spec.services.values().find_map(|service| {
             let extras = service.extras();
             let group = extras.group.map(|_| "`group`");
-            group.or(extras.shares_volumes.then_some("`volumes: shared`"))
+            let timeout = (!extras.backup_timeouts.is_empty()).then_some("`backup.timeout`");
+            group
+                .or(extras.shares_volumes.then_some("`volumes: shared`"))
+                .or(timeout)
         })?,
         Command::Restart {
             deployment,

@@ -61,8 +61,8 @@ pub struct CopyRecord {
     pub abandoned: Option<(u64, String)>,
     /// The nodes that still have the volume from before a transfer.
     pub former: BTreeMap<NodeName, FormerCopy>,
-    /// The removed node that had the only copy. While this is set, the volume's services wait, and
-    /// scheduled backups stop, so that those of an empty volume do not displace the good ones.
+    /// The node that had the only copy, and has lost it or was removed. While this is set, the
+    /// volume's services wait and nothing is copied from it.
     pub lost_with: Option<NodeName>,
 }
 

@@ -67,6 +67,7 @@ pub(crate) fn assemble(
         findings.charge_budget(size, start)
     })?;
     spec.policies = volumes.policies(&spec);
+    volumes.store_timeouts(&mut spec);
     validate::volumes::check(&volumes, &spec, findings);
     validate::volumes::check_sharing(&sharing, &spec, findings);
     if findings.has_violations() {
@@ -440,6 +441,7 @@ fn extras(service: &ComposeService, entry: Option<&Override>) -> ServiceExtras {
     let dependencies = service.depends_on.iter();
 
     ServiceExtras {
+        backup_timeouts: BTreeMap::new(),
         group: entry.and_then(|entry| entry.group.clone()),
         shares_volumes: sharing.is_some_and(|sharing| sharing.value),
         restarts_with: dependencies

@@ -5,7 +5,8 @@
 //! revision that can be compared and rolled back. The label is added after the spec hash is
 //! computed, and never reaches a container.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,9 @@ pub struct ServiceExtras {
     /// The dependencies after whose replacement this service is restarted.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarts_with: BTreeSet<ServiceName>,
+    /// The `backup.timeout` of the volumes that this service mounts, by key.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_timeouts: BTreeMap<String, Duration>,
 }
 
 impl ServiceSpec {

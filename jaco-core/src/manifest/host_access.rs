@@ -171,7 +171,23 @@ pub fn demands(
 ) -> Vec<HostAccessDemand> {
     let mut demands = replicated_demands(spec, service, allowed);
     demands.extend(prechecked_demands(spec, service));
+    demands.extend(foreign_names(spec, service).map(|(_, demand)| demand));
     demands
+}
+
+/// Returns the volumes of a service whose `name` could be that of another deployment's or another
+/// program's. Like [`prechecked_demands`], these are checked only before a command is written.
+pub(crate) fn foreign_names<'a>(
+    spec: &'a DeploymentSpec,
+    service: &'a ServiceSpec,
+) -> impl Iterator<Item = (&'a VolumeSpec, HostAccessDemand)> {
+    service.volume_keys().filter_map(|key| {
+        let volume = spec.volumes.get(key)?;
+        let is_foreign = !volume.external && owner(volume) != Some(spec.name.as_str());
+
+        let value = format!("{key}: name {}", volume.engine_name);
+        is_foreign.then(|| (volume, HostAccessDemand::host("volumes", value)))
+    })
 }
 
 /// Returns the demands that are checked only before a command is written. Earlier versions accepted
@@ -488,6 +504,22 @@ pub fn may_start(
 pub struct Granted {
     pub host: bool,
     pub privileged: bool,
+}
+
+impl Granted {
+    /// The rights of a plain token.
+    pub const NONE: Self = Self {
+        host: false,
+        privileged: false,
+    };
+
+    /// Returns the rights that both have.
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self {
+            host: self.host && other.host,
+            privileged: self.privileged && other.privileged,
+        }
+    }
 }
 
 impl Default for Granted {

@@ -11,6 +11,7 @@ use super::spec::DeploymentSpec;
 use super::volume_policy::{BackupPolicy, DEFAULT_PAUSE, MAX_COPIED_VOLUMES, VolumePolicy};
 use super::yaml::scalar::parse_bool;
 use crate::id::ServiceName;
+use crate::ports::volume_copies::COMMAND_TIMEOUT;
 use crate::time::format_duration;
 
 const DEFAULT_KEEP: u32 = 14;
@@ -29,16 +30,44 @@ pub(crate) struct VolumeSettings {
     /// The backups of volumes that have no entry.
     pub(crate) backup: Option<Located<BackupPolicy>>,
     pub(crate) entries: BTreeMap<String, Located<VolumePolicy>>,
+    /// The `backup.timeout` of the entries that set one.
+    timeouts: BTreeMap<String, Duration>,
 }
 
 impl VolumeSettings {
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Self {
-        let backup = fields.take("backup", located(|it| backup(it, None, false)));
+        let backup = fields.take("backup", located(|view| Some(backup(view, None, false)?.0)));
         let inherited = backup.as_ref().map(|it| &it.value);
-        let entries = fields.take_or_default("volumes", |it| {
+        let decoded = fields.take_or_default("volumes", |it| {
             map(located(|it| entry(it, inherited)))(it.at_most(MAX_COPIED_VOLUMES)?)
         });
-        Self { backup, entries }
+
+        let mut settings = Self {
+            backup,
+            ..Self::default()
+        };
+        for (name, Located { value, at, path }) in decoded {
+            let (value, timeout) = value;
+            settings
+                .timeouts
+                .extend(timeout.map(|timeout| (name.clone(), timeout)));
+            settings.entries.insert(name, Located { value, at, path });
+        }
+        settings
+    }
+
+    /// Stores the timeout of each volume's commands with the services that mount it.
+    pub(crate) fn store_timeouts(&self, spec: &mut DeploymentSpec) {
+        for (name, timeout) in &self.timeouts {
+            for service in spec.services.values_mut() {
+                let key = service.volume_keys().find(|key| is_same_path(key, name));
+                if let Some(key) = key.map(str::to_owned) {
+                    let mut extras = service.extras();
+                    extras.backup_timeouts.insert(key, *timeout);
+                    service.set_extras(&extras);
+                }
+            }
+        }
     }
 
     /// Returns the policy of each volume that has one, by key.
@@ -64,12 +93,20 @@ impl VolumeSettings {
     }
 }
 
-fn entry(view: View<'_>, inherited: Option<&BackupPolicy>) -> Option<VolumePolicy> {
+/// Decodes the policy of one volume, and the timeout of its commands.
+fn entry(
+    view: View<'_>,
+    inherited: Option<&BackupPolicy>,
+) -> Option<(VolumePolicy, Option<Duration>)> {
     let mut fields = view.fields()?;
     let own = fields.take("backup", or_off(|it| backup(it, inherited, true)));
     let pause = fields.take("pause", or_off(at_least(Duration::from_secs(1))));
+    let (backup, timeout) = match own {
+        Some(own) => own.unzip(),
+        None => (inherited.cloned(), None),
+    };
     let policy = VolumePolicy {
-        backup: own.unwrap_or_else(|| inherited.cloned()),
+        backup,
         standby: fields.take("standby", at_least(MIN_STANDBY)),
         promote_after: fields.take("promote_after", |it| match view.node.get("standby") {
             Some(_) => at_least(MIN_PROMOTE_AFTER)(it),
@@ -78,15 +115,16 @@ fn entry(view: View<'_>, inherited: Option<&BackupPolicy>) -> Option<VolumePolic
         pause: pause.unwrap_or(Some(DEFAULT_PAUSE)),
     };
     fields.close_without_extensions();
-    Some(policy)
+    Some((policy, timeout.flatten()))
 }
 
-/// Decodes a cron expression, or a mapping whose missing keys are inherited.
+/// Decodes a cron expression, or a mapping whose missing keys are inherited. Also returns the
+/// timeout of its commands.
 fn backup(
     view: View<'_>,
     inherited: Option<&BackupPolicy>,
     allows_commands: bool,
-) -> Option<BackupPolicy> {
+) -> Option<(BackupPolicy, Option<Duration>)> {
     let with_schedule = |schedule| BackupPolicy {
         schedule,
         keep: inherited.map_or(DEFAULT_KEEP, |it| it.keep),
@@ -98,7 +136,7 @@ fn backup(
         check: Vec::new(),
     };
     if view.node.as_text().is_some() {
-        return backup_schedule(view).map(with_schedule);
+        return Some((with_schedule(backup_schedule(view)?), None));
     }
     let mut fields = view.fields()?;
     let schedule = match inherited {
@@ -125,10 +163,20 @@ fn backup(
             command(it)
         })
     });
+    let timeout = fields.take("timeout", |view| {
+        misplaced(view);
+        match duration(view)? {
+            time if !time.is_zero() && time <= COMMAND_TIMEOUT => Some(time),
+            _ => view.expected(&format!(
+                "a duration of up to {}",
+                format_duration(COMMAND_TIMEOUT)
+            )),
+        }
+    });
     fields.close_without_extensions();
     let defaults = with_schedule(schedule?);
     let keep = keep.and_then(|it| u32::try_from(it).ok());
-    Some(BackupPolicy {
+    let policy = BackupPolicy {
         keep: keep.unwrap_or(defaults.keep),
         test_every: test_every.unwrap_or(defaults.test_every),
         rate_limit: rate_limit.or(defaults.rate_limit),
@@ -137,7 +185,8 @@ fn backup(
         after,
         check,
         ..defaults
-    })
+    };
+    Some((policy, timeout))
 }
 
 fn backup_schedule(view: View<'_>) -> Option<Schedule> {

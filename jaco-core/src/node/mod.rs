@@ -28,6 +28,7 @@ pub mod labels;
 pub mod listeners;
 pub mod log_archive;
 pub mod mesh;
+pub mod paused_checks;
 pub mod protocol;
 pub mod pulls;
 pub mod replacement;

@@ -38,7 +38,7 @@ pub enum BackupStoreError {
     NotFound,
     #[error("the endpoint is not a valid URL")]
     InvalidUrl,
-    /// An HTTP error, with the S3 error code if the body has one.
+    /// An HTTP error, with the S3 error code and message if the body has one.
     #[error("server returned {status}{}", code.as_ref().map(|it| format!(" \
         ({it})")).unwrap_or_default())]
     Http { status: u16, code: Option<String> },
@@ -54,4 +54,19 @@ pub enum BackupStoreError {
     /// The local disk failed, or the archive ended early.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl BackupStoreError {
+    /// Returns true for a failure that is likely to pass within minutes, such as throttling.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Connection(_) => true,
+            Self::Http { status, .. } => matches!(status, 408 | 429 | 500..),
+            Self::Io(error) => matches!(
+                error.kind(),
+                io::ErrorKind::TimedOut | io::ErrorKind::StaleNetworkFileHandle
+            ),
+            _ => false,
+        }
+    }
 }

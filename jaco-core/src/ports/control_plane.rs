@@ -35,7 +35,9 @@ use crate::view::receiver::ReceiverTests;
 use crate::view::volume::{VolumeList, VolumeRow};
 use crate::view::volume_copies::SnapshotList;
 use crate::volumes::Wanted;
+use crate::volumes::restores::RestoreRequest;
 use crate::volumes::snapshots::SnapshotChoice;
+use crate::volumes::store::{SnapshotHistory, StoreRequest};
 
 /// A daemon, as the API server sees it. Until the daemon is a member, every method that can fail
 /// returns `cluster_uninitialized`, except [`ClusterCalls::form`] and [`ClusterCalls::join`].
@@ -245,41 +247,69 @@ pub trait VolumeCalls: Send + Sync + 'static {
     /// Removes a volume that no replica uses, including its data.
     async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error>;
 
-    /// Sets the store for backups of volumes, and returns its password. Without `password`, the
-    /// current one is kept or a new one is generated.
-    async fn set_volume_store(
-        &self,
-        _caller: &Caller,
-        _destination: Destination,
-        _secret_key: Secret,
-        _password: Option<Secret>,
-    ) -> Result<Secret, Error> {
+    /// Sets the store for backups of volumes, and returns its password.
+    async fn set_store(&self, _caller: &Caller, _request: StoreRequest) -> Result<Secret, Error> {
         Err(no_snapshots())
     }
 
-    /// Lists the snapshots of a deployment in the store.
-    async fn snapshots(&self, _deployment: &DeploymentName) -> Result<SnapshotList, Error> {
+    /// Lists the snapshots of a deployment in the store, with the verdicts of their tests.
+    async fn snapshot_history(&self, _name: &DeploymentName) -> Result<SnapshotHistory, Error> {
         Err(no_snapshots())
     }
 
-    /// Begins to restore a volume from the store.
-    async fn restore_snapshot(
+    /// Begins to restore a volume or a deployment from the store. Returns notices.
+    async fn restore_from_store(
         &self,
         _caller: &Caller,
-        _wanted: &Wanted,
-        _choice: &SnapshotChoice,
-    ) -> Result<(), Error> {
-        Err(no_snapshots())
-    }
-
-    /// Applies a deployment from the store, and begins to restore its volumes. Returns notices.
-    async fn restore_deployment(
-        &self,
-        _caller: &Caller,
-        _deployment: &DeploymentName,
-        _choice: &SnapshotChoice,
+        _request: &RestoreRequest,
     ) -> Result<Vec<String>, Error> {
         Err(no_snapshots())
+    }
+
+    /// Calls [`Self::set_store`]. Without `password`, the current one is kept or a new one is
+    /// generated.
+    async fn set_volume_store(
+        &self,
+        caller: &Caller,
+        destination: Destination,
+        secret_key: Secret,
+        password: Option<Secret>,
+    ) -> Result<Secret, Error> {
+        let mut request = StoreRequest::new(destination, secret_key);
+        request.password = password;
+        self.set_store(caller, request).await
+    }
+
+    /// Returns the snapshots of [`Self::snapshot_history`].
+    async fn snapshots(&self, deployment: &DeploymentName) -> Result<SnapshotList, Error> {
+        Ok(self.snapshot_history(deployment).await?.list)
+    }
+
+    /// Calls [`Self::restore_from_store`] for one volume.
+    async fn restore_snapshot(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        choice: &SnapshotChoice,
+    ) -> Result<(), Error> {
+        let request = RestoreRequest::new(wanted.clone(), choice.clone());
+        self.restore_from_store(caller, &request).await.map(drop)
+    }
+
+    /// Calls [`Self::restore_from_store`] for a deployment.
+    async fn restore_deployment(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        choice: &SnapshotChoice,
+    ) -> Result<Vec<String>, Error> {
+        let wanted = Wanted {
+            deployment: deployment.clone(),
+            key: String::new(),
+            node: None,
+        };
+        let request = RestoreRequest::new(wanted, choice.clone());
+        self.restore_from_store(caller, &request).await
     }
 }
 

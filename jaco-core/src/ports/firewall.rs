@@ -20,7 +20,7 @@ pub trait Firewall: Send + Sync + 'static {
     /// changes, so callers must also poll.
     async fn changed(&self);
 
-    /// Makes the UDP flows that began under other forwards follow `forwards`, which are loaded.
+    /// Applies `forwards`, which are loaded, to the UDP flows that began before them.
     /// `pool` has the addresses of all containers.
     async fn redirect_udp_flows(
         &self,

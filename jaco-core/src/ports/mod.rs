@@ -32,6 +32,7 @@ pub mod sealer;
 pub mod self_check;
 pub mod system_probe;
 pub mod volume_copies;
+pub mod volume_guard;
 pub mod volume_store;
 pub mod volume_worker;
 pub mod web_probe;

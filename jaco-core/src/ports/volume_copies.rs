@@ -33,7 +33,7 @@ pub fn worker_directory(volume: &str) -> String {
 pub enum FileCall {
     /// Lists the files below a folder, at any depth. A missing folder is empty.
     List(String),
-    /// Lists the folders in a folder.
+    /// Lists the folders in a folder, or at the top of the store if the path is empty.
     Folders(String),
     /// Reads a file, or the given offset and length of it.
     Read(String, Option<(u64, u32)>),
@@ -58,7 +58,8 @@ impl FileCall {
             name.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && (name.chars()).all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
         };
-        path.split('/').all(is_plain).then_some(path)
+        let is_top = matches!(self, Self::Folders(_)) && path.is_empty();
+        (is_top || path.split('/').all(is_plain)).then_some(path)
     }
 
     /// Returns the deployment and the volume of the repository that the path is in.
@@ -218,9 +219,12 @@ pub trait VolumeHelpers: Send + Sync + 'static {
     /// Returns the time since the host started.
     fn uptime(&self) -> Result<Duration, RuntimeError>;
 
-    /// Sets the uptime at which the containers on each volume are killed, even if the daemon is
-    /// gone by then.
-    async fn fence(&self, deadlines: &BTreeMap<String, Duration>) -> Result<(), RuntimeError>;
+    /// Sets the uptime at which the containers on each volume are killed. The daemon uses
+    /// [`super::volume_guard::VolumeGuard`] instead, which knows whose volume it is.
+    async fn fence(&self, _deadlines: &BTreeMap<String, Duration>) -> Result<(), RuntimeError> {
+        let reason = "a lease must name its deployment";
+        Err(RuntimeError::Refused(reason.to_owned()))
+    }
 }
 
 /// The repositories of a node that accepts none.

@@ -1,5 +1,7 @@
 //! The Docker volumes on this node.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
@@ -20,11 +22,18 @@ pub trait VolumeStore: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Returns the labels of a volume, or `None` if it does not exist.
+    async fn labels(&self, _name: &str) -> Result<Option<BTreeMap<String, String>>, RuntimeError> {
+        let reason = "this engine cannot inspect volumes";
+        Err(RuntimeError::Refused(reason.to_owned()))
+    }
+
     /// Returns the contents of a volume as an archive, which ends with an error if it is
     /// interrupted.
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError>;
 
-    /// Returns true if a volume is empty. Creates the volume if it does not exist.
+    /// Returns true if a volume is empty. Creates the volume if it does not exist. The caller
+    /// checks who owns one without labels.
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError>;
 
     /// Unpacks an archive into a volume. After an error, the volume may hold part of it.

@@ -157,7 +157,15 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
 /// Reports a cluster that has no leader, or that would lose quorum with one more failure.
 fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
     if consensus.leader.is_none() {
-        let problem = "no leader: the cluster is read-only";
+        let mut problem = "no leader: the cluster is read-only".to_owned();
+        let leased = super::volume_copies::leased(state);
+        if !leased.is_empty() {
+            problem += &format!(
+                ", and the containers on {} are killed when their lease expires (`promote_after`)",
+                leased.join(", ")
+            );
+        }
+
         let advice = "bring back enough nodes for a majority; if they are permanently lost, see \
             `jaco cluster recover`";
         let topic = Topic::of(ProblemKind::NoLeader, "");
@@ -379,7 +387,7 @@ fn exhausted_replicas(state: &ClusterState, deployment: &Deployment) -> Vec<Prob
     services.into_iter().map(problem).collect()
 }
 
-/// Reports the volumes that services wait for because they were lost with a removed node.
+/// Reports the volumes that services wait for because they are missing, or were lost with a node.
 fn lost_data(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
     let spec = deployment.spec();
     let is_awaited = |volume: &str| {
@@ -420,12 +428,12 @@ fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
             return found;
         }
         NodeStatus::DockerUnreachable => {
-            let advice = "check `systemctl status docker`";
+            let advice = node_loss::engine_advice(state, name);
             report_problem(
                 ProblemKind::DockerDown,
                 "",
                 "Docker is not responding",
-                advice,
+                &advice,
             );
         }
         NodeStatus::DrainTimeout => {

@@ -59,20 +59,34 @@ pub(super) fn services_down(state: &ClusterState, node: &NodeName) -> Option<Str
 /// Returns the steps to take for an unreachable node, with a line for each of its volumes.
 pub(super) fn advice(state: &ClusterState, node: &NodeName) -> String {
     let remove = format!("`jaco node remove {node} --force`");
-    let mut volumes = after_loss(state, node, state.clock);
-    if volumes.is_empty() {
-        return format!("start the host and jacod, or remove the node: {remove}");
-    }
 
+    match volume_lines(state, node) {
+        Some(volumes) => format!(
+            "start the host and jacod. If it is lost for good, recover its volumes first:\n\
+             {volumes}\nThen run {remove}, which abandons the data on it"
+        ),
+        None => format!("start the host and jacod, or remove the node: {remove}"),
+    }
+}
+
+/// Returns the steps to take for a node whose Docker is down.
+pub(super) fn engine_advice(state: &ClusterState, node: &NodeName) -> String {
+    let check = "check `systemctl status docker`";
+
+    match volume_lines(state, node) {
+        Some(volumes) => format!("{check}. If its disk has failed:\n{volumes}"),
+        None => check.to_owned(),
+    }
+}
+
+/// Returns a list of what can be done for each volume of a node, if it has any.
+fn volume_lines(state: &ClusterState, node: &NodeName) -> Option<String> {
+    let mut volumes = after_loss(state, node, state.clock);
     if volumes.len() > MAX_VOLUMES {
         let more = volumes.len() - MAX_VOLUMES;
         volumes.truncate(MAX_VOLUMES);
         volumes.push(format!("{more} more: see `jaco plan --lose {node}`"));
     }
 
-    format!(
-        "start the host and jacod. If it is lost for good, recover its volumes first:\n- {}\n\
-         Then run {remove}, which abandons the data on it",
-        volumes.join("\n- ")
-    )
+    (!volumes.is_empty()).then(|| format!("- {}", volumes.join("\n- ")))
 }

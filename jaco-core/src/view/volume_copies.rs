@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incidents::{ProblemKind, Topic};
+use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
     Arrival, CopyKind, CopyRecord, FormerCopy, TransferKind, TransferStage, VolumeSnapshot,
@@ -15,11 +17,16 @@ use crate::id::{DeploymentName, NodeName};
 use crate::time::{Timestamp, format_duration};
 use crate::volumes::group::VolumeGroup;
 pub use crate::volumes::snapshots::SnapshotList;
+pub use crate::volumes::store::SnapshotHistory;
+use crate::volumes::store::StoreRequest;
 use crate::volumes::tasks::next_backup;
 use crate::volumes::transfers::promotion;
+use crate::volumes::unprotected::{UnprotectedData, unprotected};
 
 /// The time that a standby copy may take beyond two intervals before it is reported.
 const STANDBY_SLACK: Duration = Duration::from_secs(120);
+/// The time for which the status repeats the warnings of a transfer. The audit log keeps them.
+const WARNING_TIME: Duration = Duration::from_secs(3_600);
 
 /// The output of `jaco volume status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +35,7 @@ pub struct CopyStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
     pub volumes: Vec<CopyRow>,
-    /// Notices about the command that returned this status.
+    /// Notices about the volumes, or about the command that returned this status.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<String>,
 }
@@ -84,6 +91,34 @@ pub struct VolumeStoreSet {
     pub password: String,
 }
 
+/// The output of `jaco volume store`, with the options that the daemon has honoured.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoreReceipt {
+    #[serde(flatten)]
+    pub set: VolumeStoreSet,
+    /// True if the password is a new one.
+    #[serde(default)]
+    pub is_new: bool,
+    /// The minimum age of backups, if the command has set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_age_seconds: Option<u64>,
+}
+
+impl StoreReceipt {
+    /// Creates the receipt for a request that has succeeded.
+    pub fn new(request: &StoreRequest, password: String) -> Self {
+        Self {
+            set: VolumeStoreSet {
+                destination: request.destination.to_string(),
+                password,
+            },
+            is_new: request.is_new,
+            min_age_seconds: request.min_age.map(|age| age.as_secs()),
+        }
+    }
+}
+
 impl CopyRow {
     /// Returns the name as operators type it.
     pub fn name(&self) -> String {
@@ -103,12 +138,73 @@ impl CopyRow {
 pub fn status(state: &ClusterState, only: Option<&DeploymentName>) -> CopyStatus {
     let deployments = state.deployments.values();
     let shown = deployments.filter(|it| only.is_none_or(|name| *name == it.name));
+    let shown: Vec<_> = shown.collect();
     let store = state.volume_copies.store.as_ref();
     CopyStatus {
         store: store.map(|it| it.destination.to_string()),
-        volumes: shown.flat_map(|it| rows(state, it)).collect(),
-        notices: Vec::new(),
+        volumes: shown.iter().flat_map(|it| rows(state, it)).collect(),
+        notices: shown
+            .iter()
+            .flat_map(|deployment| notices(state, deployment))
+            .collect(),
     }
+}
+
+/// Returns what the rows of a deployment cannot show: lost volumes, and data without a backup.
+fn notices(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
+    let lost = lost_volumes::all(state, deployment).map(|(volume, node)| {
+        let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
+        format!("{problem}; {advice}")
+    });
+    let unprotected = unprotected(state, deployment.spec());
+
+    let rows = rows(state, deployment);
+    let newer = rows.iter().filter_map(|row| {
+        let (problem, advice) = newer_backup(row)?;
+        Some(format!("{problem}; {advice}"))
+    });
+
+    lost.chain(newer)
+        .chain(inexact_transfers(state, &deployment.name))
+        .chain(unprotected.iter().map(UnprotectedData::notice))
+        .collect()
+}
+
+/// Returns the problem and the advice if a promotion has passed over a backup with newer data.
+fn newer_backup(row: &CopyRow) -> Option<(String, String)> {
+    let arrival = row.arrival.as_ref()?;
+    let (backup, data_at) = (row.backup.as_ref()?, arrival.data_at?);
+    if arrival.kind != TransferKind::Promotion || backup.at <= data_at || backup.at > arrival.at {
+        return None;
+    }
+
+    let name = row.name();
+    let problem = format!(
+        "volume {name} continued from a copy of {data_at}, but there is a newer backup of {}",
+        backup.at
+    );
+    let advice = format!(
+        "to use it instead of what was written since, run `jaco volume restore {name} --snapshot \
+         {:.8}`",
+        backup.id
+    );
+    Some((problem, advice))
+}
+
+/// Returns the warnings of a deployment's recent transfers.
+fn inexact_transfers(state: &ClusterState, deployment: &DeploymentName) -> Vec<String> {
+    let events = state.audit.iter().rev();
+    let recent = events.take_while(|event| state.clock.since(event.at) < WARNING_TIME);
+
+    let warnings = recent.filter_map(|event| {
+        let field = |key: &str| event.payload.get(key);
+        let is_own =
+            event.kind == EventType::VolumeTransfer && field("deployment")? == deployment.as_str();
+
+        let (volume, warning) = (field("volumes")?, field("warning")?);
+        is_own.then(|| format!("the copy of volume {deployment}/{volume} is not exact: {warning}"))
+    });
+    warnings.collect()
 }
 
 /// Returns the copies of a deployment's volumes.
@@ -181,6 +277,12 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 continue;
             }
             let standby = promotion(state, &group).ok();
+            let lost_at = state
+                .nodes
+                .get(node)
+                .and_then(|node| node.unreachable_since);
+            let is_recent = group.has_recent_standby(state, lost_at.unwrap_or(now));
+
             for key in group.volumes.keys() {
                 let row = row(state, deployment, &group, key);
                 let name = row.name();
@@ -189,12 +291,16 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 let fate = match (standby, &row.backup) {
                     (Some((to, at)), _) => {
                         let when = match row.promote_after_seconds.map(Duration::from_secs) {
-                            Some(after) => format!("after {}", format_duration(after)),
-                            None => format!("with `jaco volume promote {name}`"),
+                            Some(after) if is_recent => format!("after {}", format_duration(after)),
+                            _ => format!("with `jaco volume promote {name}`"),
                         };
+                        let newer = row.backup.as_ref().filter(|backup| backup.at > at);
+                        let newer = newer
+                            .map(|backup| format!("; a newer backup is {} old", age(backup.at)));
                         format!(
-                            "continues on {to} {when}, from a copy that is {} old",
-                            age(at)
+                            "continues on {to} {when}, from a copy that is {} old{}",
+                            age(at),
+                            newer.unwrap_or_default()
                         )
                     }
                     (None, Some(backup)) => format!(
@@ -221,8 +327,18 @@ pub(super) fn problems(
         return Vec::new();
     }
     let mut problems = Vec::new();
+    for data in unprotected(state, deployment.spec()) {
+        let topic = Topic::of(ProblemKind::BackupOld, &data.name);
+        problems.push((topic, data.problem, data.advice));
+    }
+
     for row in rows(state, deployment) {
         let name = row.name();
+        if let Some((problem, advice)) = newer_backup(&row) {
+            let topic = Topic::of(ProblemKind::DataSetAside, &format!("{name} backup"));
+            problems.push((topic, problem, advice));
+        }
+
         let mut report = |kind, problem: String, advice: &str| {
             problems.push((Topic::of(kind, &name), problem, advice.to_owned()));
         };
@@ -254,6 +370,10 @@ pub(super) fn problems(
             let problem = format!("the standby copy of volume {name} is {} old", age(at));
             let advice = format!("if its node is lost, run `jaco volume promote {name}`");
             report(ProblemKind::StandbyOld, problem, &advice);
+        } else if is_unguarded(state, deployment, &row) {
+            let problem = format!("volume {name} would not be promoted automatically");
+            let advice = "its node has no working guard; see `journalctl --unit jaco` there";
+            report(ProblemKind::StandbyOld, problem, advice);
         }
         if let Some((kind, reason)) =
             (row.transfer.as_ref()).and_then(|it| Some((it.kind, it.error.as_ref()?)))
@@ -277,6 +397,31 @@ pub(super) fn problems(
         }
     }
     problems
+}
+
+/// Returns true if `promote_after` has no effect, although it was set before the last copy.
+fn is_unguarded(state: &ClusterState, deployment: &Deployment, row: &CopyRow) -> bool {
+    let policy = deployment.spec().policies.get(&row.volume);
+
+    policy.is_some_and(|policy| policy.promote_after.is_some())
+        && row.promote_after_seconds.is_none()
+        && row
+            .standby_at
+            .is_some_and(|at| at > deployment.revision().at)
+        && row.node.as_ref().is_some_and(|node| !state.is_lost(node))
+}
+
+/// Returns the volumes whose containers are killed while the cluster has no majority.
+pub(super) fn leased(state: &ClusterState) -> Vec<String> {
+    let deployments = state.deployments.values();
+    let groups = deployments.flat_map(|deployment| VolumeGroup::protected(deployment));
+
+    let mut leased = Vec::new();
+    for group in groups.filter(|group| group.promote_after().is_some()) {
+        let keys = group.volumes.keys();
+        leased.extend(keys.map(|key| format!("{}/{key}", group.spec.name)));
+    }
+    leased
 }
 
 /// Returns true if a scheduled backup has been missed entirely.

@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::unprotected::{DataPlace, LocalData, local_data};
 use crate::cluster::ClusterState;
 use crate::cluster::apply::mounts_volume;
 use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::volume_copies::CopyRecord;
-use crate::cluster::volumes::unnamed;
 use crate::id::{NodeName, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
+use crate::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
 use crate::scheduler::placement::static_rejection;
 
@@ -116,27 +117,43 @@ impl<'a> VolumeGroup<'a> {
         (self.names()).any(|it| copies.transfer(&self.spec.name, it).is_some())
     }
 
+    /// Returns true if one of the volumes is missing on its node.
+    pub(crate) fn has_missing_volume(&self, state: &ClusterState) -> bool {
+        let mut names = self.names();
+        names.any(|name| is_missing(state, &self.spec.name, name))
+    }
+
     /// Returns the reason why the services cannot follow their volumes to another node.
     pub(super) fn immovable(&self, state: &ClusterState) -> Option<String> {
-        let held = state.volumes.get(&self.spec.name);
-        for (name, service) in self.services() {
-            if let Some(key) = held.and_then(|it| unnamed(it, name, service).next()) {
-                return Some(format!(
-                    "{key} is a volume without a name, which cannot change its node; name it, or \
-                     list its path as disposable"
-                ));
-            }
-            let mut mounts = service.container.mounts.iter().filter(|it| !it.read_only);
-            if let Some(bind) = mounts.find(|it| matches!(it.source, MountSource::Bind(_))) {
-                return Some(format!(
-                    "{name} writes to a path of its host at {}, which cannot change its node",
-                    bind.target
-                ));
-            }
-        }
+        let Some(data) = self.left_behind(state).into_iter().next() else {
+            return self.spread(state);
+        };
+
+        let (service, path) = (data.service, data.path);
+        Some(match data.place {
+            DataPlace::UnnamedVolume => format!(
+                "{service}:{path} is a volume without a name, which cannot change its node; name \
+                 it, or list its path as disposable"
+            ),
+            DataPlace::HostPath => format!(
+                "{service} writes to a path of its host at {path}, which cannot change its node"
+            ),
+        })
+    }
+
+    /// Returns the data of the services that no copy includes.
+    pub(super) fn left_behind(&self, state: &ClusterState) -> Vec<LocalData> {
+        let services = self.services();
+        let data = services.flat_map(|service| local_data(state, self.spec, service));
+        data.collect()
+    }
+
+    /// Returns the reason why no single node has the volumes.
+    pub(super) fn spread(&self, state: &ClusterState) -> Option<String> {
         let mut users = self.users(state);
-        users.retain(|it| !it.has_completed() && !it.has_ended());
-        let nodes: BTreeSet<&NodeName> = users.iter().map(|it| &it.node).collect();
+        users.retain(|user| !user.has_completed() && !user.has_ended());
+        let nodes: BTreeSet<&NodeName> = users.iter().map(|user| &user.node).collect();
+
         (nodes.len() > 1).then(|| "replicas on several nodes have their own volumes".to_owned())
     }
 

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::OwnedVolume;
+use super::presence::Presence;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, is_dns_label};
 use crate::manifest::host_access::Granted;
@@ -61,4 +63,23 @@ pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSe
 pub(crate) fn split_name(name: &str) -> Option<(&str, &str)> {
     let parts = name.strip_prefix("jaco_")?.split_once('_');
     parts.filter(|(deployment, _)| is_dns_label(deployment, 63))
+}
+
+/// Returns true if a deployment owns the volume of this name on `node`, and may therefore have it
+/// read or removed.
+pub fn owns(state: &ClusterState, node: &NodeName, id: &OwnedVolume, presence: Presence) -> bool {
+    let (deployment, name) = id;
+    match presence {
+        Presence::Labelled => true,
+        Presence::Unlabelled => {
+            adopted(state, node, name).is_some_and(|volume| volume.deployment == *deployment)
+        }
+        Presence::Absent => false,
+    }
+}
+
+/// Returns the rights with which a deployment's volumes are mounted. One that is gone has none.
+pub fn granted(state: &ClusterState, deployment: &DeploymentName) -> Granted {
+    let deployment = state.deployments.get(deployment);
+    deployment.map_or(Granted::NONE, |deployment| deployment.revision().granted)
 }

@@ -8,9 +8,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::OwnedVolume;
 use super::group::VolumeGroup;
 use super::transfers::promotion;
 use crate::cluster::ClusterState;
+use crate::cluster::deployment::Observation;
 use crate::cluster::node::{Node, NodeCondition};
 use crate::cluster::volume_copies::{CopyEvent, StandbyCopy, TransferKind};
 use crate::id::{DeploymentName, NodeName};
@@ -19,10 +21,15 @@ use crate::time::Timestamp;
 
 /// The interval at which a node renews its leases.
 pub const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+/// The time for which a node's guard may be down before the node reports that. It covers a restart
+/// of the guard, and an orderly stop of Docker.
+pub const GUARD_GRACE: Duration = Duration::from_secs(15);
 /// The part of `promote_after` that is reserved for killing the containers.
 const KILL_TIME: Duration = Duration::from_secs(5);
 /// Minimum time for which a standby node may be unreachable before another one gets a copy.
 const MIN_PATIENCE: Duration = Duration::from_secs(60);
+/// The time that a copy may take beyond three intervals, and still be promoted automatically.
+const AGE_SLACK: Duration = Duration::from_secs(300);
 
 impl VolumeGroup<'_> {
     /// Returns the interval of the standby copy. One volume's setting applies to the whole group.
@@ -43,6 +50,16 @@ impl VolumeGroup<'_> {
         let is_same =
             |it: &&StandbyCopy| it.node == first.node && it.snapshot.at == first.snapshot.at;
         copies.iter().all(is_same).then_some(copies)
+    }
+
+    /// Returns true if the standby copy was current when its source was lost. Only an operator
+    /// promotes an outdated copy.
+    pub(crate) fn has_recent_standby(&self, state: &ClusterState, lost_at: Timestamp) -> bool {
+        let copies = self.standby_copies(state).unwrap_or_default();
+        let max_age = self.standby_interval().unwrap_or_default() * 3 + AGE_SLACK;
+
+        let first = copies.first();
+        first.is_some_and(|copy| lost_at.since(copy.snapshot.at) <= max_age)
     }
 
     /// Returns the node that should have the standby copy.
@@ -89,19 +106,53 @@ impl VolumeGroup<'_> {
 }
 
 /// Returns the duration of the lease for each volume of a node that needs one.
-pub fn leases(state: &ClusterState, node: &NodeName) -> BTreeMap<String, Duration> {
+pub fn owned_leases(state: &ClusterState, node: &NodeName) -> BTreeMap<OwnedVolume, Duration> {
     let mut leases = BTreeMap::new();
     for deployment in state.deployments.values() {
         for group in VolumeGroup::protected(deployment) {
             let Some(after) = group.promote_after() else {
                 continue;
             };
-            let held = group.names();
-            let held = held.filter(|it| state.holders(&deployment.name, it).any(|it| it == node));
-            leases.extend(held.map(|it| (it.to_owned(), after.saturating_sub(KILL_TIME))));
+
+            for volume in group.names() {
+                if state
+                    .holders(&deployment.name, volume)
+                    .any(|holder| holder == node)
+                {
+                    let id = (deployment.name.clone(), volume.to_owned());
+                    leases.insert(id, after.saturating_sub(KILL_TIME));
+                }
+            }
         }
     }
     leases
+}
+
+/// Returns [`owned_leases`] by Docker name. If deployments declare the same name, the shortest
+/// lease counts.
+pub fn leases(state: &ClusterState, node: &NodeName) -> BTreeMap<String, Duration> {
+    let mut leases = BTreeMap::new();
+    for ((_, volume), duration) in owned_leases(state, node) {
+        let shortest = leases.entry(volume).or_insert(duration);
+        *shortest = duration.min(*shortest);
+    }
+    leases
+}
+
+/// Returns true if the standby node relies on the lease of a volume.
+pub fn is_relied_on(state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
+    let record = state.volume_copies.record(deployment, volume);
+    let copy = record.and_then(|record| record.standby.as_ref());
+    copy.is_some_and(|copy| copy.fenced_after.is_some())
+}
+
+/// Replaces the cause of a failure that the guard has brought about.
+pub fn explain_expiry(observation: &mut Observation) {
+    if let Some(cause) = &mut observation.cause {
+        "the container was killed because its node had lost contact with the cluster, and the \
+         lease of its volume expired (`promote_after`)"
+            .clone_into(&mut cause.message);
+    }
 }
 
 /// Returns true if a node may renew its leases, given a state that is current.
@@ -142,7 +193,8 @@ impl Outages {
                 let (since, seen_at) = *self.seen.get(&copy.from)?;
                 // The lost node does not know of later changes to the setting.
                 let after = group.promote_after()?.max(copy.fenced_after?);
-                if copy.node != *node || running.saturating_sub(seen_at) < after {
+                let has_waited = running.saturating_sub(seen_at) >= after;
+                if copy.node != *node || !has_waited || !group.has_recent_standby(state, since) {
                     return None;
                 }
                 let promotion = Box::new(promotion(state, &group).ok()?);
@@ -190,4 +242,24 @@ pub fn accepts_writes(
         }
         None => keeps_repository(state, node, deployment, volume),
     }
+}
+
+/// Returns true if `node` has the standby copy of a volume whose source could send it again.
+pub fn is_repairable(state: &ClusterState, node: &NodeName, id: &OwnedVolume) -> bool {
+    let (deployment, volume) = id;
+    let copies = &state.volume_copies;
+    let Some(record) = copies.record(deployment, volume) else {
+        return false;
+    };
+
+    let copy = record.standby.as_ref();
+    copy.is_some_and(|copy| copy.node == *node && !state.is_lost(&copy.from))
+        && record.lost_with.is_none()
+        && copies.transfer(deployment, volume).is_none()
+}
+
+/// Returns the time until a node checks its standby copies again, given how long the last round
+/// took. Checks take at most a two-hundredth of the time, but run daily.
+pub fn scrub_delay(last_round: Duration) -> Duration {
+    (last_round * 200).clamp(Duration::from_secs(15), Duration::from_secs(86_400))
 }

@@ -8,7 +8,10 @@ use super::snapshots::Retention;
 use crate::cluster::ClusterState;
 use crate::cluster::apply::mounts_volume;
 use crate::cluster::backup::schedule::BackupFailure;
+use crate::cluster::copy_findings::{STANDBY_DAMAGED, escape};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
+use crate::cluster::lost_volumes::is_missing;
+use crate::cluster::precheck::check_shared_network;
 use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
 };
@@ -20,6 +23,9 @@ use crate::time::Timestamp;
 
 /// A time further than this in the future was recorded by a wrong clock.
 const MAX_FUTURE: Duration = Duration::from_secs(3_600);
+/// Maximum interval of a standby copy that was taken without a lease. Only a new copy turns
+/// automatic promotion on again.
+const UNFENCED_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Work on some volumes of one deployment.
 #[derive(Clone, Debug)]
@@ -86,6 +92,7 @@ impl CopyTask {
         let are_independent =
             (is_standby(self).zip(is_standby(other))).is_some_and(|(a, b)| a != b);
         !are_independent
+            && self.deployment == other.deployment
             && self
                 .names()
                 .any(|it| other.names().any(|other| it == other))
@@ -103,6 +110,16 @@ impl CopyTask {
             CopyWork::Replicate { to, .. } if state.is_lost(to) => true,
             _ => names.any(|it| copies.transfer(&self.deployment, it).is_some()),
         }
+    }
+
+    /// Returns true if the task would copy from a node that no longer has the current data.
+    pub fn has_stale_source(&self, state: &ClusterState, node: &NodeName) -> bool {
+        let deployment = &self.deployment;
+        let is_held = |name| state.holders(deployment, name).any(|holder| holder == node);
+        let is_lost = |name| is_missing(state, deployment, name);
+
+        matches!(self.work, CopyWork::Backup(_) | CopyWork::Replicate { .. })
+            && (!self.names().any(is_held) || self.names().any(is_lost))
     }
 
     fn has_backups(&self, state: &ClusterState) -> bool {
@@ -154,7 +171,7 @@ impl CopyTask {
             }
             CopyWork::RemoveMoved | CopyWork::Report(_) => return None,
         };
-        Some(failed(self.names(), kind, reason))
+        Some(failed(self.names(), kind, escape(reason)))
     }
 }
 
@@ -172,7 +189,8 @@ pub fn due(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<CopyTas
     tasks.extend(clean_ups(state, node));
     for deployment in state.deployments.values() {
         for group in VolumeGroup::protected(deployment) {
-            if group.holder(state) == Some(node) && !group.is_in_transfer(state) {
+            let is_settled = !group.is_in_transfer(state) && !group.has_missing_volume(state);
+            if is_settled && group.holder(state) == Some(node) {
                 tasks.extend(standby(state, &group, now));
                 tasks.extend(backup(state, deployment, &group, node, now));
                 tasks.extend(tests(state, &group, now));
@@ -279,7 +297,12 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
     {
         Some(copy) => {
             let at = copy.snapshot.at;
-            if at <= now && now < at + interval && target == Ok(&copy.node) {
+            let interval = match copy.fenced_after {
+                None if group.promote_after().is_some() => interval.min(UNFENCED_INTERVAL),
+                _ => interval,
+            };
+            let is_fresh = at <= now && now < at + interval;
+            if is_fresh && target == Ok(&copy.node) && !is_standby_damaged(state, group) {
                 return None;
             }
         }
@@ -309,6 +332,12 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
         volumes: group.owned(),
         work,
     })
+}
+
+fn is_standby_damaged(state: &ClusterState, group: &VolumeGroup<'_>) -> bool {
+    let records = group.records(state).flatten();
+    let mut failures = records.filter_map(|record| record.failures.get(&CopyKind::Standby));
+    failures.any(|failure| failure.reason == STANDBY_DAMAGED)
 }
 
 /// Returns the time of a volume's next scheduled backup.
@@ -412,7 +441,7 @@ fn hook_service<'a>(
 /// Returns the replica that runs `before` and `after`, or `None` if there is nothing to run.
 ///
 /// It must have the current spec: an older container may have privileges that the author of the
-/// commands does not have.
+/// commands does not have. The same goes for a container whose network it shares.
 fn hook_replica(
     deployment: &Deployment,
     key: &str,
@@ -427,10 +456,14 @@ fn hook_replica(
     let running = deployment.replicas_of(name).find(|it| {
         it.node == *node && it.state() == ReplicaState::Running && it.spec_hash == service.spec_hash
     });
-    match running {
-        Some(replica) => Ok(Some(replica.id.clone())),
-        None => Err(format!("{name} is not running, so its commands cannot run")),
+    let Some(replica) = running else {
+        return Err(format!("{name} is not running, so its commands cannot run"));
+    };
+
+    if !deployment.revision().granted.host {
+        check_shared_network(deployment, replica).map_err(|error| error.message)?;
     }
+    Ok(Some(replica.id.clone()))
 }
 
 fn tests(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Vec<CopyTask> {

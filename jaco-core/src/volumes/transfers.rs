@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::group::VolumeGroup;
 use super::{Wanted, declared};
-use crate::cluster::ClusterState;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::volume_copies::{
-    CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
+    CopyRecord, CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
+use crate::cluster::{ClusterState, lost_volumes};
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 use crate::manifest::spec::DeploymentSpec;
 
-fn refused(message: impl Into<String>) -> Error {
+pub(super) fn refused(message: impl Into<String>) -> Error {
     Error::new(ErrorCode::ValidationFailed, message).with("field", "volume")
 }
 
@@ -39,9 +39,26 @@ pub fn find<'a>(
     Ok((volume.engine_name, group.ok_or_else(has_driver)?))
 }
 
-fn is_unreachable(state: &ClusterState, node: &NodeName) -> bool {
-    let node = state.nodes.get(node);
-    node.is_none_or(|it| it.condition == NodeCondition::Unreachable)
+/// Returns true if a node cannot take part in a transfer. Older members fail over only a node that
+/// is unreachable.
+pub(super) fn is_down(state: &ClusterState, node: &NodeName) -> bool {
+    let member = state.nodes.get(node);
+    member.is_none_or(|member| member.condition == NodeCondition::Unreachable)
+        || state.is_lost(node) && state.supports_format_2()
+}
+
+/// Fails with the ways to recover if a volume of the group is missing on its node.
+fn check_present(state: &ClusterState, group: &VolumeGroup<'_>) -> Result<(), Error> {
+    let deployment = state.deployment(&group.spec.name)?;
+    let mut lost = lost_volumes::all(state, deployment);
+
+    match lost.find(|(volume, _)| group.names().any(|name| name == *volume)) {
+        Some((volume, node)) => {
+            let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
+            Err(refused(format!("{problem}; {advice}")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns `wanted` if it can take over the volumes. Otherwise chooses a node, preferably the one
@@ -96,6 +113,7 @@ fn begin(transfer: Transfer) -> CopyStep {
 /// `validation_failed` with the obstacle, or the errors of [`find`].
 pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
     let (_, group) = find(state, wanted)?;
+    check_present(state, &group)?;
     let from = group.holder(state);
     let from = from.ok_or_else(|| refused("no node has the volume yet"))?;
     if wanted.node.as_ref() == Some(from) {
@@ -122,7 +140,15 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
     let none = || refused("the volume has no standby copy; restore a backup instead");
     let copies = group.standby_copies(state).ok_or_else(none)?;
     let first = *copies.first().ok_or_else(none)?;
-    if group.holder(state) != Some(&first.from) {
+    let holder = group.holder(state);
+    let was_removed = |record: Option<&CopyRecord>| {
+        record.is_some_and(|record| record.lost_with.as_ref() == Some(&first.from))
+    };
+    let is_source = match holder {
+        Some(holder) => *holder == first.from,
+        None => state.has_format_2() && group.records(state).all(was_removed),
+    };
+    if !is_source {
         return Err(none());
     }
     if let Some(reason) = group.immovable(state) {
@@ -130,7 +156,7 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
     }
     let ids = copies.iter().map(|it| it.snapshot.id.clone());
     Ok(Transfer {
-        from: Some(first.from.clone()),
+        from: holder.cloned(),
         snapshots: group.names().map(str::to_owned).zip(ids).collect(),
         data_at: Some(first.snapshot.at),
         ..transfer(group, TransferKind::Promotion, first.node.clone())
@@ -144,7 +170,10 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
 /// `validation_failed` if there is no copy or the volume's node is up, or the errors of [`find`].
 pub fn plan_promotion(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
     let (_, group) = find(state, wanted)?;
-    if let Some(holder) = group.holder(state).filter(|it| !is_unreachable(state, it)) {
+    if let Some(holder) = group.holder(state)
+        && !is_down(state, holder)
+        && !group.has_missing_volume(state)
+    {
         return Err(refused(format!(
             "{holder} is up and has newer data; use `jaco volume move`"
         )));
@@ -159,8 +188,8 @@ pub fn plan_promotion(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep,
 
 /// Plans the restore of snapshots, given by volume, into the volumes of `spec`.
 ///
-/// Volumes are overwritten where they are. If their node is unreachable, their whole group starts
-/// on `node`, or on any suitable node.
+/// Volumes are replaced where they are. If their node is down, their whole group starts on `node`,
+/// or on any suitable node.
 ///
 /// # Errors
 ///
@@ -178,7 +207,7 @@ pub fn plan_restore(
             continue;
         };
         let from = group.holder(state);
-        let mut restore = match from.filter(|it| !is_unreachable(state, it)) {
+        let mut restore = match from.filter(|it| !is_down(state, it)) {
             Some(holder) if node.is_some_and(|it| it != holder) => {
                 return Err(refused(format!(
                     "the volume is on {holder}; restore it there, then use `jaco volume move`"
@@ -190,10 +219,18 @@ pub fn plan_restore(
                 restore.stage = TransferStage::Stopping;
                 restore
             }
-            None => match group.immovable(state) {
-                Some(reason) => return Err(refused(reason)),
-                None => transfer(&group, TransferKind::Restore, target(state, &group, node)?),
-            },
+            None => {
+                // Older members would keep the services waiting for what is left behind.
+                let obstacle = if state.supports_format_2() {
+                    group.spread(state)
+                } else {
+                    group.immovable(state)
+                };
+                if let Some(reason) = obstacle {
+                    return Err(refused(reason));
+                }
+                transfer(&group, TransferKind::Restore, target(state, &group, node)?)
+            }
         };
         (restore.from, restore.data_at) = (from.cloned(), Some(data_at));
         restore.snapshots = own()
@@ -225,7 +262,7 @@ pub fn without_snapshot(
 pub fn restored_with(state: &ClusterState, wanted: &Wanted) -> Result<Vec<String>, Error> {
     let (name, group) = find(state, wanted)?;
     let stays = group.holder(state);
-    let stays = stays.is_some_and(|it| !is_unreachable(state, it));
+    let stays = stays.is_some_and(|it| !is_down(state, it));
     let others = group.names().filter(|it| !stays && *it != name);
     let others: Vec<String> = others.map(str::to_owned).collect();
     Ok([vec![name], others].concat())
@@ -264,6 +301,7 @@ pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
             if !has_backup || only.as_ref().is_some_and(|it| it.0 != volume.engine_name) {
                 continue;
             }
+            check_present(state, &group)?;
             if group.holder(state).is_none_or(|it| state.is_lost(it)) {
                 return Err(refused(format!("no node that is up has volume \"{key}\"")));
             }

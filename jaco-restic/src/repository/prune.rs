@@ -9,7 +9,7 @@ use super::index::{Index, Pack, PackState};
 use super::repair::{copy_blobs, heal};
 use super::trees::parse_tree;
 use super::{BlobReader, Repository, parse_snapshot_id};
-use crate::failure::{JobResult, unless_damaged};
+use crate::failure::{JobResult, damaged, unless_damaged};
 use crate::format::config::PACK_BYTES;
 use crate::format::id::Id;
 use crate::format::pack::{BlobKind, PackedBlob};
@@ -65,7 +65,7 @@ pub(crate) fn prune(repository: &Repository, ids: &[String]) -> JobResult<()> {
     let roots = root_trees(repository)?;
     let mut index = Index::load(repository)?;
     heal(repository, &mut index)?;
-    let used = find_used(BlobReader::new(repository, &index), roots)?;
+    let used = find_used(repository, &index, roots)?;
 
     let now = Timestamp::now();
     let mut plan = plan(&index, &used, now);
@@ -103,16 +103,27 @@ fn root_trees(repository: &Repository) -> JobResult<Vec<Id>> {
     Ok(roots)
 }
 
-fn find_used(reader: BlobReader<'_>, mut level: Vec<Id>) -> JobResult<UsedBlobs> {
+/// Fails if a tree in the store is unreadable. It can be brought back, as from an older version in
+/// a bucket, but not once the data that it lists has been deleted.
+fn find_used(repository: &Repository, index: &Index, mut level: Vec<Id>) -> JobResult<UsedBlobs> {
+    let reader = BlobReader::new(repository, index);
     let mut used = HashSet::new();
     while !level.is_empty() {
         let mut trees = std::mem::take(&mut level);
         trees.retain(|tree| used.insert((BlobKind::Tree, *tree)));
 
         reader.read_each(BlobKind::Tree, &trees, |_, json| {
-            let Some(json) = unless_damaged(json)? else {
-                return Ok(());
+            let json = match unless_damaged(json)? {
+                Some(json) => json,
+                None if repository.is_shared => {
+                    return Err(damaged(
+                        "an older backup has lost its list of files, so no data is deleted until \
+                         that backup expires",
+                    ));
+                }
+                None => return Ok(()),
             };
+
             for node in parse_tree(&json)? {
                 let chunks = node.content.into_iter().flatten();
                 used.extend(chunks.map(|id| (BlobKind::Data, id)));

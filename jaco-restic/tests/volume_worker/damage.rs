@@ -185,3 +185,19 @@ fn forget_frees_data_while_a_snapshot_is_incomplete() {
     volume.forget(&[&expired]);
     assert!(store.size() < MIB / 2, "{}", store.size());
 }
+
+#[test]
+fn store_keeps_all_data_while_a_tree_is_missing() {
+    let disk = Disk::in_memory("");
+    let store = MemoryStore::shared();
+    let mut volume = Volume::new(&disk, &store);
+    volume.write("file", noise(1, MIB));
+    let first = volume.back_up();
+
+    // The smaller of the two packs has the trees.
+    REMOVE(&store, &store.paths("data")[0]);
+
+    let forget = WorkerJob::Step(WorkerStep::Forget(Vec::new()));
+    assert_eq!(volume.failure(forget), JobFailureKind::Damaged);
+    volume.forget(&[&first]);
+}

@@ -107,7 +107,7 @@ fn earlier_workers_can_check_and_prune_a_repository() {
     assert_same(&restored(&disk, &store, &second), &volume.list());
 }
 
-/// Creates a repository with the settings of release 0.2.0, and returns the ID of its snapshot.
+/// Creates a repository with the settings of release 0.1.0, and returns the ID of its snapshot.
 fn back_up_with_rustic(store: &Arc<MemoryStore>, volume: &Volume) -> String {
     let mut config = ConfigOptions::default();
     config.set_chunk_min_size = "128KiB".parse().ok();

@@ -1,6 +1,7 @@
 //! The `Volume` service: lists, copies, moves and removes volumes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt;
 use jaco_core::access::{Caller, Role};
@@ -12,9 +13,11 @@ use jaco_core::ports::control_plane::BackupOptions;
 use jaco_core::time::Timestamp;
 use jaco_core::view::receipt::VolumeRemoved;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
-use jaco_core::view::volume_copies::{self, CopyStatus, SnapshotList, VolumeStoreSet};
+use jaco_core::view::volume_copies::{self, CopyStatus, StoreReceipt};
 use jaco_core::volumes::Wanted;
+use jaco_core::volumes::restores::RestoreRequest;
 use jaco_core::volumes::snapshots::SnapshotChoice;
+use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::transfers;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -49,7 +52,40 @@ fn choice(request: &proto::SnapshotRequest) -> Result<SnapshotChoice, Error> {
     }
 }
 
+fn restore_request(request: proto::SnapshotRequest) -> Result<RestoreRequest, Error> {
+    let choice = choice(&request)?;
+    let wanted = Wanted {
+        deployment: DeploymentName::new(request.deployment),
+        key: request.volume,
+        node: non_empty(request.node),
+    };
+
+    let mut restore = RestoreRequest::new(wanted, choice);
+    restore.options.skips_save = request.no_save;
+    restore.options.overwrites = request.overwrite;
+    Ok(restore)
+}
+
 impl Api {
+    /// Begins or previews a restore. That of an entire deployment also sets cluster secrets.
+    async fn begin_restore(
+        &self,
+        caller: &Caller,
+        request: &RestoreRequest,
+    ) -> JsonReply<CopyStatus> {
+        let deployment = &request.wanted.deployment;
+        let role = if request.wanted.key.is_empty() {
+            Role::Admin
+        } else {
+            Role::Deploy
+        };
+        self.require(caller, role, deployment).await?;
+
+        let begun = self.control_plane.restore_from_store(caller, request);
+        let notices = begun.await.map_err(refuse)?;
+        self.copy_status(caller, deployment, notices).await
+    }
+
     /// Commits the step that `plan` returns for a volume.
     async fn commit_step(
         &self,
@@ -161,38 +197,46 @@ impl Volume for Api {
     async fn set_store(
         &self,
         request: Request<proto::VolumeStoreRequest>,
-    ) -> JsonReply<VolumeStoreSet> {
+    ) -> JsonReply<StoreReceipt> {
         let (caller, request) = self.authenticated(request)?;
         let store = request.store.unwrap_or_default();
-        let place = destination(&store);
-        let destination = place.to_string();
-        let password = Some(request.password).filter(|it| !it.is_empty());
-        let (key, password) = (store.secret_key.into(), password.map(Into::into));
-        let set = self
-            .control_plane
-            .set_volume_store(&caller, place, key, password);
+
+        let mut wanted = StoreRequest::new(destination(&store), store.secret_key.into());
+        wanted.password = (!request.password.is_empty()).then(|| request.password.into());
+        wanted.is_new = request.is_new;
+        wanted.is_read_only = request.is_read_only;
+        wanted.min_age = request.min_age_seconds.map(Duration::from_secs);
+
+        let set = self.control_plane.set_store(&caller, wanted.clone());
         let password = set.await.map_err(refuse)?.to_string();
-        answer(&VolumeStoreSet {
-            destination,
-            password,
-        })
+        answer(&StoreReceipt::new(&wanted, password))
     }
 
-    async fn snapshots(&self, request: Request<proto::SnapshotRequest>) -> JsonReply<SnapshotList> {
+    async fn snapshots(
+        &self,
+        request: Request<proto::SnapshotRequest>,
+    ) -> JsonReply<SnapshotHistory> {
         let (caller, request) = self.authenticated(request)?;
         let deployment = DeploymentName::new(request.deployment);
         self.require(&caller, Role::Deploy, &deployment).await?;
-        answer(
-            &self
-                .control_plane
-                .snapshots(&deployment)
-                .await
-                .map_err(refuse)?,
-        )
+
+        let history = self.control_plane.snapshot_history(&deployment).await;
+        answer(&history.map_err(refuse)?)
     }
 
     async fn snapshot(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {
         self.commit_step(request, transfers::plan_backup).await
+    }
+
+    async fn preview_restore(
+        &self,
+        request: Request<proto::SnapshotRequest>,
+    ) -> JsonReply<CopyStatus> {
+        let (caller, request) = self.authenticated(request)?;
+        let mut request = restore_request(request).map_err(refuse)?;
+
+        request.is_preview = true;
+        self.begin_restore(&caller, &request).await
     }
 
     async fn restore_snapshot(
@@ -200,20 +244,13 @@ impl Volume for Api {
         request: Request<proto::SnapshotRequest>,
     ) -> JsonReply<CopyStatus> {
         let (caller, request) = self.authenticated(request)?;
-        let choice = choice(&request).map_err(refuse)?;
-        let wanted = Wanted {
-            deployment: DeploymentName::new(request.deployment),
-            key: request.volume,
-            node: non_empty(request.node),
-        };
-        self.require(&caller, Role::Deploy, &wanted.deployment)
-            .await?;
-        let begun = self
-            .control_plane
-            .restore_snapshot(&caller, &wanted, &choice);
-        begun.await.map_err(refuse)?;
-        self.copy_status(&caller, &wanted.deployment, Vec::new())
-            .await
+        let request = restore_request(request).map_err(refuse)?;
+
+        if request.wanted.key.is_empty() {
+            let error = Error::new(ErrorCode::ValidationFailed, "the request names no volume");
+            return Err(refuse(error.with("field", "volume")));
+        }
+        self.begin_restore(&caller, &request).await
     }
 
     async fn restore_deployment(
@@ -221,13 +258,10 @@ impl Volume for Api {
         request: Request<proto::SnapshotRequest>,
     ) -> JsonReply<CopyStatus> {
         let (caller, request) = self.authenticated(request)?;
-        let choice = choice(&request).map_err(refuse)?;
-        let name = DeploymentName::new(request.deployment);
-        let begun = self
-            .control_plane
-            .restore_deployment(&caller, &name, &choice);
-        let notices = begun.await.map_err(refuse)?;
-        self.copy_status(&caller, &name, notices).await
+        let mut request = restore_request(request).map_err(refuse)?;
+
+        (request.wanted.key, request.wanted.node) = (String::new(), None);
+        self.begin_restore(&caller, &request).await
     }
 
     async fn move_to(&self, request: Request<proto::VolumeRequest>) -> JsonReply<CopyStatus> {

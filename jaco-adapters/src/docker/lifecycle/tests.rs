@@ -49,6 +49,7 @@ impl Drop for Stub {
 
 fn lifecycle(socket: &Path, folder: &Path) -> Lifecycle {
     Lifecycle {
+        guard: OnceLock::new(),
         attached: Attached::default(),
         engine: Arc::new(DockerEngine::new(&format!("unix://{}", socket.display()))),
         files: FileStore::new(folder.join("files")),

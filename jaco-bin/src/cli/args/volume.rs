@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::backup::BucketArgs;
-use super::values::InvalidArgument;
+use super::values::{InvalidArgument, seconds};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum VolumeCommand {
@@ -80,7 +80,7 @@ pub(in crate::cli) enum VolumeCommand {
         #[command(flatten)]
         volume: VolumeName,
         /// Tar archive, or - for standard input
-        #[arg(required_unless_present_any = ["snapshot", "at"])]
+        #[arg(required_unless_present_any = ["snapshot", "at"], conflicts_with = "RestoreRisks")]
         file: Option<PathBuf>,
         /// File with the state key that encrypted the archive, if it differs from the current key
         #[arg(long, value_name = "FILE", requires = "file")]
@@ -91,6 +91,8 @@ pub(in crate::cli) enum VolumeCommand {
         /// Use the newest backup in the store from this time or earlier, such as "yesterday 14:30"
         #[arg(long, value_name = "TIME", conflicts_with = "file")]
         at: Option<String>,
+        #[command(flatten)]
+        risks: RestoreRisks,
         /// Do not ask for confirmation on a terminal
         #[arg(short, long)]
         yes: bool,
@@ -104,6 +106,8 @@ pub(in crate::cli) enum VolumeCommand {
         /// Use the newest backups from this time or earlier (default: the newest)
         #[arg(long, value_name = "TIME")]
         at: Option<String>,
+        #[command(flatten)]
+        risks: RestoreRisks,
         /// Do not ask for confirmation on a terminal
         #[arg(short, long)]
         yes: bool,
@@ -134,6 +138,17 @@ pub(in crate::cli) struct NoWait {
     pub(in crate::cli) is_set: bool,
 }
 
+/// The safeguards that a restore from the store can do without.
+#[derive(Clone, Copy, Debug, Args)]
+pub(in crate::cli) struct RestoreRisks {
+    /// Do not save the current data as a snapshot first, as when the store is full or read-only
+    #[arg(long)]
+    pub(in crate::cli) no_save: bool,
+    /// Delete the current data before the backup is unpacked, if the disk has no room for both
+    #[arg(long)]
+    pub(in crate::cli) overwrite: bool,
+}
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct VolumeStoreArgs {
     /// s3://<bucket>/<folder>, or a directory that is mounted on every node
@@ -143,6 +158,18 @@ pub(in crate::cli) struct VolumeStoreArgs {
     /// File with the password of the backups that the store has already
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) password_file: Option<PathBuf>,
+    /// Write the password to this new file instead of printing it
+    #[arg(long, value_name = "FILE")]
+    pub(in crate::cli) save_password: Option<PathBuf>,
+    /// Start an empty store with a new password
+    #[arg(long, conflicts_with = "password_file")]
+    pub(in crate::cli) new: bool,
+    /// Write nothing to the store, for restores with a key that can only read
+    #[arg(long, conflicts_with_all = ["new", "min_age"])]
+    pub(in crate::cli) read_only: bool,
+    /// Keep every backup at least this long, regardless of a deployment's `keep`, such as 7d
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    pub(in crate::cli) min_age: Option<u64>,
 }
 
 /// A volume name, with a node if the name is ambiguous.

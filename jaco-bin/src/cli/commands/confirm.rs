@@ -12,7 +12,7 @@ const NOT_CONFIRMED: u8 = 1;
 /// Shows `consequence` and fails unless the user agrees. Does nothing if `--yes` is set or standard
 /// input is not a terminal, so scripts never wait.
 pub(super) fn confirm(context: &Context, consequence: &str, yes: bool) -> Result<(), Failure> {
-    if yes || !io::stdin().is_terminal() {
+    if !is_asking(yes) {
         return Ok(());
     }
     eprintln!("{}", plain(consequence));
@@ -21,6 +21,11 @@ pub(super) fn confirm(context: &Context, consequence: &str, yes: bool) -> Result
     }
     context.printer.note("Nothing was changed.");
     Err(Failure::Silent(NOT_CONFIRMED))
+}
+
+/// Returns true if [`confirm`] would ask.
+pub(super) fn is_asking(yes: bool) -> bool {
+    !yes && io::stdin().is_terminal()
 }
 
 /// Asks whether to continue, and returns true if the answer is yes.

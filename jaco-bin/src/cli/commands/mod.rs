@@ -47,3 +47,4 @@ pub(super) mod up;
 pub(super) mod validate;
 pub(super) mod volume;
 mod volume_copies;
+mod volume_store;

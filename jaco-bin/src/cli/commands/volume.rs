@@ -8,7 +8,7 @@ use jaco_core::view::volume::{VolumeList, VolumeRow};
 use serde_json::json;
 
 use super::confirm::confirm;
-use super::volume_copies as copies;
+use super::{volume_copies as copies, volume_store};
 use crate::cli::args::{VolumeCommand, VolumeName};
 use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, is_sealed, messages, open_archive, with_retries};
@@ -49,6 +49,7 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
             volume,
             snapshot,
             at,
+            risks,
             yes,
             no_wait,
             ..
@@ -59,28 +60,35 @@ pub(in crate::cli) async fn run(context: &Context, command: VolumeCommand) -> Re
                 node: volume.node.unwrap_or_default(),
                 snapshot: snapshot.unwrap_or_default(),
                 at: copies::time_argument(at.as_deref())?,
+                no_save: risks.no_save,
+                overwrite: risks.overwrite,
             };
             copies::restore(context, request, yes, no_wait).await
         }
         VolumeCommand::RestoreDeployment {
             deployment,
             at,
+            risks,
             yes,
             no_wait,
         } => {
             let request = messages::SnapshotRequest {
                 deployment,
                 at: copies::time_argument(at.as_deref())?,
+                no_save: risks.no_save,
+                overwrite: risks.overwrite,
                 ..messages::SnapshotRequest::default()
             };
             copies::restore(context, request, yes, no_wait).await
         }
         VolumeCommand::Status { deployment } => copies::status(context, deployment).await,
-        VolumeCommand::Store(args) => copies::set_store(context, args).await,
+        VolumeCommand::Store(args) => volume_store::set(context, args).await,
         VolumeCommand::Snapshot { target, no_wait } => {
             copies::snapshot(context, &target, no_wait).await
         }
-        VolumeCommand::Snapshots { deployment } => copies::snapshots(context, deployment).await,
+        VolumeCommand::Snapshots { deployment } => {
+            volume_store::snapshots(context, deployment).await
+        }
         VolumeCommand::Move { name, to, no_wait } => {
             let request = request(&VolumeName { name, node: to });
             copies::move_volume(context, request, no_wait).await

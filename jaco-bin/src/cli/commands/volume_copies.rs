@@ -1,22 +1,22 @@
-//! The `jaco volume` commands for the store, standby copies and moves.
+//! The `jaco volume` commands that show, begin and wait for copies and transfers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jaco_core::cluster::volume_copies::{CopyKind, TransferKind, TransferStage};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::is_same_path;
 use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::view::status::{WaitOutcome, wait_outcome};
 use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 
-use super::backup::store_request;
-use super::confirm::confirm;
+use super::confirm::{confirm, is_asking};
 use super::target::{target, time, time_field};
 use crate::cli::archive;
-use crate::cli::args::{NoWait, VolumeStoreArgs};
+use crate::cli::args::NoWait;
 use crate::cli::printer::{plain, row, table};
 use crate::cli::wiring::{client, messages, now, with_retries};
-use crate::cli::{Context, Failure, exit};
+use crate::cli::{Context, Failure};
 
 /// Interval between polls of work in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ pub(super) fn time_argument(text: Option<&str>) -> Result<String, Failure> {
     Ok(time_field(time("at", text)?.map(|it| it.last)))
 }
 
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     archive::size(usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
@@ -64,7 +64,13 @@ pub(super) async fn status(context: &Context, deployment: Option<String>) -> Res
     .await?;
     context.printer.document(&status, |status| {
         let store = status.store.iter().map(|it| format!("Store: {it}\n\n"));
-        plain(&store.collect::<String>()) + &render(&status.volumes)
+        let notices = status
+            .notices
+            .iter()
+            .map(|notice| format!("notice: {notice}\n"));
+
+        let table = render(&status.volumes);
+        plain(&store.collect::<String>()) + &table + &plain(&notices.collect::<String>())
     })
 }
 
@@ -125,61 +131,22 @@ fn progress(transfer: &TransferRow) -> String {
     let stage = match (&transfer.error, transfer.stage) {
         (Some(error), _) => return format!("{} is failing: {error}", transfer.kind.as_str()),
         (None, TransferStage::Sending) => "copying while the service runs",
-        (None, TransferStage::Loading) => "unpacking while the service runs",
+        (None, TransferStage::Loading) => "unpacking and verifying while the service runs",
         (None, TransferStage::Stopping) => "stopping the service and saving its last changes",
         (None, TransferStage::Finishing) => "writing the volume",
     };
     format!("{} to {}: {stage}", transfer.kind.as_str(), transfer.to)
 }
 
-pub(super) async fn set_store(context: &Context, args: VolumeStoreArgs) -> Result<(), Failure> {
-    let password = args.password_file.as_deref().map(|path| {
-        std::fs::read_to_string(path).map_err(|error| exit::file("read", path, &error))
-    });
-    let request = messages::VolumeStoreRequest {
-        password: password.transpose()?.unwrap_or_default().trim().to_owned(),
-        store: Some(store_request(context, args.destination, args.bucket)?),
-    };
-    let client = client(&context.global)?;
-    let set = with_retries(|| client.set_volume_store(request.clone())).await?;
-    context.printer.note(&format!(
-        "Volumes are backed up to {}. Keep this password on another machine: without it, the \
-         backups are lost with the cluster.",
-        set.destination
-    ));
-    context
-        .printer
-        .document(&set, |it| format!("{}\n", it.password))
-}
-
-pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let prefix = format!("jaco_{deployment}_");
-    let request = messages::SnapshotRequest {
-        deployment,
-        ..Default::default()
-    };
-    let list = with_retries(|| client.snapshots(request.clone())).await?;
-    context.printer.document(&list, |list| {
-        let rows = list.volumes.iter().flat_map(|(volume, snapshots)| {
-            let volume = volume.strip_prefix(&prefix).unwrap_or(volume);
-            snapshots.iter().map(move |it| {
-                let note = if it.is_replaced {
-                    "replaced by a restore"
-                } else {
-                    ""
-                };
-                row![volume, format!("{:.8}", it.id), it.at, size(it.bytes), note]
-            })
-        });
-        table(&["VOLUME", "SNAPSHOT", "TAKEN", "SIZE", "NOTES"], rows)
-    })
-}
-
 /// Returns the keys of the volumes that `is_busy` selects.
 fn busy(status: &CopyStatus, is_busy: impl Fn(&CopyRow) -> bool) -> BTreeSet<String> {
     let rows = status.volumes.iter().filter(|it| is_busy(it));
     rows.map(|it| it.volume.clone()).collect()
+}
+
+/// Returns true if `key` refers to the volume of a row. An empty one refers to all.
+fn is_named(row: &CopyRow, key: &str) -> bool {
+    key.is_empty() || is_same_path(&row.volume, key)
 }
 
 fn failed(row: &CopyRow, reason: &str) -> Failure {
@@ -208,8 +175,14 @@ async fn wait(
             return Ok(status);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        status.volumes =
-            (read(context, status.volumes[0].deployment.as_str(), true).await?).volumes;
+        let current = read(context, status.volumes[0].deployment.as_str(), true).await?;
+        status.volumes = current.volumes;
+
+        for notice in current.notices {
+            if !status.notices.contains(&notice) {
+                status.notices.push(notice);
+            }
+        }
     }
 }
 
@@ -229,7 +202,9 @@ pub(super) async fn snapshot(
         Some((kind, reason)) => Err(failed(row, &format!("{} failed: {reason}", kind.as_str()))),
         None => Ok(no_wait.is_set || !row.is_requested),
     };
-    let keys = busy(&status, |it| it.is_requested);
+    let keys = busy(&status, |row| {
+        row.is_requested && is_named(row, &request.volume)
+    });
     let status = wait(context, status, &keys, is_done).await?;
     report(context, &status, |row| match &row.backup {
         Some(it) if !row.is_requested => format!(
@@ -262,10 +237,18 @@ async fn transferred(
     for notice in &status.notices {
         context.printer.note(&format!("notice: {notice}"));
     }
+    let early_notices = status.notices.len();
+
     let mut shown = BTreeSet::new();
     let is_done = |row: &CopyRow| match (&row.transfer, &row.abandoned) {
         (Some(transfer), _) if transfer.error.is_some() => {
-            let advice = "JACO keeps trying; `jaco volume cancel` gives up";
+            let advice = if row.node.as_ref() == Some(&transfer.to)
+                && transfer.kind == TransferKind::Restore
+            {
+                "JACO keeps trying, unless you restore another snapshot"
+            } else {
+                "JACO keeps trying; `jaco volume cancel` gives up"
+            };
             Err(failed(row, &format!("{}; {advice}", progress(transfer))))
         }
         (Some(transfer), _) => {
@@ -280,6 +263,10 @@ async fn transferred(
     };
     let keys = busy(&status, |it| it.transfer.is_some());
     let status = wait(context, status, &keys, is_done).await?;
+    for notice in &status.notices[early_notices..] {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+
     if let Some(row) = status.volumes.first().filter(|_| !no_wait.is_set) {
         let started = services_started(context, row.deployment.as_str());
         let late = || Ok(Some("the services are still starting".to_owned()));
@@ -308,6 +295,11 @@ async fn services_started(context: &Context, deployment: &str) -> Result<Option<
 
 fn arrival(row: &CopyRow) -> String {
     match (&row.transfer, &row.arrival) {
+        (None, Some(arrival))
+            if arrival.kind == TransferKind::Restore && arrival.data_at.is_none() =>
+        {
+            format!("{} is on {}, and is empty", row.name(), arrival.node)
+        }
         (None, Some(it)) => {
             let data = it
                 .data_at
@@ -382,11 +374,19 @@ pub(super) async fn promote(
     let status = read(context, &request.deployment, true).await?;
     let row = status.volumes.iter().find(|it| it.volume == request.volume);
     if let Some((node, at)) = row.and_then(|it| it.node.as_ref().zip(it.standby_at)) {
-        let consequence = format!(
+        let mut consequence = format!(
             "The standby copy is {} old. Make sure that {node} is off: if it is only cut off, its \
              containers may still be writing.",
             age(at)
         );
+
+        let backup = row.and_then(|row| row.backup.as_ref());
+        if let Some(newer) = backup.filter(|backup| backup.at > at) {
+            consequence += &format!(
+                "\nA newer backup is {} old; see `jaco volume restore`.",
+                age(newer.at)
+            );
+        }
         confirm(context, &consequence, yes)?;
     }
     let client = client(&context.global)?;
@@ -403,12 +403,25 @@ pub(super) async fn restore(
 ) -> Result<(), Failure> {
     let (client, is_whole) = (client(&context.global)?, request.volume.is_empty());
     let name = format!("{}/{}", request.deployment, request.volume);
-    let consequence = format!(
-        "This replaces {} with a backup, and stops its services meanwhile. The current data is \
-         saved first.",
+    let fate = if request.no_save {
+        "is not saved"
+    } else {
+        "is saved first"
+    };
+    let mut consequence = format!(
+        "This replaces {} with a backup, and stops its services meanwhile. The current data \
+         {fate}.",
         name.trim_end_matches('/')
     );
+
+    // The restore itself reports any error, and an older node has no preview.
+    if is_asking(yes)
+        && let Ok(preview) = client.preview_restore(request.clone()).await
+    {
+        consequence.extend(preview.notices.iter().map(|notice| format!("\n- {notice}")));
+    }
     confirm(context, &consequence, yes)?;
+
     let status = if is_whole {
         with_retries(|| client.restore_deployment(request.clone())).await?
     } else {
@@ -423,9 +436,17 @@ pub(super) async fn cancel(
 ) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let status = with_retries(|| client.cancel_transfer(request.clone())).await?;
-    let line = format!(
-        "{}/{} stays as it was\n",
-        request.deployment, request.volume
-    );
+
+    // A volume that had no data before the transfer is now lost, and the notice has the remedies.
+    let name = format!("{}/{}", request.deployment, request.volume);
+    let notices = read(context, &request.deployment, true).await?.notices;
+    for notice in notices
+        .iter()
+        .filter(|notice| notice.contains(&format!("{name} ")))
+    {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+
+    let line = format!("{name} stays as it was\n");
     context.printer.document(&status, |_| plain(&line))
 }

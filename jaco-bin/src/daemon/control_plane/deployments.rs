@@ -110,6 +110,7 @@ impl DeploymentCalls for Daemon {
         };
         let (spec, changes) = MANIFEST_PERMITS.run(compare).await?;
         notices.extend(update_notices(&state, &spec));
+        notices.extend(self.data_notices(&state, &spec).await);
         let privileged = caller.rights.allow_privileged;
         let command = Command::Apply {
             bundle: Arc::new(bundle),

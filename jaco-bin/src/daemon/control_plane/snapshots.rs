@@ -1,24 +1,31 @@
 //! API calls that set the store for backups of volumes, and restore from it.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jaco_core::access::Caller;
-use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
+use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::volume_copies::{CopyStep, STORE_PASSWORD, SnapshotStore};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
-use jaco_core::id::DeploymentName;
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::Ids;
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
 use jaco_core::secret::Secret;
-use jaco_core::volumes::snapshots::SnapshotChoice;
-use jaco_core::volumes::{Wanted, transfers};
+use jaco_core::volumes::restores::{self, RestoreRequest};
+use jaco_core::volumes::store::StoreRequest;
+use jaco_core::volumes::{backups, transfers, unprotected};
 
 use super::Daemon;
 use super::deployments::parsed;
-use crate::daemon::services::snapshot_store::CopyError;
+use crate::daemon::services::copy_error::CopyError;
+use crate::daemon::services::snapshot_store::StoreService;
+use crate::daemon::services::store_files::StoreFiles;
 use crate::daemon::wiring::SystemIds;
+
+/// Maximum time that an apply waits for the store, which only adds notices.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl From<CopyError> for Error {
     fn from(error: CopyError) -> Self {
@@ -34,88 +41,147 @@ impl From<CopyError> for Error {
 }
 
 impl Daemon {
-    pub(super) async fn set_store(
+    pub(super) async fn change_store(
         &self,
         caller: &Caller,
-        mut destination: Destination,
-        secret_key: &Secret,
-        password: Option<Secret>,
+        mut request: StoreRequest,
     ) -> Result<Secret, Error> {
         let membership = self.require_member()?;
-        SnapshotStore::check(&destination, password.as_deref())?;
+        SnapshotStore::check(&request.destination, request.password.as_deref())?;
+
         let (state, sealer) = (self.state(true).await?, &membership.sealer);
-        let password = match (password, &state.volume_copies.store) {
+        let current = state.volume_copies.store.as_ref();
+        let password = match (request.password.clone(), current) {
             (Some(password), _) => password,
-            (None, Some(store)) => (sealer.open_text(STORE_PASSWORD, &store.password_sealed))
-                .map_err(Error::internal)?,
-            (None, None) => SystemIds.secret().into(),
+            (None, Some(store)) if !request.is_new => {
+                let opened = sealer.open_text(STORE_PASSWORD, &store.password_sealed);
+                opened.map_err(Error::internal)?
+            }
+            (None, _) => SystemIds.secret().into(),
         };
-        if let Destination::Bucket(bucket) = &mut destination {
-            bucket.secret_key_sealed = hex(&sealer.seal(SECRET_KEY, secret_key.as_bytes()));
+        if let Destination::Bucket(bucket) = &mut request.destination {
+            bucket.secret_key_sealed = hex(&sealer.seal(SECRET_KEY, request.secret_key.as_bytes()));
         }
-        membership
-            .store
-            .check(&destination)
-            .await
-            .map_err(|reason| {
-                let message = format!("{} cannot write to {destination}: {reason}", self.node());
-                Error::new(ErrorCode::ValidationFailed, message).with("field", "destination")
-            })?;
+
+        let place = request.destination.to_string();
+        let unusable = |verb: &str, reason: CopyError| {
+            let message = format!("{} cannot {verb} {place}: {reason}", self.node());
+            Error::new(ErrorCode::ValidationFailed, message).with("field", "destination")
+        };
+        let store = &membership.store;
+        if !request.is_read_only {
+            let checked = store.check(&request.destination).await;
+            checked.map_err(|reason| unusable("write to", reason))?;
+        }
+
+        let recorded = backups::recorded(&state);
+        let probed = store
+            .probe(&request.destination, &password, &recorded)
+            .await;
+        let contents = probed.map_err(|reason| unusable("read", reason))?;
+        let is_same = current.is_some_and(|store| store.destination.to_string() == place);
+        request.check(contents, is_same && !recorded.is_empty())?;
+
+        if !request.is_read_only {
+            let written = write_settings(store, &request).await;
+            written.map_err(|reason| unusable("write to", reason))?;
+        }
+
         let step = CopyStep::SetStore(SnapshotStore {
-            destination,
+            destination: request.destination,
             password_sealed: hex(&sealer.seal(STORE_PASSWORD, password.as_bytes())),
         });
         membership
             .write(caller, Command::VolumeCopies(step))
             .await?;
+
+        // A change of the destination drops these records by itself.
+        for id in recorded.iter().filter(|_| request.is_new && is_same) {
+            membership
+                .member
+                .report_finding(id, &CopyFinding::BackupsGone)
+                .await;
+        }
         Ok(password)
+    }
+
+    /// Returns the notices of an apply about data that it leaves behind or without a backup.
+    pub(super) async fn data_notices(
+        &self,
+        state: &ClusterState,
+        spec: &DeploymentSpec,
+    ) -> Vec<String> {
+        let mut notices = unprotected::replaced_volumes(state, spec);
+        let unprotected = unprotected::unprotected(state, spec);
+        notices.extend(unprotected.iter().map(unprotected::UnprotectedData::notice));
+
+        let new = backups::starting_empty(state, spec);
+        let membership = self.require_member().ok().filter(|_| !new.is_empty());
+        let Some(store) = membership.and_then(|member| member.store.open(&spec.name).ok()) else {
+            return notices;
+        };
+
+        let look_up = async {
+            for id in &new {
+                if matches!(StoreFiles(&store).has_snapshots(id).await, Ok(true)) {
+                    notices.push(backups::earlier_backups(spec, &id.1));
+                }
+            }
+        };
+        let _ = tokio::time::timeout(NOTICE_TIMEOUT, look_up).await;
+        notices
     }
 
     pub(super) async fn restore_one(
         &self,
         caller: &Caller,
-        wanted: &Wanted,
-        choice: &SnapshotChoice,
-    ) -> Result<(), Error> {
-        let name = &wanted.deployment;
-        transfers::find(&*self.state(true).await?, wanted)?;
-        let list = self.snapshots(name).await?;
+        request: &RestoreRequest,
+    ) -> Result<Vec<String>, Error> {
+        let name = &request.wanted.deployment;
+        transfers::find(&*self.state(true).await?, &request.wanted)?;
+        let history = self.snapshot_history(name).await?;
+
         let state = self.state(true).await?;
-        let snapshots = choice.select_together(&list, &transfers::restored_with(&state, wanted)?);
-        let snapshots = snapshots.ok_or_else(|| choice.not_found(name))?;
-        let spec = state.deployment(name)?.spec();
-        let step = transfers::plan_restore(&state, spec, &snapshots, wanted.node.as_ref())?;
-        self.write(caller, Command::VolumeCopies(step))
-            .await
-            .map(drop)
+        let chosen = restores::choose(&state, &history, request)?;
+        let plan = restores::plan(&state, state.deployment(name)?.spec(), chosen, request)?;
+
+        if !request.is_preview {
+            self.write(caller, Command::VolumeCopies(plan.step)).await?;
+        }
+        Ok(plan.notices)
     }
 
     pub(super) async fn restore_all(
         &self,
         caller: &Caller,
-        name: &DeploymentName,
-        choice: &SnapshotChoice,
+        request: &RestoreRequest,
     ) -> Result<Vec<String>, Error> {
-        let list = self.snapshots(name).await?;
-        let chosen = list.volumes.iter();
-        let chosen = chosen.filter_map(|(it, all)| Some((it.clone(), choice.select(all)?.clone())));
-        let snapshots: BTreeMap<_, _> = chosen.collect();
-        let newest = snapshots.iter().max_by_key(|(_, it)| it.at);
-        let (volume, newest) = newest.ok_or_else(|| choice.not_found(name))?;
-        let membership = self.require_member()?;
-        let saved = membership
-            .store
-            .deployment(name, volume, &newest.id)
-            .await?;
+        let name = &request.wanted.deployment;
+        let history = self.snapshot_history(name).await?;
+        let chosen = restores::choose(&*self.state(true).await?, &history, request)?;
+
+        let newest = chosen
+            .snapshots
+            .iter()
+            .max_by_key(|(_, snapshot)| snapshot.at);
+        let (volume, newest) = newest.ok_or_else(|| request.choice.not_found(name))?;
+        let store = &self.require_member()?.store;
+        let saved = store.deployment(name, volume, &newest.id).await?;
         let (bundle, spec) = parsed(saved.bundle()).await?;
         if spec.name != *name {
             let message = format!("these backups belong to deployment \"{}\"", spec.name);
             return Err(Error::new(ErrorCode::BackupInvalid, message));
         }
+
         let state = self.state(true).await?;
-        let step = transfers::plan_restore(&state, &spec, &snapshots, None)?;
         let (values, mut notices) = saved.shared_values(&state, name);
-        notices.extend(transfers::without_snapshot(&spec, &snapshots));
+        notices.extend(transfers::without_snapshot(&spec, &chosen.snapshots));
+        let plan = restores::plan(&state, &spec, chosen, request)?;
+        notices.extend(plan.notices);
+        if request.is_preview {
+            return Ok(notices);
+        }
+
         // The caller's write ID belongs to the apply.
         let other = Caller {
             write_id: None,
@@ -130,10 +196,23 @@ impl Daemon {
             pull: false,
         };
         self.deploy(&other, bundle.clone(), dry_run).await?;
+
         // The transfers come first, so that no container starts before its data is there.
-        self.write(&other, Command::VolumeCopies(step)).await?;
+        self.write(&other, Command::VolumeCopies(plan.step)).await?;
         self.deploy(caller, bundle, DeployOptions::default())
             .await?;
         Ok(notices)
     }
+}
+
+/// Writes the settings of a store, by which the other nodes also recognize it.
+async fn write_settings(store: &StoreService, request: &StoreRequest) -> Result<(), CopyError> {
+    let files = store.media.repositories(&request.destination)?;
+    let files = StoreFiles(&*files);
+
+    let mut settings = files.settings().await?.unwrap_or_default();
+    if let Some(min_age) = request.min_age {
+        settings.min_age_seconds = min_age.as_secs();
+    }
+    files.set_settings(&settings).await
 }

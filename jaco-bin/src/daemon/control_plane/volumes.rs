@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::apply::volume_users;
-use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
@@ -19,8 +18,8 @@ use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::secret::Secret;
 use jaco_core::view::volume::{VolumeList, VolumeRow};
-use jaco_core::view::volume_copies::SnapshotList;
-use jaco_core::volumes::snapshots::SnapshotChoice;
+use jaco_core::volumes::restores::RestoreRequest;
+use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::{self, Wanted, ownership};
 
 use super::Daemon;
@@ -144,37 +143,24 @@ impl VolumeCalls for Daemon {
         Ok(row)
     }
 
-    async fn set_volume_store(
-        &self,
-        caller: &Caller,
-        destination: Destination,
-        secret_key: Secret,
-        password: Option<Secret>,
-    ) -> Result<Secret, Error> {
-        self.set_store(caller, destination, &secret_key, password)
-            .await
+    async fn set_store(&self, caller: &Caller, request: StoreRequest) -> Result<Secret, Error> {
+        self.change_store(caller, request).await
     }
 
-    async fn snapshots(&self, deployment: &DeploymentName) -> Result<SnapshotList, Error> {
-        Ok(self.require_member()?.store.snapshots(deployment).await?)
+    async fn snapshot_history(&self, name: &DeploymentName) -> Result<SnapshotHistory, Error> {
+        Ok(self.require_member()?.store.snapshots(name).await?)
     }
 
-    async fn restore_snapshot(
+    async fn restore_from_store(
         &self,
         caller: &Caller,
-        wanted: &Wanted,
-        choice: &SnapshotChoice,
-    ) -> Result<(), Error> {
-        self.restore_one(caller, wanted, choice).await
-    }
-
-    async fn restore_deployment(
-        &self,
-        caller: &Caller,
-        deployment: &DeploymentName,
-        choice: &SnapshotChoice,
+        request: &RestoreRequest,
     ) -> Result<Vec<String>, Error> {
-        self.restore_all(caller, deployment, choice).await
+        if request.wanted.key.is_empty() {
+            self.restore_all(caller, request).await
+        } else {
+            self.restore_one(caller, request).await
+        }
     }
 }
 

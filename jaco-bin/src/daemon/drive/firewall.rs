@@ -107,12 +107,18 @@ impl FirewallLoop {
     }
 
     async fn redirect_udp_flows(&mut self, state: &ClusterState) {
+        let Some(cluster) = &state.cluster else {
+            return;
+        };
+
         let forwards = forwards(state, &self.member.name);
         if self.redirected.as_ref() == Some(&forwards) {
             return;
         }
 
-        let redirected = self.firewall.redirect_udp_flows(&forwards, state.ipam_pool);
+        let redirected = self
+            .firewall
+            .redirect_udp_flows(&forwards, cluster.ipam_pool);
         if let Err(error) = redirected.await {
             tracing::warn!(subsystem = "firewall", %error, "failed to redirect UDP flows");
         }

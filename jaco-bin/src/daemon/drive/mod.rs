@@ -156,6 +156,7 @@ fn start_container_loops(
             volumes: Arc::clone(&node.volumes),
             unnamed: Arc::clone(&node.unnamed),
             locks: Arc::clone(&node.locks),
+            guard: Arc::clone(&node.guard),
         }),
         reported_term: 0,
     };
@@ -291,6 +292,7 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         member: member.clone(),
         store: node.store(storage),
         helpers: Arc::clone(&node.helpers),
+        guard: Arc::clone(&node.guard),
         volumes: Arc::clone(&node.volumes),
         locks: Arc::clone(&node.locks),
         repositories: Arc::clone(&node.repositories),
@@ -303,8 +305,10 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
     let lease = leases::LeaseLoop {
         member: member.clone(),
         helpers: Arc::clone(&node.helpers),
+        guard: Arc::clone(&node.guard),
         locks: Arc::clone(&node.locks),
         renewed: None,
+        unguarded_since: None,
     };
     supervisor.spawn_loop(member, lease);
 }

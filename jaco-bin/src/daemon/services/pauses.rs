@@ -1,7 +1,7 @@
 //! Pauses containers while their volume is copied, and guarantees that they are resumed.
 //!
-//! A marker file is written before each container is paused, so that a daemon killed during a copy
-//! resumes the containers when it restarts.
+//! The guard resumes them within seconds unless the daemon keeps extending the pause. In case there
+//! is no guard, a marker file lets the next start of the daemon resume them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,17 +11,23 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::id::ReplicaId;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::VolumeStore;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::task::AbortHandle;
 
 /// Maximum time that a copy waits for a stalled client while containers are paused.
 pub(super) const MAX_STALL: Duration = Duration::from_secs(60);
 /// Interval between attempts to resume a container.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The time without an extension after which the guard ends a pause.
+const GUARD_LIMIT: Duration = Duration::from_secs(5);
+const EXTEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The paused replicas of this node.
 pub(super) struct Pauses {
     store: Arc<dyn VolumeStore>,
+    guard: Arc<dyn VolumeGuard>,
     /// A directory with a marker file for each paused replica.
     markers: PathBuf,
     /// Paused replicas, with one entry for each copy that needs them paused.
@@ -30,18 +36,25 @@ pub(super) struct Pauses {
     shown: watch::Sender<BTreeSet<ReplicaId>>,
 }
 
-/// A guard that keeps the containers of some replicas paused until it is dropped.
+/// Keeps the containers of some replicas paused until it is dropped.
 pub(super) struct Paused {
     pauses: Arc<Pauses>,
     replicas: Vec<ReplicaId>,
+    /// The task that extends the pause. It ends if the guard has resumed the containers.
+    extension: Option<AbortHandle>,
 }
 
 impl Pauses {
     /// Loads the replicas that a previous daemon process left paused.
-    pub(super) fn new(store: Arc<dyn VolumeStore>, markers: PathBuf) -> Arc<Self> {
+    pub(super) fn new(
+        store: Arc<dyn VolumeStore>,
+        guard: Arc<dyn VolumeGuard>,
+        markers: PathBuf,
+    ) -> Arc<Self> {
         let left = left_paused(&markers);
         Arc::new(Self {
             store,
+            guard,
             markers,
             shown: watch::Sender::new(left.iter().cloned().collect()),
             replicas: Mutex::new(left),
@@ -61,6 +74,8 @@ impl Pauses {
         let task = tokio::spawn(async move {
             let mut all = pauses.replicas.lock().await;
             all.extend(replicas.iter().cloned());
+            let extension = pauses.arm_guard(&all).await;
+
             // Publish first, so that the runtime driver does not report them as paused.
             pauses.shown.send_replace(all.iter().cloned().collect());
             for replica in &replicas {
@@ -76,9 +91,35 @@ impl Pauses {
                 }
             }
             drop(all);
-            Paused { pauses, replicas }
+            Paused {
+                pauses,
+                replicas,
+                extension,
+            }
         });
         task.await.expect("pausing containers does not panic")
+    }
+
+    /// Sets the deadline at which the guard resumes `replicas`. The returned task extends it.
+    async fn arm_guard(&self, replicas: &[ReplicaId]) -> Option<AbortHandle> {
+        if replicas.is_empty() {
+            return None;
+        }
+        if let Err(error) = self.guard.limit_pauses(replicas, GUARD_LIMIT).await {
+            tracing::warn!(subsystem = "runtime", %error, "failed to limit pause");
+            return None;
+        }
+
+        let guard = Arc::clone(&self.guard);
+        let extension = tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(EXTEND_INTERVAL).await;
+                if !guard.extend_pauses(GUARD_LIMIT) {
+                    return;
+                }
+            }
+        });
+        Some(extension.abort_handle())
     }
 
     /// Resumes the containers that a previous daemon process left paused.
@@ -116,10 +157,13 @@ impl Pauses {
             }
             // A container that failed to resume is now reported as paused.
             self.shown.send_replace(all.iter().cloned().collect());
-            drop(all);
             if failed.is_empty() {
+                // A stale order would only resume containers that are running.
+                let _ = self.guard.limit_pauses(&all, GUARD_LIMIT).await;
                 return;
             }
+
+            drop(all);
             tokio::time::sleep(RETRY_AFTER).await;
             replicas = failed;
             all = self.replicas.lock().await;
@@ -133,8 +177,21 @@ fn left_paused(markers: &Path) -> Vec<ReplicaId> {
     names.map(ReplicaId::from).collect()
 }
 
+impl Paused {
+    /// Returns true if the guard may have resumed the containers, because the daemon had stalled.
+    fn has_lapsed(&self) -> bool {
+        let extension = self.extension.as_ref();
+        extension
+            .is_some_and(|task| task.is_finished() || !self.pauses.guard.extend_pauses(GUARD_LIMIT))
+    }
+}
+
 impl Drop for Paused {
     fn drop(&mut self) {
+        if let Some(extension) = &self.extension {
+            extension.abort();
+        }
+
         let pauses = Arc::clone(&self.pauses);
         let replicas = std::mem::take(&mut self.replicas);
         tokio::spawn(async move { pauses.end(replicas).await });
@@ -151,13 +208,18 @@ pub(super) fn while_paused(
     let (sender, chunks) = mpsc::channel(1);
     let (stalled, has_stalled) = oneshot::channel();
     tokio::spawn(async move {
-        let _paused = paused;
         loop {
             let next = tokio::select! {
                 next = archive.next() => next,
                 () = sender.closed() => return,
             };
-            let Some(chunk) = next else { return };
+            let Some(chunk) = next else {
+                if paused.has_lapsed() {
+                    let _ = stalled.send("the containers resumed during the copy".to_owned());
+                }
+                return;
+            };
+
             match tokio::time::timeout(max_stall, sender.send(chunk)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return,
@@ -198,10 +260,13 @@ impl Archive for VolumeExport {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use jaco_core::id::ClusterId;
     use jaco_core::manifest::spec::VolumeSpec;
     use jaco_core::ports::RuntimeError;
     use jaco_core::ports::volume_store::LocalVolume;
+    use jaco_core::volumes::OwnedVolume;
 
     use super::*;
 
@@ -257,6 +322,29 @@ mod tests {
         }
     }
 
+    /// A guard that cannot be started.
+    struct NoGuard;
+
+    #[async_trait]
+    impl VolumeGuard for NoGuard {
+        async fn limit_pauses(&self, _: &[ReplicaId], _: Duration) -> Result<(), RuntimeError> {
+            Err(RuntimeError::Refused("no guard".to_owned()))
+        }
+
+        async fn set_leases(&self, _: BTreeMap<OwnedVolume, Duration>) -> Result<(), RuntimeError> {
+            unreachable!()
+        }
+        fn extend_pauses(&self, _: Duration) -> bool {
+            unreachable!()
+        }
+        async fn has_writers(&self, _: &[OwnedVolume], _: &[String]) -> Result<bool, RuntimeError> {
+            unreachable!()
+        }
+        fn has_killed(&self, _: &str) -> bool {
+            unreachable!()
+        }
+    }
+
     /// An archive that never ends.
     struct Endless;
 
@@ -277,7 +365,11 @@ mod tests {
             Arc::new(SlowEngine::default()),
             tempfile::tempdir().unwrap(),
         );
-        let pauses = Pauses::new(Arc::clone(&engine) as _, dir.path().join("paused"));
+        let pauses = Pauses::new(
+            Arc::clone(&engine) as _,
+            Arc::new(NoGuard),
+            dir.path().join("paused"),
+        );
         let paused = pauses.begin(replicas()).await;
         assert!(!engine.paused.borrow().is_empty());
         let mut left = while_paused(Box::new(Endless), paused, MAX_STALL);
@@ -302,11 +394,11 @@ mod tests {
             tempfile::tempdir().unwrap(),
         );
         let markers = dir.path().join("paused");
-        let pauses = Pauses::new(Arc::clone(&engine) as _, markers.clone());
+        let pauses = Pauses::new(Arc::clone(&engine) as _, Arc::new(NoGuard), markers.clone());
         // Leak the guard to simulate a killed process.
         std::mem::forget(pauses.begin(replicas()).await);
         *engine.refusals.lock().await = 1;
-        let restarted = Pauses::new(Arc::clone(&engine) as _, markers.clone());
+        let restarted = Pauses::new(Arc::clone(&engine) as _, Arc::new(NoGuard), markers.clone());
         assert_eq!(restarted.shown(), replicas().into_iter().collect());
         restarted.resume_stale().await;
         assert!(engine.paused.borrow().is_empty() && restarted.shown().is_empty());

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
-use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
+use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};
 use jaco_core::ports::{BackupStoreError, DataDisk};
-use jaco_core::volumes::standby::{accepts_writes, keeps_repository};
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::standby::{accepts_writes, is_repairable, keeps_repository};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -23,6 +26,8 @@ const REMOVED: &str = ".removed";
 /// Minimum time since its last use before a repository is deleted, so that it does not disappear
 /// between the end of a copy and its record.
 const IDLE_TIME: Duration = Duration::from_secs(60);
+/// The space that copies leave free, in bytes, unless that is more than a tenth of the disk.
+const MAX_RESERVE: u64 = 512 << 20;
 
 pub(crate) struct NodeRepositories {
     pub(crate) member: LocalMember,
@@ -52,6 +57,85 @@ impl NodeRepositories {
             }
         }
         delete(&removed).await
+    }
+
+    /// Checks the files of all standby copies. Removes damaged ones, which the next copy replaces.
+    pub(crate) async fn scrub(&self) {
+        for (deployment, folder) in entries(&self.directory) {
+            for (volume, _) in entries(&folder) {
+                let id = (DeploymentName::new(&deployment), volume);
+                if let Err(error) = self.scrub_repository(&id).await {
+                    tracing::warn!(subsystem = "runtime", volume = id.1, %error, "failed to check \
+                        standby copy");
+                }
+            }
+        }
+    }
+
+    async fn scrub_repository(&self, id: &OwnedVolume) -> Result<(), BackupStoreError> {
+        let member = &self.member;
+        let mut is_damaged = false;
+
+        for path in self.hashed_files(id).await? {
+            // Even a damaged file is worth keeping once its source is gone.
+            if self.is_damaged(&path).await && is_repairable(&member.state(), &member.name, id) {
+                tracing::warn!(
+                    subsystem = "runtime",
+                    path,
+                    "removing damaged file of standby copy"
+                );
+                self.files.call(&FileCall::Remove(path), Vec::new()).await?;
+                is_damaged = true;
+            }
+        }
+
+        if is_damaged {
+            member
+                .report_finding(id, &CopyFinding::StandbyDamaged)
+                .await;
+        }
+        Ok(())
+    }
+
+    /// Returns the paths of a repository's files that are named after the hash of their contents.
+    async fn hashed_files(
+        &self,
+        (deployment, volume): &OwnedVolume,
+    ) -> Result<Vec<String>, BackupStoreError> {
+        let mut paths = Vec::new();
+        for folder in ["snapshots", "index", "data"] {
+            let root = format!("{deployment}/{volume}/{folder}");
+            let listed = self
+                .files
+                .call(&FileCall::List(root.clone()), Vec::new())
+                .await?;
+            let listing: FileListing = serde_json::from_slice(&listed).map_err(io::Error::from)?;
+
+            paths.extend(listing.iter().map(|(name, _)| match folder {
+                "data" => format!("{root}/{name:.2}/{name}"),
+                _ => format!("{root}/{name}"),
+            }));
+        }
+        Ok(paths)
+    }
+
+    async fn is_damaged(&self, path: &str) -> bool {
+        let read = FileCall::Read(path.to_owned(), None);
+        match self.files.call(&read, Vec::new()).await {
+            Ok(bytes) => {
+                let hashed = tokio::task::spawn_blocking(move || sha256_hex(&bytes)).await;
+                hashed.is_ok_and(|hash| !path.ends_with(&hash))
+            }
+            // Other errors are about the daemon, or about a file that a newer copy has replaced.
+            Err(BackupStoreError::Io(error)) => error.raw_os_error() == Some(libc::EIO),
+            Err(_) => false,
+        }
+    }
+
+    /// Fails unless the disk has room for a file, and a reserve for the raft log and the logs.
+    fn require_room(&self, bytes: u64) -> io::Result<()> {
+        let size = self.disk.usage().map_or(0, |disk| disk.size);
+        self.disk.require_room(bytes + MAX_RESERVE.min(size / 10))
     }
 }
 
@@ -89,7 +173,7 @@ impl RepositoryFiles for NodeRepositories {
             return Err(io::Error::other(reason).into());
         }
         if matches!(call, FileCall::Write(_)) {
-            let room = self.disk.require_room(data.len() as u64);
+            let room = self.require_room(data.len() as u64);
             room.map_err(|error| io::Error::other(format!("the disk of {node}: {error}")))?;
         }
         self.files.call(call, data).await

@@ -1,83 +1,41 @@
 //! Opens the repositories of a deployment, in the store or on a node, and reads their snapshots.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::backoff::Backoff;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volume_copies::STORE_PASSWORD;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{
-    FileCall, FileListing, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply,
-    WorkerStep,
+    FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply, WorkerStep,
 };
-use jaco_core::ports::volume_worker::{
-    JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
-};
-use jaco_core::ports::{BackupStoreError, RuntimeError, Sealer};
-use jaco_core::view::volume_copies::SnapshotList;
+use jaco_core::ports::volume_worker::{JobOutcome, JobRequest, WorkerJob};
+use jaco_core::ports::{BackupStoreError, Sealer};
+use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::snapshots::SavedDeployment;
+use jaco_core::volumes::store::{SnapshotHistory, StoreContents};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::backups::{BackupError, BackupMedia};
+use super::copy_error::CopyError;
+use super::store_files::StoreFiles;
 use crate::daemon::member::LocalMember;
 
 /// The delays before a failed file call is repeated.
-const RETRY_AFTER: [Duration; 3] = [
-    Duration::from_millis(200),
-    Duration::from_secs(1),
-    Duration::from_secs(3),
-];
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
+/// The time for which a file call is repeated after any failure.
+const RETRY_TIME: Duration = Duration::from_secs(3);
+/// The same for work in the background, if the store is throttling or unreachable.
+const PATIENT_RETRY_TIME: Duration = Duration::from_secs(600);
+/// Maximum number of repositories that a password is tried on.
+const MAX_PROBED_REPOSITORIES: usize = 20;
 
 /// Limits the workers that API calls start.
 static READERS: Semaphore = Semaphore::const_new(2);
-
-/// The reason why work on copies of volumes failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CopyError {
-    /// The text of a worker, a command or another node.
-    #[error("{0}")]
-    Failed(String),
-    /// A snapshot cannot be unpacked next to the volume's data, which is unchanged.
-    #[error("{0}")]
-    NoRoom(String),
-    /// Data of a snapshot is missing from its repository, or damaged.
-    #[error("{0}")]
-    Damaged(String),
-    #[error("{0}")]
-    WrongPassword(String),
-    #[error("{0}")]
-    NoRepository(String),
-    /// A switch names a snapshot that is not prepared.
-    #[error("{0}")]
-    NotPrepared(String),
-    #[error("{}", .0.message)]
-    Refused(#[from] jaco_core::error::Error),
-    #[error(transparent)]
-    Engine(#[from] RuntimeError),
-    #[error(transparent)]
-    Store(#[from] BackupError),
-    #[error(transparent)]
-    Files(#[from] BackupStoreError),
-    #[error("the backup has an invalid format: {0}")]
-    Format(#[from] serde_json::Error),
-    #[error(transparent)]
-    Disk(#[from] std::io::Error),
-}
-
-impl From<JobFailure> for CopyError {
-    fn from(failure: JobFailure) -> Self {
-        match failure.kind {
-            JobFailureKind::NoRoom => Self::NoRoom(failure.message),
-            JobFailureKind::Damaged => Self::Damaged(failure.message),
-            JobFailureKind::WrongPassword => Self::WrongPassword(failure.message),
-            JobFailureKind::NoRepository => Self::NoRepository(failure.message),
-            JobFailureKind::NotPrepared => Self::NotPrepared(failure.message),
-            _ => Self::Failed(failure.message),
-        }
-    }
-}
 
 /// The repositories of one deployment in one place.
 #[derive(Clone)]
@@ -86,8 +44,12 @@ pub(crate) struct DeploymentRepositories {
     deployment: DeploymentName,
     password: String,
     is_shared: bool,
+    /// True for a directory of the store, which can be unmounted during a backup.
+    is_mount: bool,
     /// Maximum upload rate in bytes per second.
     pub(crate) rate_limit: Option<u64>,
+    /// If true, file calls wait for minutes for a store that has a transient failure.
+    pub(crate) is_patient: bool,
 }
 
 impl DeploymentRepositories {
@@ -103,7 +65,9 @@ impl DeploymentRepositories {
             deployment: deployment.clone(),
             password: member.cluster.to_string(),
             is_shared: false,
+            is_mount: false,
             rate_limit: None,
+            is_patient: false,
         }
     }
 
@@ -132,19 +96,57 @@ impl DeploymentRepositories {
     }
 }
 
+impl DeploymentRepositories {
+    /// Runs a call once. A file is written only into a repository that exists.
+    async fn attempt(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        if let (true, FileCall::Write(path)) = (self.is_mount, call)
+            && let Some((deployment, volume)) = call.repository()
+        {
+            let config = format!("{deployment}/{volume}/config");
+            if *path != config {
+                let read = self
+                    .files
+                    .call(&FileCall::Read(config, None), Vec::new())
+                    .await;
+                read.map_err(|error| {
+                    io::Error::other(format!("is the store still mounted? {error}"))
+                })?;
+            }
+        }
+        self.files.call(call, data).await
+    }
+
+    /// Returns the time for which a call with this failure is repeated.
+    fn retry_time(&self, error: &BackupStoreError) -> Duration {
+        match error {
+            _ if error.is_transient() && self.is_patient => PATIENT_RETRY_TIME,
+            _ if error.is_transient() => RETRY_TIME,
+            BackupStoreError::Io(error) if error.kind() == io::ErrorKind::NotFound => {
+                Duration::ZERO
+            }
+            BackupStoreError::NotFound | BackupStoreError::Http { .. } => Duration::ZERO,
+            _ => RETRY_TIME,
+        }
+    }
+}
+
 /// Adds retries and the rate limit.
 #[async_trait]
 impl RepositoryFiles for DeploymentRepositories {
     async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
         let seconds = self.rate_limit.map(|rate| data.len() as f64 / rate as f64);
         let end = Instant::now() + Duration::from_secs_f64(seconds.unwrap_or_default());
-        let mut delays = RETRY_AFTER.into_iter();
+        let began = Instant::now();
+
+        let mut failures = 0;
         let answer = loop {
-            match (self.files.call(call, data.clone()).await, delays.next()) {
-                (Err(_), Some(delay)) => tokio::time::sleep(delay).await,
-                (answer, _) => break answer?,
+            match self.attempt(call, data.clone()).await {
+                Err(error) if began.elapsed() < self.retry_time(&error) => failures += 1,
+                answer => break answer?,
             }
+            tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
         };
+
         if seconds.is_some() {
             tokio::time::sleep_until(end).await;
         }
@@ -168,12 +170,28 @@ impl StoreService {
         let password = self
             .sealer
             .open_text(STORE_PASSWORD, &store.password_sealed);
+
+        self.open_at(
+            &store.destination,
+            &password.map_err(BackupError::from)?,
+            name,
+        )
+    }
+
+    fn open_at(
+        &self,
+        destination: &Destination,
+        password: &str,
+        name: &DeploymentName,
+    ) -> Result<DeploymentRepositories, CopyError> {
         Ok(DeploymentRepositories {
-            files: self.media.repositories(&store.destination)?,
+            files: self.media.repositories(destination)?,
             deployment: name.clone(),
-            password: password.map_err(BackupError::from)?.to_string(),
+            password: password.to_owned(),
             is_shared: true,
+            is_mount: matches!(destination, Destination::Directory(_)),
             rate_limit: None,
+            is_patient: false,
         })
     }
 
@@ -190,20 +208,59 @@ impl StoreService {
         Ok(())
     }
 
-    /// Lists the snapshots of all volumes of a deployment.
-    pub(crate) async fn snapshots(&self, name: &DeploymentName) -> Result<SnapshotList, CopyError> {
-        let store = self.open(name)?;
-        let folders = FileCall::Folders(name.to_string());
-        let folders: FileListing =
-            serde_json::from_slice(&store.files.call(&folders, Vec::new()).await?)?;
+    /// Tries a password on the repositories at a destination. Those of `preferred` come first, in
+    /// case other clusters share the destination.
+    pub(crate) async fn probe(
+        &self,
+        destination: &Destination,
+        password: &str,
+        preferred: &[OwnedVolume],
+    ) -> Result<StoreContents, CopyError> {
+        let files = self.media.repositories(destination)?;
+        let found = StoreFiles(&*files)
+            .repositories(preferred, MAX_PROBED_REPOSITORIES)
+            .await?;
+        if found.is_empty() {
+            return Ok(StoreContents::Empty);
+        }
+
         let _permit = READERS.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
-        let mut list = SnapshotList::default();
-        for (volume, _) in folders {
-            let listed = store.run(&mut *worker, &volume, WorkerStep::List).await?;
-            list.volumes.insert(volume, listed.snapshots);
+        for (deployment, volume) in found {
+            let store = self.open_at(destination, password, &deployment)?;
+            match store
+                .perform(&mut *worker, &volume, WorkerJob::RequireRepository)
+                .await
+            {
+                Ok(_) => return Ok(StoreContents::Readable),
+                Err(CopyError::WrongPassword(_)) => {}
+                Err(error) => return Err(error),
+            }
         }
-        Ok(list)
+        Ok(StoreContents::Locked)
+    }
+
+    /// Lists the snapshots of all volumes of a deployment.
+    pub(crate) async fn snapshots(
+        &self,
+        name: &DeploymentName,
+    ) -> Result<SnapshotHistory, CopyError> {
+        let store = self.open(name)?;
+        let files = StoreFiles(&store);
+        let volumes = files.folders(name.as_str()).await?;
+        if volumes.is_empty() {
+            files.require_mounted(&self.member).await?;
+        }
+
+        let _permit = READERS.acquire().await;
+        let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
+        let mut history = SnapshotHistory::default();
+        for volume in volumes {
+            let listed = store.run(&mut *worker, &volume, WorkerStep::List).await?;
+            let tests = files.tests(&(name.clone(), volume.clone())).await?;
+            history.add(volume, listed.snapshots, &tests);
+        }
+        Ok(history)
     }
 
     /// Returns the deployment that a snapshot describes.

@@ -14,13 +14,16 @@ use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::id::{ClusterId, NodeName, ReplicaId};
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes, VolumeStore};
 use jaco_core::ports::{Consensus, RuntimeError};
+use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::adopted;
 use tokio::sync::watch;
 
 use super::pauses::{MAX_STALL, Pauses, while_paused};
 use super::unnamed_volumes::NodeUnnamedVolumes;
+use super::volume_presence::VolumePresence;
 use crate::daemon::config::Config;
 
 /// Subdirectory of the data directory with a marker file for each volume that is being filled.
@@ -39,6 +42,7 @@ pub(crate) struct VolumeService {
     consensus: Arc<dyn Consensus>,
     store: Arc<dyn VolumeStore>,
     unnamed: Arc<NodeUnnamedVolumes>,
+    pub(crate) presence: VolumePresence,
     filling: PathBuf,
     /// Volumes that are being filled or were left partially filled.
     unfinished: watch::Sender<BTreeSet<String>>,
@@ -55,18 +59,21 @@ impl VolumeService {
         consensus: Arc<dyn Consensus>,
         store: Arc<dyn VolumeStore>,
         unnamed: Arc<NodeUnnamedVolumes>,
+        presence: VolumePresence,
+        guard: Arc<dyn VolumeGuard>,
     ) -> Self {
         let filling = config.data_dir.join(FILLING);
         let left = std::fs::read_dir(&filling).into_iter().flatten();
         let names = left.flatten().map(|entry| entry.file_name());
         let unfinished = names.filter_map(|name| name.into_string().ok());
-        let pauses = Pauses::new(Arc::clone(&store), config.data_dir.join(PAUSED));
+        let pauses = Pauses::new(Arc::clone(&store), guard, config.data_dir.join(PAUSED));
         Self {
             cluster,
             node: NodeName::new(&config.hostname),
             consensus,
             store,
             unnamed,
+            presence,
             filling,
             unfinished: watch::Sender::new(unfinished.collect()),
             pauses,
@@ -82,6 +89,11 @@ impl VolumeService {
 
     async fn remove_unfinished(&self) {
         let left = self.unfinished.borrow().clone();
+        let _changes: Vec<_> = left
+            .iter()
+            .map(|name| self.presence.begin_change(name))
+            .collect();
+
         while let Err(error) = self.store.close_all().await {
             tracing::debug!(subsystem = "runtime", %error, "failed to remove unfinished volume \
                 copies");
@@ -126,7 +138,12 @@ impl VolumeService {
     }
 
     /// Returns true if a volume is empty. Creates it if it does not exist.
-    pub(crate) async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
+    pub(crate) async fn is_empty(
+        &self,
+        id: &OwnedVolume,
+        volume: &VolumeSpec,
+    ) -> Result<bool, RuntimeError> {
+        self.presence.check_adoption(id).await?;
         self.store.is_empty(volume).await
     }
 
@@ -150,6 +167,20 @@ impl VolumeService {
         granted.map_err(|_| VolumeError::NotGranted)
     }
 
+    /// Returns true if the Docker volume `name` exists, and belongs to the deployment of `id`.
+    async fn belongs_to(&self, id: &VolumeId, name: &str) -> Result<bool, VolumeError> {
+        // The node's own record has mapped the key of an unnamed volume to its name.
+        if name != id.volume {
+            return Ok(true);
+        }
+
+        let owned = (id.deployment.clone(), name.to_owned());
+        self.presence
+            .is_owned(&owned)
+            .await
+            .map_err(VolumeError::Engine)
+    }
+
     fn end_filling(&self, name: &str) {
         let _ = std::fs::remove_file(self.filling.join(name));
         self.unfinished.send_modify(|it| {
@@ -158,10 +189,13 @@ impl VolumeService {
     }
 
     /// Checks that a volume is empty and marks it as being filled.
-    async fn begin_filling(&self, volume: &VolumeSpec) -> Result<(), VolumeError> {
+    async fn begin_filling(
+        &self,
+        id: &OwnedVolume,
+        volume: &VolumeSpec,
+    ) -> Result<(), VolumeError> {
         if !self
-            .store
-            .is_empty(volume)
+            .is_empty(id, volume)
             .await
             .map_err(VolumeError::Engine)?
         {
@@ -220,6 +254,10 @@ impl NodeVolumes for VolumeService {
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String> {
         self.grant(id, VolumeAccess::Backup).await?;
         let name = self.unnamed.engine_name(id);
+        if !self.belongs_to(id, &name).await? {
+            return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
+        }
+
         let state = self.consensus.snapshot();
         let users: Vec<ReplicaId> = if live {
             Vec::new()
@@ -249,14 +287,20 @@ impl NodeVolumes for VolumeService {
         if !self.unfinished.send_if_modified(is_first) {
             return Err(VolumeError::Busy.into());
         }
-        if let Err(reason) = self.begin_filling(volume).await {
+
+        let owned = (id.deployment.clone(), name.clone());
+        let _change = self.presence.begin_change(name);
+        if let Err(reason) = self.begin_filling(&owned, volume).await {
             self.end_filling(name);
             return Err(reason.into());
         }
         let filled = self.store.fill(name, archive).await;
         match &filled {
             Ok(()) => self.end_filling(name),
-            Err(_) => self.discard(name).await,
+            Err(_) => {
+                let _removal = self.presence.begin_removal(&owned);
+                self.discard(name).await;
+            }
         }
         Ok(filled.map_err(VolumeError::Engine)?)
     }
@@ -264,11 +308,19 @@ impl NodeVolumes for VolumeService {
     async fn remove(&self, id: &VolumeId) -> Result<(), String> {
         self.grant(id, VolumeAccess::Remove).await?;
         let name = self.unnamed.engine_name(id);
-        self.store
-            .remove_volume(&name)
-            .await
-            .map_err(VolumeError::Engine)?;
-        self.unnamed.forget(&name);
+        let removal = self
+            .presence
+            .begin_removal(&(id.deployment.clone(), name.clone()));
+        let _removal = removal.map_err(VolumeError::Engine)?;
+
+        // For the volume of another owner, only the caller's record of it is dropped.
+        if self.belongs_to(id, &name).await? {
+            self.store
+                .remove_volume(&name)
+                .await
+                .map_err(VolumeError::Engine)?;
+            self.unnamed.forget(&name);
+        }
         Ok(())
     }
 }

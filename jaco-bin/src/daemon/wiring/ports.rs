@@ -26,6 +26,7 @@ use jaco_core::id::Domain;
 use jaco_core::node::forward;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::volume_copies::VolumeHelpers;
+use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::{
     CertificateAuthority, ContainerLogs, ContainerRuntime, DnsProvider, DnsResponder, Firewall,
     HostLookup, HostNetwork, Ids, IngressProxy, LogArchive, Mesh, Meter, NodeApi, Sealer,
@@ -49,6 +50,7 @@ use crate::daemon::services::repositories::{NodeRepositories, STANDBY_DIR};
 use crate::daemon::services::snapshot_store::StoreService;
 use crate::daemon::services::unnamed_volumes::NodeUnnamedVolumes;
 use crate::daemon::services::volume_locks::VolumeLocks;
+use crate::daemon::services::volume_presence::VolumePresence;
 use crate::daemon::services::volumes::VolumeService;
 use crate::daemon::signals::Signals;
 
@@ -66,6 +68,7 @@ pub(in crate::daemon) struct NodeComponents {
     pub(crate) locks: Arc<VolumeLocks>,
     pub(crate) repositories: Arc<NodeRepositories>,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
+    pub(crate) guard: Arc<dyn VolumeGuard>,
     pub(crate) bridges: Arc<BridgeService>,
     pub(crate) notifier: Arc<Notifier>,
     pub(crate) hosts: Arc<Hosts>,
@@ -132,20 +135,9 @@ pub(in crate::daemon) fn node_components(
         Arc::clone(&runtime) as _,
         Arc::clone(&runtime) as _,
     ));
-    let volumes = VolumeService::new(
-        config,
-        link.member.cluster.clone(),
-        Arc::clone(&link.member.consensus),
-        Arc::clone(&runtime) as _,
-        Arc::clone(&unnamed),
-    );
-    let (images, volumes) = (Arc::new(images), Arc::new(volumes));
     let helpers = Arc::new(helpers(config, &runtime)?);
-    let locks = VolumeLocks::open(
-        link.member.name.clone(),
-        &config.data_dir,
-        Arc::clone(&helpers) as _,
-    );
+    let (volumes, locks) = volumes(config, &link.member, &runtime, &helpers, &unnamed)?;
+    let images = Arc::new(images);
     let repositories = Arc::new(repositories(config, link));
     let web: Arc<dyn WebProbe> = Arc::new(PageFetcher(Arc::clone(&link.dial)));
     let checks = Arc::new(MemberChecks {
@@ -180,8 +172,9 @@ pub(in crate::daemon) fn node_components(
         images,
         volumes,
         unnamed,
-        locks: Arc::new(locks.context("read the list of incoming volumes")?),
+        locks,
         repositories,
+        guard: Arc::clone(&helpers) as _,
         helpers,
         bridges: Arc::new(BridgeService::new(
             link.member.clone(),
@@ -223,6 +216,31 @@ fn log_archive(config: &Config, link: &ClusterLink) -> Arc<dyn LogArchive> {
     let store = ContentStore::at(&directory, Arc::clone(&link.sealer)).volatile();
     let disk = DataDirectory(config.data_dir.clone());
     Arc::new(ZstdLogArchive::new(Arc::new(store), Arc::new(disk)))
+}
+
+fn volumes(
+    config: &Config,
+    member: &LocalMember,
+    runtime: &Arc<DockerRuntime>,
+    helpers: &Arc<DockerHelpers>,
+    unnamed: &Arc<NodeUnnamedVolumes>,
+) -> anyhow::Result<(Arc<VolumeService>, Arc<VolumeLocks>)> {
+    let data_dir = &config.data_dir;
+    let locks = VolumeLocks::open(member.name.clone(), data_dir, Arc::clone(helpers) as _);
+    let locks = Arc::new(locks.context("read the volumes that transfers have created")?);
+
+    let store = Arc::clone(runtime) as _;
+    let presence = VolumePresence::open(member.clone(), data_dir, store, Arc::clone(&locks));
+    let volumes = VolumeService::new(
+        config,
+        member.cluster.clone(),
+        Arc::clone(&member.consensus),
+        Arc::clone(runtime) as _,
+        Arc::clone(unnamed),
+        presence.context("read the volumes that this node has had")?,
+        Arc::clone(helpers) as _,
+    );
+    Ok((Arc::new(volumes), locks))
 }
 
 fn helpers(config: &Config, runtime: &Arc<DockerRuntime>) -> anyhow::Result<DockerHelpers> {

@@ -143,7 +143,8 @@ pub(super) fn rollback(
         (spec, revision_granted)
     } else {
         may_use_files(state, caller, &spec)?;
-        (bind(&state.files, &spec)?, caller.granted())
+        let granted = inherited_grant(state, caller, revision_granted);
+        (bind(&state.files, &spec)?, granted)
     };
     if caller.is_named {
         audit_privileged(state, &caller.identity, &spec);
@@ -227,7 +228,18 @@ pub(super) fn scale(
     let cause = format!("scale {service}={replicas}");
     let what = (EventType::Apply, cause.as_str());
     let (bundle, spec) = (&revision.bundle, Arc::new(spec));
-    create_revision(state, caller, what, bundle, &spec, caller.granted())
+    let granted = inherited_grant(state, caller, revision.granted);
+    create_revision(state, caller, what, bundle, &spec, granted)
+}
+
+/// Returns the rights of a revision that is derived from another. Its caller has not written the
+/// manifests, so they must not gain that caller's rights.
+fn inherited_grant(state: &ClusterState, caller: &EntryCaller, original: Granted) -> Granted {
+    if state.has_format_2() {
+        caller.granted().and(original)
+    } else {
+        caller.granted()
+    }
 }
 
 pub(super) fn restart(

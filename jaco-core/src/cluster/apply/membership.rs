@@ -235,6 +235,9 @@ pub(super) fn report(state: &mut ClusterState, name: &NodeName, report: &NodeRep
         }
         node.report = Some(report.clone());
     })?;
+    if state.has_format_2() && before.engine().is_none() && report.engine.is_some() {
+        super::transfers::after_return(state, name);
+    }
     if let Isolation::Unavailable { code, reason } = &report.isolation
         && !matches!(before.isolation(), Isolation::Unavailable { .. })
     {
@@ -348,7 +351,7 @@ fn remove_member(state: &mut ClusterState, node: &Node) {
         forget_replica(state, &replica.deployment, &replica.id);
     }
     state.nodes.remove(&node.name);
-    super::volume_copies::before_node_removal(state, &node.name);
+    super::volume_copies::before_node_removal(state, node);
     volumes::forget_node(state, &node.name);
     state
         .revoked_serials

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::cluster::command::Command;
+use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::deployment::Revision;
-use crate::cluster::format::{FORMAT_2, FORMAT_2_SINCE};
+use crate::cluster::format::FORMAT_2;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::{CopyEvent, CopyStep};
 use crate::manifest::spec::{RestartPolicy, ServiceKind};
 
 /// The `max_attempts` that format 1 stored for a service that set none.
@@ -17,13 +19,7 @@ const FORMAT_1_ATTEMPTS: u32 = 3;
 ///
 /// The last node's report alone does not migrate it, so that a failed upgrade can still be undone.
 pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
-    if state.has_format_2() || !depends_on_format(command) {
-        return;
-    }
-    let is_supported = state
-        .member_versions()
-        .all(|(_, version)| version >= Some(FORMAT_2_SINCE));
-    if !is_supported {
+    if state.has_format_2() || !depends_on_format(command) || !state.supports_format_2() {
         return;
     }
 
@@ -39,6 +35,16 @@ pub(super) fn migrate_before(state: &mut ClusterState, command: &Command) {
 }
 
 fn depends_on_format(command: &Command) -> bool {
+    if let Command::VolumeCopies(CopyStep::Report { event, .. }) = command {
+        // Routine copies continue during an upgrade, and must not end the time in which it can be
+        // undone.
+        return match event {
+            CopyEvent::Failed { reason, .. } => CopyFinding::decode(reason).is_some(),
+            CopyEvent::Fenced { .. } => true,
+            _ => false,
+        };
+    }
+
     matches!(
         command,
         Command::Apply { .. }
@@ -47,6 +53,7 @@ fn depends_on_format(command: &Command) -> bool {
             | Command::Restart { .. }
             | Command::Schedule { .. }
             | Command::NodeRemove { .. }
+            | Command::VolumeCopies(_)
     )
 }
 

@@ -6,6 +6,7 @@
 mod addresses;
 mod backups;
 mod certs;
+mod copy_findings;
 mod copy_records;
 mod crashes;
 mod deploy;

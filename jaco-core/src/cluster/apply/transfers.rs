@@ -12,13 +12,15 @@ use super::records::{change_replica, forget_replica};
 use super::volumes;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
+use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
     Arrival, FormerCopy, SnapshotIds, Transfer, TransferKind, TransferStage,
 };
+use crate::cluster::volumes::unnamed;
 use crate::error::{Error, ErrorCode};
-use crate::id::{Identity, NodeName};
+use crate::id::{DeploymentName, Identity, NodeName};
 
 /// Begins a transfer, unless the state has changed since it was planned. A restore replaces the
 /// snapshots of an unfinished restore of the same volumes.
@@ -35,12 +37,16 @@ pub(super) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
             );
             return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
         }
-        let retry = Transfer {
+        let mut retry = Transfer {
             snapshots: new.snapshots.clone(),
             data_at: new.data_at,
             failure: None,
             ..old.clone()
         };
+        if state.has_format_2() && new.names().eq(old.names()) {
+            // The volumes carry the options of the restore.
+            retry.volumes.clone_from(&new.volumes);
+        }
         audit(state, by, &retry, "began");
         state.volume_copies.transfers.insert(id, retry);
         return Ok(());
@@ -49,9 +55,14 @@ pub(super) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
     let is_current = match &new.from {
         None => (new.names()).all(|it| state.holders(deployment, it).next().is_none()),
         Some(from) => {
-            let is_lost = state.node(from)?.condition == NodeCondition::Unreachable;
-            new.names().any(|it| holds(state, deployment, it, from))
-                && is_lost == replaces_lost_node(new)
+            let is_unreachable = state.node(from)?.condition == NodeCondition::Unreachable;
+            let is_expected = if replaces_lost_node(new) {
+                let is_stranded = state.is_lost(from) || has_missing_volume(state, new);
+                is_unreachable || state.has_format_2() && is_stranded
+            } else {
+                !is_unreachable
+            };
+            is_expected && new.names().any(|name| holds(state, deployment, name, from))
         }
     };
     let is_recorded = |(volume, id): (&String, &String)| {
@@ -73,8 +84,7 @@ pub(super) fn start(state: &mut ClusterState, by: &Identity, transfer: Transfer)
     if transfer.stage == TransferStage::Stopping {
         stop_users(state, &transfer);
     }
-    let is_member = |node: &NodeName| state.nodes.contains_key(node);
-    if !transfer.from.as_ref().is_some_and(is_member) {
+    if !has_source(state, &transfer) {
         // The scheduler then places the replicas on that node, where they wait for the data.
         let names: Vec<String> = transfer.names().map(str::to_owned).collect();
         volumes::record_placement(state, &transfer.deployment, &names, &transfer.to);
@@ -90,14 +100,30 @@ fn replaces_lost_node(transfer: &Transfer) -> bool {
     transfer.kind != TransferKind::Move && !transfer.is_in_place()
 }
 
+fn has_missing_volume(state: &ClusterState, transfer: &Transfer) -> bool {
+    let mut names = transfer.names();
+    names.any(|name| is_missing(state, &transfer.deployment, name))
+}
+
 pub(super) fn cancel(state: &mut ClusterState, by: &Identity, id: u64) -> Result<(), Error> {
     let transfer = state.volume_copies.transfers.get(&id);
-    let transfer = transfer.ok_or_else(outdated)?;
+    let transfer = transfer.cloned().ok_or_else(outdated)?;
     if transfer.is_in_place() && transfer.stage == TransferStage::Finishing {
-        let message = "the volume is partly overwritten; restore another snapshot instead";
+        let message = "the data is being replaced already; wait, or restore another snapshot";
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "volume"));
     }
     abandon(state, id, &format!("cancelled by {by}"));
+
+    if state.has_format_2() && transfer.kind == TransferKind::Promotion {
+        // `promote_after` would begin the same promotion again.
+        for volume in transfer.names() {
+            change(state, &transfer.deployment, volume, |record| {
+                if let Some(copy) = &mut record.standby {
+                    copy.fenced_after = None;
+                }
+            });
+        }
+    }
     Ok(())
 }
 
@@ -111,8 +137,47 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
             record.abandoned = Some((id, reason.to_owned()));
         });
     }
+    if state.has_format_2() && !has_source(state, &transfer) {
+        record_loss(state, &transfer);
+    }
+
     let outcome = format!("abandoned: {reason}");
     audit(state, &Identity::system(), &transfer, &outcome);
+}
+
+/// Returns true if a member still has the volumes that the transfer replaces.
+fn has_source(state: &ClusterState, transfer: &Transfer) -> bool {
+    let from = transfer.from.as_ref();
+    from.is_some_and(|node| state.nodes.contains_key(node))
+}
+
+/// Keeps services from starting on the target of an abandoned transfer, which has no data for them.
+fn record_loss(state: &mut ClusterState, transfer: &Transfer) {
+    let (deployment, to) = (&transfer.deployment, &transfer.to);
+    let names: Vec<&str> = transfer.names().collect();
+    forget_users(state, deployment, &names);
+
+    for volume in names {
+        let record = state.volume_copies.record(deployment, volume);
+        let removed = record.and_then(|record| record.lost_with.as_ref());
+        let lost_with = removed.or(transfer.from.as_ref()).unwrap_or(to).clone();
+
+        if lost_with != *to {
+            volumes::change(state, deployment, |name, node| name != volume || node != to);
+        }
+        change(state, deployment, volume, |record| {
+            record.lost_with = Some(lost_with);
+        });
+    }
+}
+
+/// Removes the replicas that mount a lost volume. The scheduler places no new ones until it is
+/// back.
+pub(super) fn forget_users(state: &mut ClusterState, deployment: &DeploymentName, names: &[&str]) {
+    for user in mounting(state, deployment, names) {
+        forget_replica(state, deployment, &user.id);
+    }
+    state.ground = state.index;
 }
 
 fn abandon_where(state: &mut ClusterState, reason: &str, is_over: impl Fn(&Transfer) -> bool) {
@@ -127,10 +192,7 @@ fn abandon_where(state: &mut ClusterState, reason: &str, is_over: impl Fn(&Trans
 pub(super) fn after_condition(state: &mut ClusterState, node: &NodeName, now: NodeCondition) {
     let is_from = |it: &Transfer| it.from.as_ref() == Some(node);
     match now {
-        NodeCondition::Reachable => {
-            let reason = format!("{node} has returned with newer data");
-            abandon_where(state, &reason, |it| is_from(it) && replaces_lost_node(it));
-        }
+        NodeCondition::Reachable => after_return(state, node),
         NodeCondition::Unreachable => {
             abandon_where(state, &format!("{node} is unreachable"), |it| {
                 let is_needed = is_from(it) && it.stage < TransferStage::Finishing;
@@ -138,6 +200,18 @@ pub(super) fn after_condition(state: &mut ClusterState, node: &NodeName, now: No
             });
         }
     }
+}
+
+/// Abandons the transfers that replace the volumes of a node, once it or its engine is back.
+pub(super) fn after_return(state: &mut ClusterState, node: &NodeName) {
+    let before = state.clone();
+    let reason = format!("{node} has returned with newer data");
+
+    abandon_where(state, &reason, |transfer| {
+        transfer.from.as_ref() == Some(node)
+            && replaces_lost_node(transfer)
+            && !has_missing_volume(&before, transfer)
+    });
 }
 
 pub(super) fn before_node_removal(state: &mut ClusterState, node: &NodeName) {
@@ -195,11 +269,17 @@ pub(super) fn end_stage(
 
 /// Returns the replicas on any node that mount a volume of the transfer.
 fn users(state: &ClusterState, transfer: &Transfer) -> Vec<Arc<Replica>> {
-    let Some(deployment) = state.deployments.get(&transfer.deployment) else {
+    let names: Vec<&str> = transfer.names().collect();
+    mounting(state, &transfer.deployment, &names)
+}
+
+fn mounting(state: &ClusterState, name: &DeploymentName, names: &[&str]) -> Vec<Arc<Replica>> {
+    let Some(deployment) = state.deployments.get(name) else {
         return Vec::new();
     };
     let mounts = |replica: &&Arc<Replica>| {
-        (transfer.names()).any(|it| volumes::mounts(deployment, replica, it))
+        let mut names = names.iter();
+        names.any(|volume| volumes::mounts(deployment, replica, volume))
     };
     let replicas = deployment.replicas.values();
     replicas.filter(mounts).cloned().collect()
@@ -233,8 +313,15 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
         }
     }
     let names: Vec<String> = transfer.names().map(str::to_owned).collect();
+    let mut missing = names.clone();
+    missing.retain(|name| is_missing(state, deployment, name));
+
     volumes::change(state, deployment, |name, _| !names.contains(name));
     volumes::record_placement(state, deployment, &names, to);
+    if state.has_format_2() && replaces_lost_node(transfer) {
+        restart_unnamed(state, transfer);
+    }
+
     let from = transfer.from.iter();
     let from = from
         .filter(|it| *it != to)
@@ -251,17 +338,52 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
         data_at: transfer.data_at,
     };
     for volume in &names {
+        let mut arrival = arrival.clone();
+        if state.has_format_2() && !transfer.snapshots.contains_key(volume) {
+            arrival.data_at = None;
+        }
+
         change(state, deployment, volume, |record| {
             record.former.remove(to);
-            record.former.extend(from.map(|it| (it.clone(), former)));
+            if !missing.contains(volume) {
+                record
+                    .former
+                    .extend(from.map(|node| (node.clone(), former)));
+            }
             (record.standby, record.lost_with, record.abandoned) = (None, None, None);
             record.failures.clear();
-            record.arrival = Some(arrival.clone());
+            record.arrival = Some(arrival);
         });
     }
     state.volume_copies.transfers.remove(&id);
     state.ground = state.index;
     audit(state, &Identity::system(), transfer, "completed");
+}
+
+/// Assigns the unnamed volumes of the restored services to the new node as well, where they start
+/// empty. Those services would otherwise wait for the lost node.
+fn restart_unnamed(state: &mut ClusterState, transfer: &Transfer) {
+    let name = &transfer.deployment;
+    let (Some(deployment), Some(held)) = (state.deployments.get(name), state.volumes.get(name))
+    else {
+        return;
+    };
+
+    let mut known = held.clone();
+    let lost = state.volume_copies.records.get(name).into_iter().flatten();
+    for (key, _) in lost.filter(|(_, record)| record.lost_with.is_some()) {
+        known.entry(key.clone()).or_default();
+    }
+
+    let spec = deployment.spec();
+    let services = transfer.volumes.keys().flat_map(|key| spec.mounting(key));
+    let keys = services.flat_map(|(name, service)| unnamed(&known, name, service));
+    let keys: Vec<String> = keys.map(str::to_owned).collect();
+
+    volumes::record_placement(state, name, &keys, &transfer.to);
+    for key in &keys {
+        change(state, name, key, |record| record.lost_with = None);
+    }
 }
 
 fn audit(state: &mut ClusterState, by: &Identity, transfer: &Transfer, outcome: &str) {

@@ -1,19 +1,26 @@
 //! Records the backups and standby copies of volumes.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
 use super::events::record;
-use super::transfers;
+use super::{copy_findings, transfers};
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::lost_volumes::is_missing;
+use crate::cluster::node::Node;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{CopyEvent, CopyKind, CopyRecord, CopyStep, FormerCopy};
+use crate::cluster::volume_copies::{
+    CopyEvent, CopyKind, CopyRecord, CopyStep, FormerCopy, Transfer,
+};
 use crate::cluster::volumes::VolumeId;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, NodeName};
+use crate::time::Timestamp;
 use crate::volumes::group::VolumeGroup;
 use crate::volumes::transfers::promotion;
 
@@ -39,10 +46,23 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
         } => {
             let index = state.index;
             for volume in volumes {
+                if is_missing(state, deployment, volume) {
+                    return Err(outdated());
+                }
                 change(state, deployment, volume, |record| {
                     (record.requested, record.lost_with) = (Some(index), None);
                     record.failures.retain(|kind, _| *kind == CopyKind::Standby);
                 });
+            }
+
+            if state.has_format_2() {
+                let names = Vec::from_iter(volumes.iter().map(String::as_str)).join(", ");
+                let payload: &[(&str, &dyn Display)] = &[
+                    ("deployment", deployment),
+                    ("volumes", &names),
+                    ("outcome", &"requested"),
+                ];
+                record(state, by, EventType::VolumeBackup, payload);
             }
         }
         CopyStep::Begin { transfers, .. } => {
@@ -69,6 +89,7 @@ fn report(
     let now = state.clock;
     match event {
         CopyEvent::BackedUp { snapshots, index } => {
+            require_holder(state, node, deployment, snapshots.keys())?;
             for (volume, snapshot) in snapshots {
                 change(state, deployment, volume, |record| {
                     record.backup = Some(snapshot.clone());
@@ -99,10 +120,25 @@ fn report(
             }
         }
         CopyEvent::Failed {
+            volumes, reason, ..
+        } if state.has_format_2()
+            && let Some(finding) = CopyFinding::decode(reason) =>
+        {
+            for volume in volumes {
+                let id = VolumeId {
+                    deployment: deployment.clone(),
+                    volume: volume.clone(),
+                    node: node.clone(),
+                };
+                copy_findings::apply(state, &id, &finding)?;
+            }
+        }
+        CopyEvent::Failed {
             volumes,
             kind,
             reason,
         } => {
+            require_holder(state, node, deployment, volumes)?;
             let backoff = match kind {
                 CopyKind::Standby => URGENT_BACKOFF,
                 CopyKind::Backup | CopyKind::Test => BACKUP_BACKOFF,
@@ -115,8 +151,7 @@ fn report(
             }
         }
         CopyEvent::Fenced { since, promotion } => {
-            let from = promotion.from.as_ref().and_then(|it| state.nodes.get(it));
-            if promotion.to != *node || from.and_then(|it| it.unreachable_since) != Some(*since) {
+            if !is_fenced(state, node, *since, promotion) {
                 return Err(outdated());
             }
             transfers::begin(state, &Identity::system(), promotion)?;
@@ -137,6 +172,45 @@ fn report(
     Ok(())
 }
 
+/// Rejects the report of a node that has returned after its volumes were taken over.
+fn require_holder<'a>(
+    state: &ClusterState,
+    node: &NodeName,
+    deployment: &DeploymentName,
+    volumes: impl IntoIterator<Item = &'a String>,
+) -> Result<(), Error> {
+    let mut volumes = volumes.into_iter();
+    if state.has_format_2() && !volumes.any(|volume| holds(state, deployment, volume, node)) {
+        return Err(outdated());
+    }
+    Ok(())
+}
+
+/// Returns true if `node` is in a position to know that the old containers have stopped.
+fn is_fenced(
+    state: &ClusterState,
+    node: &NodeName,
+    since: Timestamp,
+    promotion: &Transfer,
+) -> bool {
+    let from = promotion
+        .from
+        .as_ref()
+        .and_then(|name| state.nodes.get(name));
+    let has_waited =
+        promotion.to == *node && from.and_then(|from| from.unreachable_since) == Some(since);
+    if !state.has_format_2() {
+        return has_waited;
+    }
+
+    let is_guarded = promotion.names().all(|volume| {
+        let record = state.volume_copies.record(&promotion.deployment, volume);
+        let copy = record.and_then(|record| record.standby.as_ref());
+        copy.is_some_and(|copy| copy.fenced_after.is_some())
+    });
+    is_guarded && has_waited || promotion.from.as_ref() == Some(node)
+}
+
 fn change_all(state: &mut ClusterState, each: impl Fn(&DeploymentName, &str, &mut CopyRecord)) {
     for (deployment, records) in &state.volume_copies.records.clone() {
         for volume in records.keys() {
@@ -155,10 +229,16 @@ pub(super) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
     }
     let is_gone = state.holders(deployment, volume).next().is_none();
     let is_unused = is_gone && !state.deployments.contains_key(deployment);
+    let starts_over = is_gone && state.has_format_2();
     change(state, deployment, volume, |record| {
         if record.former.remove(&id.node).is_none() {
             record.standby.take_if(|copy| copy.from == id.node);
             record.lost_with = None;
+            if starts_over {
+                // The store's backups are those of another volume now, and hold the schedule.
+                (record.backup, record.tested, record.arrival) = (None, None, None);
+                record.standby = None;
+            }
         }
         if is_unused {
             *record = CopyRecord {
@@ -171,8 +251,10 @@ pub(super) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
 
 /// Promotes the standby copies of a removed node's volumes, so that their services do not start
 /// empty, and drops the copies that the node had.
-pub(super) fn before_node_removal(state: &mut ClusterState, gone: &NodeName) {
+pub(super) fn before_node_removal(state: &mut ClusterState, node: &Node) {
+    let gone = &node.name;
     transfers::before_node_removal(state, gone);
+    let lost_at = node.unreachable_since.unwrap_or(state.clock);
     let before = state.clone();
     let mut lost = BTreeSet::new();
     for deployment in before.deployments.values() {
@@ -184,9 +266,14 @@ pub(super) fn before_node_removal(state: &mut ClusterState, gone: &NodeName) {
             if copies.any(|(name, it)| before.volume_copies.transfer(name, it).is_some()) {
                 continue;
             }
+            let is_recent = !before.has_format_2() || group.has_recent_standby(&before, lost_at);
             match promotion(&before, &group) {
-                Ok(transfer) => transfers::start(state, &Identity::system(), transfer),
-                Err(_) => lost.extend(group.names().map(|it| (&deployment.name, it.to_owned()))),
+                Ok(transfer) if is_recent => transfers::start(state, &Identity::system(), transfer),
+                _ => lost.extend(
+                    group
+                        .names()
+                        .map(|name| (&deployment.name, name.to_owned())),
+                ),
             }
         }
     }

@@ -6,8 +6,10 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::ServiceName;
-use crate::manifest::host_access::{HostAccessDemand, normal, prechecked_demands};
-use crate::manifest::spec::{DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec};
+use crate::manifest::host_access::{HostAccessDemand, foreign_names, normal, prechecked_demands};
+use crate::manifest::spec::{
+    DeploymentSpec, MountSource, NetworkMode, Placement, ServiceSpec, VolumeSpec,
+};
 
 /// Checks the named services for a caller without the `host` right.
 pub(super) fn check<'a>(
@@ -23,6 +25,11 @@ pub(super) fn check<'a>(
         if let Some(demand) = prechecked_demands(spec, service).first() {
             return Err(demand.refusal(name));
         }
+        let mut claims = foreign_names(spec, service);
+        if let Some((_, demand)) = claims.find(|(volume, _)| !declares(state, spec, volume)) {
+            return Err(demand.refusal(name));
+        }
+
         // Docker resolves a path again after the node has checked it. In between, a container that
         // can write to a parent directory could replace it with a symlink.
         let listed = listed_directories(state, service);
@@ -47,6 +54,16 @@ pub(super) fn check<'a>(
     Ok(())
 }
 
+/// Returns true if the running revision has a volume of this name. Earlier versions accepted any
+/// name, and their deployments must stay updatable.
+fn declares(state: &ClusterState, spec: &DeploymentSpec, volume: &VolumeSpec) -> bool {
+    let current = state.deployments.get(&spec.name);
+    let mut declared = current
+        .into_iter()
+        .flat_map(|current| current.spec().volumes.values());
+    declared.any(|own| own.engine_name == volume.engine_name)
+}
+
 /// Checks a replica that a caller without the `host` right is about to access.
 pub(super) fn check_replica(
     state: &ClusterState,
@@ -57,7 +74,16 @@ pub(super) fn check_replica(
     if let Some(revision) = deployment.revisions.get(&replica.revision) {
         check(state, &revision.spec, [&name])?;
     }
-    // During a rollout, it may share the network of a replica of another revision.
+    check_shared_network(deployment, replica)
+}
+
+/// Fails if a replica is on the host's network through another one. During a rollout, that one may
+/// belong to another revision.
+pub(crate) fn check_shared_network(
+    deployment: &Deployment,
+    replica: &Replica,
+) -> Result<(), Error> {
+    let name = replica.service.base();
     let (mut pending, mut seen) = (vec![replica], BTreeSet::new());
     while let Some(holder) = pending.pop() {
         match deployment.service_of(holder).map(|it| &it.network_mode) {

@@ -25,6 +25,7 @@ services:
     image: penandpaper/newsletter:4
     labels: 4
     mounts: {/data: volume newsletter}
+    needs: host
     networks: {caddy: }
     shares_volumes: true
   comments:

@@ -56,6 +56,12 @@ pub(super) async fn run(
         });
     }
     let answer = removed?;
+    let volume_store = if compromised {
+        volume_store(context).await
+    } else {
+        None
+    };
+
     context
         .printer
         .document(&sorted(&answer)?, |_| match &answer.exposed {
@@ -63,12 +69,22 @@ pub(super) async fn run(
                 format!("{hostname} removed\n"),
                 format!("Removed node {hostname}\n"),
             ),
-            Some(exposure) => format!("{hostname} removed\n{}", advice(exposure)),
+            Some(exposure) => format!("{hostname} removed\n{}", advice(exposure, volume_store)),
         })
 }
 
+/// Returns the store for backups of volumes. If the cluster does not answer, assumes there is one.
+async fn volume_store(context: &Context) -> Option<String> {
+    let read = async {
+        let client = client(&context.global)?;
+        with_retries(|| client.volume_status(messages::StatusRequest::default())).await
+    };
+    read.await
+        .map_or(Some("the store".to_owned()), |status| status.store)
+}
+
 /// Lists the secrets that the node could read and that the operator must replace manually.
-fn advice(exposure: &NodeExposure) -> String {
+fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
     let NodeExposure {
         secrets: exposed,
         cluster_files,
@@ -118,6 +134,13 @@ fn advice(exposure: &NodeExposure) -> String {
              schedule {store}`.\n"
         );
     }
+    if let Some(store) = volume_store {
+        text += &format!(
+            "It could read the backups of volumes in {store}, and the secrets in them: revoke its \
+             access, then run `jaco volume store <empty destination> --new`.\n"
+        );
+    }
+    text += "Replace the credentials of `acme_dns`, if its jacod.yaml had any.\n";
     text += "It received the token of every client that connected to it: revoke those tokens (see \
         `jaco token list`) and issue new ones.\n";
     if !exposed.environments.is_empty() || !exposed.contents.is_empty() {

@@ -11,7 +11,8 @@ use jaco_core::volumes::snapshots::{Retention, origin};
 use jaco_core::volumes::tasks::{CopyTask, CopyWork};
 
 use super::copier::Copier;
-use crate::daemon::services::snapshot_store::{CopyError, DeploymentRepositories};
+use crate::daemon::services::copy_error::CopyError;
+use crate::daemon::services::snapshot_store::DeploymentRepositories;
 
 /// Snapshots by volume.
 pub(super) type TakenSnapshots = BTreeMap<String, VolumeSnapshot>;

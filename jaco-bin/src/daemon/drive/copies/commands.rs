@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use jaco_core::id::ReplicaId;
 use jaco_core::node::intervals::LOCK_INTERVAL;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, ExecOutput, ExecRequest};
-use jaco_core::ports::volume_copies::COMMAND_TIMEOUT;
+use jaco_core::time::format_duration;
 
 use super::copier::Copier;
-use crate::daemon::services::snapshot_store::CopyError;
+use crate::daemon::services::copy_error::CopyError;
 
 /// Number of bytes from the end of a failed command's error output that are reported.
 const LAST_BYTES: usize = 400;
@@ -40,17 +40,25 @@ pub(super) fn check_exit(key: &str, code: i64, output: &str) -> Result<(), CopyE
     ))
 }
 
+/// Returns the error for a command that has exceeded its timeout.
+pub(super) fn timed_out(key: &str, limit: Duration) -> CopyError {
+    let limit = format_duration(limit);
+    CopyError::Failed(format!(
+        "the `{key}` command did not end within {limit} (`backup.timeout`)"
+    ))
+}
+
 impl Copier {
     /// Runs the commands of the setting `key` in order, and stops at the first failure.
     pub(super) async fn run_commands(
         &self,
         key: &str,
         commands: &[(ReplicaId, Vec<String>)],
+        limit: Duration,
     ) -> Result<(), CopyError> {
         for (replica, command) in commands {
-            let run = tokio::time::timeout(COMMAND_TIMEOUT, self.run_command(replica, command));
-            let timed_out = |_| CopyError::Failed(format!("the `{key}` command timed out"));
-            let (code, errors) = run.await.map_err(timed_out)??;
+            let run = tokio::time::timeout(limit, self.run_command(replica, command));
+            let (code, errors) = run.await.map_err(|_| timed_out(key, limit))??;
             check_exit(key, code, &String::from_utf8_lossy(&errors))?;
         }
         Ok(())

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::volume_copies::VolumeHelpers;
-use tokio::sync::Semaphore;
+use jaco_core::ports::volume_guard::VolumeGuard;
 
+use super::slots::WorkerSlots;
 use crate::daemon::member::LocalMember;
 use crate::daemon::services::blobs::BlobService;
 use crate::daemon::services::repositories::NodeRepositories;
@@ -14,26 +15,12 @@ use crate::daemon::services::snapshot_store::StoreService;
 use crate::daemon::services::volume_locks::VolumeLocks;
 use crate::daemon::services::volumes::VolumeService;
 
-/// Limits the workers of a node, and so their memory. Transfers do not wait for a slot.
-pub(in crate::daemon) struct WorkerSlots {
-    pub(super) backups: Semaphore,
-    pub(super) standby: Semaphore,
-}
-
-impl Default for WorkerSlots {
-    fn default() -> Self {
-        Self {
-            backups: Semaphore::new(1),
-            standby: Semaphore::new(2),
-        }
-    }
-}
-
 /// The services needed to copy volumes.
 pub(in crate::daemon) struct Copier {
     pub(crate) member: LocalMember,
     pub(crate) store: StoreService,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
+    pub(crate) guard: Arc<dyn VolumeGuard>,
     pub(crate) volumes: Arc<VolumeService>,
     pub(crate) locks: Arc<VolumeLocks>,
     pub(crate) repositories: Arc<NodeRepositories>,

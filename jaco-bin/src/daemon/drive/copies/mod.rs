@@ -1,8 +1,13 @@
 //! Copy driver: runs this node's backups, test restores, standby copies and transfers.
 
+mod backup;
 mod capture;
 mod commands;
 mod copier;
+mod leftovers;
+mod slots;
+mod stage;
+mod standby;
 mod work;
 
 use std::collections::BTreeMap;
@@ -11,25 +16,34 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
-use jaco_core::node::intervals::{COPY_INTERVAL, LOCK_INTERVAL, REPOSITORY_SWEEP_INTERVAL};
-use jaco_core::volumes::standby::Outages;
-use jaco_core::volumes::tasks::{CopyTask, IncomingVolume, due, incoming};
+use jaco_core::node::intervals::{
+    COPY_INTERVAL, LOCK_INTERVAL, REPOSITORY_SWEEP_INTERVAL, RESYNC_INTERVAL,
+};
+use jaco_core::volumes::failover::StrandedGroups;
+use jaco_core::volumes::standby::{Outages, scrub_delay};
+use jaco_core::volumes::tasks::{CopyTask, due};
 use tokio::time::Instant;
 
 pub(super) use copier::Copier;
 
-use crate::daemon::services::snapshot_store::CopyError;
+use crate::daemon::services::copy_error::CopyError;
 use crate::daemon::supervisor::{
     LoopSpec, Reads, Reconciler, Supervisor, TaskSet, without_deadline,
 };
 
+/// The keys of the periodic checks.
+const VOLUME_CHECK: &str = "volumes";
+const STANDBY_CHECK: &str = "standby copies";
+
 pub(super) struct CopyLoop {
     copier: Arc<Copier>,
     tasks: TaskSet<u64>,
+    checks: TaskSet<&'static str>,
     /// The running tasks, by their key in `tasks`.
     running: BTreeMap<u64, CopyTask>,
     last_key: u64,
     outages: Outages,
+    stranded: StrandedGroups,
     started_at: Instant,
     swept_at: Instant,
 }
@@ -39,29 +53,64 @@ impl CopyLoop {
         Self {
             copier: Arc::new(copier),
             tasks: TaskSet::new(supervisor, "volume_copy"),
+            checks: TaskSet::new(supervisor, "volume_check"),
             running: BTreeMap::new(),
             last_key: 0,
             outages: Outages::default(),
+            stranded: StrandedGroups::default(),
             started_at: Instant::now(),
             swept_at: Instant::now(),
         }
     }
 
-    /// Releases or removes the volumes of transfers that have ended.
-    async fn settle_incoming(&self, state: &ClusterState) -> Result<(), CopyError> {
-        let copier = &self.copier;
-        for (volume, (deployment, transfer)) in copier.locks.incoming() {
-            let mut running = self.running.values().flat_map(CopyTask::names);
-            match incoming(state, &copier.member.name, (&deployment, &volume), transfer) {
-                IncomingVolume::Arrived => {}
-                IncomingVolume::Abandoned if !running.any(|it| it == volume) => {
-                    without_deadline(copier.helpers.discard(&volume)).await?;
-                }
-                IncomingVolume::Abandoned | IncomingVolume::Loading => continue,
-            }
-            copier.locks.set_incoming(&volume, None)?;
+    /// Begins the automatic promotions that are this node's to decide.
+    async fn promote(&mut self, state: &ClusterState) {
+        let (member, running) = (&self.copier.member, self.started_at.elapsed());
+        for (deployment, event) in self.outages.due(state, &member.name, running) {
+            member.write(member.copy_report(&deployment, event)).await;
         }
-        Ok(())
+
+        for handover in self.stranded.due(state, &member.name, running) {
+            let writers = self
+                .copier
+                .guard
+                .has_writers(&handover.volumes, &handover.containers);
+            if writers.await == Ok(false) {
+                let (deployment, _) = &handover.volumes[0];
+                member
+                    .write(member.copy_report(deployment, handover.event))
+                    .await;
+            }
+        }
+    }
+
+    /// Starts the checks of volumes and standby copies. Each ends with the wait for its next round.
+    fn start_checks(&mut self) {
+        if !self.checks.busy().contains(VOLUME_CHECK) {
+            let volumes = Arc::clone(&self.copier.volumes);
+            self.checks.spawn(
+                VOLUME_CHECK,
+                without_deadline(async move {
+                    volumes.cleaned_up().await;
+                    if let Err(error) = volumes.presence.check_all().await {
+                        tracing::debug!(subsystem = "runtime", %error, "failed to check volumes");
+                    }
+                    tokio::time::sleep(RESYNC_INTERVAL).await;
+                }),
+            );
+        }
+
+        if !self.checks.busy().contains(STANDBY_CHECK) {
+            let repositories = Arc::clone(&self.copier.repositories);
+            self.checks.spawn(
+                STANDBY_CHECK,
+                without_deadline(async move {
+                    let began = Instant::now();
+                    repositories.scrub().await;
+                    tokio::time::sleep(scrub_delay(began.elapsed())).await;
+                }),
+            );
+        }
     }
 
     fn start_due(&mut self, state: &ClusterState) {
@@ -88,21 +137,25 @@ impl Reconciler for CopyLoop {
     type Error = CopyError;
 
     async fn woken(&mut self) {
-        self.tasks.finished().await;
+        tokio::select! {
+            () = self.tasks.finished() => {}
+            () = self.checks.finished() => {}
+        }
     }
 
     async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, CopyError> {
         self.running
             .retain(|key, _| self.tasks.busy().contains(key));
-        let settled = self.settle_incoming(state).await;
+        let busy: Vec<&str> = self.running.values().flat_map(CopyTask::names).collect();
+        let settled = without_deadline(self.copier.settle_transfers(state, &busy)).await;
+
         self.start_due(state);
-        let (copier, running) = (&self.copier, self.started_at.elapsed());
-        for (deployment, event) in self.outages.due(state, &copier.member.name, running) {
-            copier.member.write(copier.report(&deployment, event)).await;
-        }
+        self.start_checks();
+        self.promote(state).await;
+
         if self.swept_at.elapsed() >= REPOSITORY_SWEEP_INTERVAL {
             self.swept_at = Instant::now();
-            without_deadline(copier.repositories.sweep()).await?;
+            without_deadline(self.copier.repositories.sweep()).await?;
         }
         let mut deployments = state.deployments.values();
         let is_idle =

@@ -3,6 +3,7 @@
 
 mod early_checks;
 mod last_lines;
+mod paused_checks;
 mod probes;
 mod tasks;
 
@@ -20,6 +21,7 @@ use jaco_core::node::report::{self, ReplicaActivity};
 use jaco_core::node::supervision::TASK_DEADLINE;
 use jaco_core::ports::container_runtime::{ObservedContainer, RuntimeEvents};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
+use jaco_core::volumes::standby::explain_expiry;
 
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{LoopSpec, Reads, Reconciler, Wake};
@@ -60,7 +62,8 @@ impl Reconciler for RuntimeLoop {
         // stale.
         let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
         let paused = tasks.volumes.paused();
-        let observed = tasks.runtime.observe(&member.cluster).await?;
+        let mut observed = tasks.runtime.observe(&member.cluster).await?;
+        paused_checks::dispatch(tasks, &desired, &mut observed);
         probes::run(tasks, state, &desired, &observed).await;
         dispatch(tasks, &desired, &observed, &busy);
         early_checks::dispatch(tasks, &desired, &observed);
@@ -84,6 +87,7 @@ impl Reconciler for RuntimeLoop {
                 .retain(|replica, _| desired.contains_key(replica));
             report::changes(&desired, &local, member.clock.now())
         };
+        explain_kills(tasks, &desired, &mut changes);
         last_lines::add(&*tasks.logs, &desired, &mut changes).await;
         if state.led_term != self.reported_term {
             self.reported_term = state.led_term;
@@ -106,6 +110,24 @@ impl Reconciler for RuntimeLoop {
             member.clock.now(),
         ))
     }
+}
+
+/// Names the lease in the observations of containers that the guard has killed.
+fn explain_kills(
+    tasks: &ReplicaTasks,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    changes: &mut Vec<Observed>,
+) {
+    changes.retain_mut(|change| {
+        let observation = &mut change.observation;
+        let id = observation.container_id.as_deref();
+        if !change.is_crash || !id.is_some_and(|id| tasks.guard.has_killed(id)) {
+            return true;
+        }
+
+        explain_expiry(observation);
+        *observation != desired[&change.replica].replica.observed
+    });
 }
 
 fn by_replica(observed: Vec<ObservedContainer>) -> BTreeMap<ReplicaId, ObservedContainer> {

@@ -13,12 +13,15 @@ use jaco_core::manifest::spec::ServiceSpec;
 use jaco_core::node::bridges;
 use jaco_core::node::containers::{self, DesiredReplica};
 use jaco_core::node::intervals::{ENGINE_RETRY_AFTER, LOCK_INTERVAL, REPORT_RETRY_AFTER};
+use jaco_core::node::paused_checks::PausedChecks;
 use jaco_core::node::pulls::{Fetch, ImageNeed};
 use jaco_core::node::report::{self, LocalReportInputs, ReplicaActivity};
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
+use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::{
     ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
 };
+use jaco_core::volumes::OwnedVolume;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tracing::{Instrument, Span};
@@ -44,6 +47,7 @@ const MAX_STARTS: usize = 8;
 /// The state that the runtime loop shares with its tasks.
 pub(crate) struct RuntimeState {
     pub(super) local: Mutex<LocalReportInputs>,
+    pub(super) paused_checks: Mutex<PausedChecks>,
     /// Notified when a task finishes, the engine reports an event or a pull makes progress.
     pub(super) wake: Notify,
     slots: Semaphore,
@@ -58,6 +62,7 @@ impl Default for RuntimeState {
     fn default() -> Self {
         Self {
             local: Mutex::default(),
+            paused_checks: Mutex::default(),
             wake: Notify::new(),
             slots: Semaphore::new(MAX_STARTS),
             pulls: Mutex::default(),
@@ -84,6 +89,7 @@ pub(in crate::daemon) struct ReplicaTasks {
     pub(crate) volumes: Arc<VolumeService>,
     pub(crate) unnamed: Arc<NodeUnnamedVolumes>,
     pub(crate) locks: Arc<VolumeLocks>,
+    pub(crate) guard: Arc<dyn VolumeGuard>,
 }
 
 impl ReplicaTasks {
@@ -173,7 +179,13 @@ impl ReplicaTasks {
         })?;
         let state = member.state();
         self.unnamed.mount(&state, wanted, &mut request).await?;
-        self.await_volumes(replica, &request).await;
+
+        let owner = &wanted.replica.deployment;
+        let named = request.volumes.values().filter(|volume| volume.is_plain());
+        let named: Vec<OwnedVolume> = named
+            .map(|volume| (owner.clone(), volume.engine_name.clone()))
+            .collect();
+        self.await_volumes(replica, &request, &named).await?;
         if !without_deadline(self.report_volumes(replica)).await {
             return Ok(());
         }
@@ -197,39 +209,61 @@ impl ReplicaTasks {
         tracing::info!(subsystem = "runtime", %replica, "starting container");
         self.runtime.start(&request).await?;
         self.meter.record(Measured::ContainerStarted);
+
+        // This enters new volumes into the ledger. After a failure, the periodic check does.
+        let _ = self.volumes.presence.first_lost(&named).await;
         Ok(())
     }
 
     /// Waits until the container's volumes may be used, or the replica is no longer active.
-    async fn await_volumes(&self, replica: &ReplicaId, request: &ContainerRequest) {
-        let volumes = &self.volumes;
-        let names = request.volumes.values().map(|it| it.engine_name.clone());
+    async fn await_volumes(
+        &self,
+        replica: &ReplicaId,
+        request: &ContainerRequest,
+        named: &[OwnedVolume],
+    ) -> Result<(), RuntimeError> {
+        let names = request
+            .volumes
+            .values()
+            .map(|volume| volume.engine_name.clone());
         let names: BTreeSet<String> = names.collect();
         let show = |work| {
             self.shared.local.lock().work.insert(replica.clone(), work);
             self.shared.wake.notify_one();
         };
+
         let mut has_waited = false;
         loop {
             let state = self.member.state();
             let here = state.replica(replica).ok();
-            let locked = here
-                .filter(|it| it.phase == Phase::Active)
-                .and_then(|here| {
-                    let is_locked =
-                        |name: &&String| self.locks.is_locked(&state, &here.deployment, name);
-                    (volumes.first_unfinished(&names))
-                        .or_else(|| names.iter().find(is_locked).cloned())
-                });
-            let Some(locked) = locked else { break };
+            let Some(here) = here.filter(|here| here.phase == Phase::Active) else {
+                break;
+            };
+
+            let is_locked = |name: &&String| {
+                self.locks
+                    .is_locked(&state, &(here.deployment.clone(), (*name).clone()))
+            };
+            let locked = self.volumes.first_unfinished(&names);
+            let (volume, interval) = match locked.or_else(|| names.iter().find(is_locked).cloned())
+            {
+                Some(volume) => (volume, LOCK_INTERVAL),
+                None => match self.volumes.presence.first_lost(named).await? {
+                    Some(volume) => (volume, ENGINE_RETRY_AFTER),
+                    None => break,
+                },
+            };
+
             if !std::mem::replace(&mut has_waited, true) {
-                show(ReplicaActivity::AwaitingVolume(locked));
+                show(ReplicaActivity::AwaitingVolume(volume));
             }
-            without_deadline(self.member.changed_after(state.index, LOCK_INTERVAL)).await;
+            without_deadline(self.member.changed_after(state.index, interval)).await;
         }
+
         if has_waited {
             show(ReplicaActivity::Starting);
         }
+        Ok(())
     }
 
     /// Waits until the state records that this node holds the service's data, so that the scheduler

@@ -1,0 +1,217 @@
+//! Checks that this node's volumes still exist and whose they are. See
+//! `jaco_core::volumes::presence`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::ports::RuntimeError;
+use jaco_core::ports::volume_store::VolumeStore;
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::ownership::owns;
+use jaco_core::volumes::presence::{
+    Presence, VolumeLedger, assigned, is_recorded_missing, was_created,
+};
+use parking_lot::Mutex;
+
+use super::durable_file::DurableFile;
+use super::volume_locks::VolumeLocks;
+use crate::daemon::member::LocalMember;
+
+/// The file in the data directory that holds the ledger.
+const LEDGER: &str = "seen-volumes.json";
+
+pub(crate) struct VolumePresence {
+    member: LocalMember,
+    store: Arc<dyn VolumeStore>,
+    locks: Arc<VolumeLocks>,
+    ledger: DurableFile<VolumeLedger>,
+    changes: Arc<Mutex<VolumeChanges>>,
+}
+
+/// The volumes that the node itself is filling or removing. Docker's answers about them prove
+/// nothing.
+#[derive(Default)]
+struct VolumeChanges {
+    active: Vec<String>,
+    /// The number of changes that have ended.
+    ended: u64,
+}
+
+/// Marks a volume as changing until it is dropped.
+pub(crate) struct VolumeChange {
+    changes: Arc<Mutex<VolumeChanges>>,
+    volume: String,
+}
+
+impl Drop for VolumeChange {
+    fn drop(&mut self) {
+        let mut changes = self.changes.lock();
+        if let Some(at) = changes.active.iter().position(|name| *name == self.volume) {
+            changes.active.swap_remove(at);
+        }
+        changes.ended += 1;
+    }
+}
+
+impl VolumePresence {
+    pub(crate) fn open(
+        member: LocalMember,
+        data_dir: &Path,
+        store: Arc<dyn VolumeStore>,
+        locks: Arc<VolumeLocks>,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            member,
+            store,
+            locks,
+            ledger: DurableFile::open(data_dir.join(LEDGER))?,
+            changes: Arc::default(),
+        })
+    }
+
+    /// Returns true if the volume exists, and belongs to that deployment.
+    pub(crate) async fn is_owned(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        let presence = self.look_up(id).await?;
+        Ok(owns(&self.member.state(), &self.member.name, id, presence))
+    }
+
+    /// Fails if a volume of this name has no labels, and the deployment has not adopted it.
+    pub(crate) async fn check_adoption(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
+        if self.look_up(id).await? == Presence::Unlabelled && !self.is_owned(id).await? {
+            return Err(RuntimeError::VolumeNotOwned(id.1.clone()));
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the first volume that has held data and is gone.
+    pub(crate) async fn first_lost(
+        &self,
+        volumes: &[OwnedVolume],
+    ) -> Result<Option<String>, RuntimeError> {
+        for id in volumes {
+            if self.is_lost(id).await? {
+                return Ok(Some(id.1.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns true if Docker has no volume of this name that the deployment could use.
+    pub(crate) async fn is_absent(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        Ok(self.look_up(id).await? == Presence::Absent)
+    }
+
+    /// Returns true if the volume of this name is the very one that a transfer has created.
+    pub(crate) async fn was_created(
+        &self,
+        volume: &str,
+        transfer: u64,
+    ) -> Result<bool, RuntimeError> {
+        let labels = self.store.labels(volume).await?;
+        Ok(labels.is_some_and(|labels| was_created(&labels, transfer)))
+    }
+
+    /// Returns true if a volume has held data and is gone. Reports its loss or its return.
+    async fn is_lost(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        let (member, volume) = (&self.member, id.1.as_str());
+        let finding = loop {
+            let ended = self.changes.lock().ended;
+            let seen = self.ledger.read(|ledger| ledger.seen(id));
+            let presence = self.look_up(id).await?;
+
+            let changes = self.changes.lock();
+            if changes.active.iter().any(|name| name == volume) || self.locks.is_incoming(volume) {
+                break None;
+            }
+
+            // Otherwise the answer may be older than the volume's creation or removal.
+            if changes.ended == ended && self.ledger.read(|ledger| ledger.seen(id)) == seen {
+                let state = member.state();
+                let observe =
+                    |ledger: &mut VolumeLedger| ledger.observe(&state, &member.name, id, presence);
+                break self
+                    .ledger
+                    .update(observe)
+                    .map_err(|error| ledger_error(&error))?;
+            }
+        };
+
+        if let Some(finding) = &finding {
+            tracing::warn!(
+                subsystem = "runtime",
+                volume,
+                ?finding,
+                "volume changed outside JACO"
+            );
+            member.report_finding(id, finding).await;
+        }
+        Ok(finding == Some(CopyFinding::VolumeMissing) || is_recorded_missing(&member.state(), id))
+    }
+
+    /// Checks the volumes that the state assigns to this node, and those that others took over.
+    pub(crate) async fn check_all(&self) -> Result<(), RuntimeError> {
+        let (state, node) = (self.member.state(), &self.member.name);
+        let pruned = self
+            .ledger
+            .update(|ledger| ledger.prune(&self.member.state(), node));
+        pruned.map_err(|error| ledger_error(&error))?;
+
+        let assigned = assigned(&state, node);
+        if assigned.is_empty() && state.volume_copies.records.is_empty() {
+            return Ok(());
+        }
+
+        let listed = self.store.list(&self.member.cluster).await?.into_iter();
+        let labelled: BTreeSet<OwnedVolume> = listed
+            .map(|volume| (volume.deployment, volume.name))
+            .collect();
+
+        let others = labelled.iter().filter(|id| !assigned.contains(id));
+        for id in others.filter(|(owner, name)| state.volume_copies.record(owner, name).is_some()) {
+            self.is_lost(id).await?;
+        }
+
+        for id in assigned {
+            let is_known = self.ledger.read(|ledger| ledger.seen(&id)) == Some(Presence::Labelled);
+            if !is_known || !labelled.contains(&id) || is_recorded_missing(&state, &id) {
+                self.is_lost(&id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Suspends the checks of a volume that the node is about to fill or remove.
+    pub(crate) fn begin_change(&self, volume: &str) -> VolumeChange {
+        self.changes.lock().active.push(volume.to_owned());
+
+        VolumeChange {
+            changes: Arc::clone(&self.changes),
+            volume: volume.to_owned(),
+        }
+    }
+
+    /// Begins a deliberate removal, after which the absence of the volume is not a loss.
+    pub(crate) fn begin_removal(&self, id: &OwnedVolume) -> Result<VolumeChange, RuntimeError> {
+        let change = self.begin_change(&id.1);
+        let forgotten = self.ledger.update(|ledger| ledger.forget(id));
+
+        forgotten.map_err(|error| ledger_error(&error))?;
+        Ok(change)
+    }
+
+    async fn look_up(&self, (deployment, volume): &OwnedVolume) -> Result<Presence, RuntimeError> {
+        let labels = self.store.labels(volume).await?;
+        Ok(Presence::of(
+            labels.as_ref(),
+            &self.member.cluster,
+            deployment,
+        ))
+    }
+}
+
+fn ledger_error(error: &io::Error) -> RuntimeError {
+    RuntimeError::Refused(format!("cannot write {LEDGER}: {error}"))
+}

@@ -1,0 +1,174 @@
+//! Leases, pauses and standby copies while the daemon, the engine or the disk of a node fails.
+
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::ensure;
+use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};
+use jaco_testkit::project::Project;
+use serde_json::Value;
+
+use crate::support::{apply, bed, builder};
+
+/// Writes a large file once, and a small one all the time.
+const WRITER: &str = "trap exit TERM; cd /data; \
+    [ -e ledger ] || head -c 2000000 /dev/urandom >ledger; \
+    while sleep 0.1; do date >>log; done";
+
+fn deploy(bed: &Bed, project: &Project, settings: &str, keys: &str) {
+    let compose = format!(
+        "services:\n  db: {{image: '{}', volumes: ['data:/data'], command: [sh, -c, '{WRITER}'], \
+         {keys}}}\nvolumes: {{data: {{}}}}\n",
+        bed.image("sleep:1")
+    );
+    let jaco = format!("deployment: shop\nvolumes: {{data: {{{settings}}}}}\n");
+
+    project.write("compose.yaml", &compose).unwrap();
+    project.write("jaco.yaml", &jaco).unwrap();
+    apply(bed.host(1), project);
+}
+
+/// Waits until the volume's row in `jaco volume status` satisfies a condition.
+fn volume(host: &Host, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    let row = poll_ok(SOON, what, || {
+        let row = host.jaco_json(&["volume", "status"])?["volumes"][0].take();
+        ensure!(holds(&row), "{row}");
+        Ok(row)
+    });
+    row.unwrap()
+}
+
+/// Waits for a standby copy, and returns the volume's host and that of the copy.
+fn hosts(bed: &Bed, is_ready: impl Fn(&Value) -> bool) -> (&Host, &Host) {
+    let row = volume(bed.host(1), "a standby copy", is_ready);
+    let named = |key: &str| bed.hosts().iter().find(|host| row[key] == host.name());
+
+    (named("node").unwrap(), named("standby_node").unwrap())
+}
+
+fn inspect(host: &Host, format: &str) -> String {
+    let id = host
+        .docker_text(&["ps", "--quiet", "--filter", "name=shop-db"])
+        .unwrap();
+    host.docker_text(&["inspect", "--format", format, &id])
+        .unwrap()
+}
+
+fn is_alive(pid: &str) -> bool {
+    fs::read_link(format!("/proc/{pid}/exe")).is_ok()
+}
+
+/// Returns a file of a host's standby copy that holds the large file.
+fn large_pack(host: &Host) -> Option<PathBuf> {
+    let data = host
+        .daemon()
+        .data()
+        .join("standby/shop/jaco_shop_data/data");
+    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+
+    let mut packs = entries(&data).flat_map(|folder| entries(&folder.path()));
+    let large = packs.find(|pack| pack.metadata().is_ok_and(|file| file.len() > 1_000_000));
+    large.map(|pack| pack.path())
+}
+
+#[test]
+fn guard_kills_without_the_engine_and_the_daemon() {
+    let bed = builder("fenced", 3)
+        .engine_flag("--live-restore")
+        .build()
+        .unwrap();
+    bed.form_cluster().unwrap();
+    let project = Project::new("fenced").unwrap();
+    deploy(&bed, &project, "standby: 5s, promote_after: 30s", "");
+
+    let (home, standby) = hosts(&bed, |row| row["promote_after_seconds"] == 30);
+    let writer = inspect(home, "{{.State.Pid}}");
+    home.kill_engine().unwrap();
+    home.kill_daemon().unwrap();
+    assert!(is_alive(&writer));
+
+    let has_begun = |row: &Value| row["transfer"].is_object() || row["node"] == standby.name();
+    volume(standby, "the promotion begins", has_begun);
+    assert!(!is_alive(&writer));
+
+    home.start_engine().unwrap();
+}
+
+#[test]
+fn repaired_copy_takes_over_from_a_node_without_docker() {
+    let bed = bed("nodocker", 2);
+    bed.form_cluster().unwrap();
+    let project = Project::new("nodocker").unwrap();
+    deploy(&bed, &project, "standby: 5s, promote_after: 30s", "");
+
+    let (home, standby) = hosts(&bed, |row| row["promote_after_seconds"] == 30);
+    let checksum = ["exec", "shop/db", "--", "md5sum", "/data/ledger"];
+    let before = poll_ok(SOON, "a checksum", || home.jaco_text(&checksum)).unwrap();
+
+    poll_until(SOON, "the file is copied", || large_pack(standby).is_some()).unwrap();
+    let pack = large_pack(standby).unwrap();
+    let mut bytes = fs::read(&pack).unwrap();
+    bytes[500_000] ^= 1;
+    fs::write(&pack, &bytes).unwrap();
+
+    poll_until(SOON, "the file is copied again", || {
+        !pack.exists() && large_pack(standby).is_some()
+    })
+    .unwrap();
+    let repairing = volume(standby, "the status", |_| true)["standby_at"].take();
+    volume(standby, "a later copy", |row| {
+        row["standby_at"] != repairing
+    });
+
+    home.stop_engine().unwrap();
+    volume(standby, "the promotion", |row| {
+        row["node"] == standby.name()
+    });
+    let after = poll_ok(SOON, "a checksum", || standby.jaco_text(&checksum)).unwrap();
+    assert_eq!(after, before);
+}
+
+#[test]
+fn pauses_end_and_health_checks_go_on() {
+    let bed = bed("pauses", 2);
+    bed.form_cluster().unwrap();
+    let project = Project::new("pauses").unwrap();
+
+    // The apply waits for a check, which Docker never runs between these pauses.
+    let check = "healthcheck: {test: 'test -e /data/log', interval: 12s}";
+    deploy(&bed, &project, "standby: 5s", check);
+
+    let (home, _) = hosts(&bed, |row| row["standby_node"].is_string());
+    let is_paused = || inspect(home, "{{.State.Paused}}") == "true";
+
+    // An export keeps the container paused for as long as its client does not read.
+    let mut export = Command::new(env!("CARGO_BIN_EXE_jaco"));
+    export.args(["volume", "backup", "shop/data", "-"]);
+    export.envs(home.environment()).stdout(Stdio::piped());
+
+    let grow = [
+        "exec",
+        "shop/db",
+        "--",
+        "sh",
+        "-c",
+        "head -c 50000000 /dev/urandom >/data/large",
+    ];
+    poll_ok(SOON, "a large file", || home.jaco_text(&grow)).unwrap();
+    let mut export = export.spawn().unwrap();
+    export
+        .stdout
+        .as_mut()
+        .unwrap()
+        .read_exact(&mut [0])
+        .unwrap();
+
+    home.kill_daemon().unwrap();
+    assert!(is_paused());
+    poll_until(SOON, "the guard resumes the container", || !is_paused()).unwrap();
+
+    export.kill().unwrap();
+    export.wait().unwrap();
+}

@@ -1,0 +1,101 @@
+//! Applies what nodes have found out about volumes and their copies.
+
+use std::fmt::Display;
+
+use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
+use super::events::record;
+use super::transfers::forget_users;
+use crate::cluster::audit::EventType;
+use crate::cluster::copy_findings::{CopyFinding, STANDBY_DAMAGED};
+use crate::cluster::lost_volumes::{display_key, is_missing};
+use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::{CopyKind, FormerCopy};
+use crate::cluster::volumes::VolumeId;
+use crate::error::Error;
+use crate::id::Identity;
+
+/// Maximum length of a recorded warning, in characters.
+const MAX_WARNING: usize = 500;
+
+/// Applies a finding of the node in `id`.
+pub(super) fn apply(
+    state: &mut ClusterState,
+    id: &VolumeId,
+    finding: &CopyFinding,
+) -> Result<(), Error> {
+    let (deployment, volume, node) = (&id.deployment, id.volume.as_str(), &id.node);
+    let now = state.clock;
+
+    match finding {
+        CopyFinding::VolumeMissing => {
+            require_settled(state, id)?;
+            change(state, deployment, volume, |record| {
+                record.lost_with = Some(node.clone());
+            });
+            forget_users(state, deployment, &[volume]);
+            audit(state, id, EventType::VolumeRemove, ("outcome", &"missing"));
+        }
+        CopyFinding::VolumeReturned if !holds(state, deployment, volume, node) => {
+            change(state, deployment, volume, |record| {
+                record
+                    .former
+                    .entry(node.clone())
+                    .or_insert(FormerCopy::SetAside);
+            });
+        }
+        CopyFinding::VolumeReturned => {
+            require_settled(state, id)?;
+            if is_missing(state, deployment, volume) {
+                change(state, deployment, volume, |record| record.lost_with = None);
+                audit(state, id, EventType::VolumeRestore, ("outcome", &"found"));
+            }
+        }
+        CopyFinding::StandbyDamaged => change(state, deployment, volume, |record| {
+            if (record.standby.as_ref()).is_some_and(|copy| copy.node == *node) {
+                let damage = failure(None, STANDBY_DAMAGED, URGENT_BACKOFF, now);
+                record.failures.insert(CopyKind::Standby, damage);
+            }
+        }),
+        CopyFinding::Unguarded => change(state, deployment, volume, |record| {
+            if let Some(copy) = record.standby.as_mut().filter(|copy| copy.from == *node) {
+                copy.fenced_after = None;
+            }
+        }),
+        CopyFinding::BackupsGone => change(state, deployment, volume, |record| {
+            (record.backup, record.tested, record.answered) = (None, None, None);
+        }),
+        CopyFinding::BackupsRemoved(count) => {
+            let outcome = format!("retention removed {count} from the store");
+            audit(state, id, EventType::VolumeBackup, ("outcome", &outcome));
+        }
+        CopyFinding::Inexact(warning) => {
+            let warning: String = warning.chars().take(MAX_WARNING).collect();
+            audit(state, id, EventType::VolumeTransfer, ("warning", &warning));
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless the node holds the volume, and no transfer is replacing it.
+fn require_settled(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
+    let transfer = state.volume_copies.transfer(&id.deployment, &id.volume);
+    if transfer.is_some() || !holds(state, &id.deployment, &id.volume, &id.node) {
+        return Err(outdated());
+    }
+    Ok(())
+}
+
+/// Records an event. It has no key `volume`, with which a node would take it for a grant of access.
+fn audit(state: &mut ClusterState, id: &VolumeId, kind: EventType, detail: (&str, &dyn Display)) {
+    let deployment = state.deployments.get(&id.deployment);
+    let key = deployment.map(|deployment| display_key(deployment.spec(), &id.volume));
+    let key = key.unwrap_or(&id.volume).to_owned();
+
+    let payload: &[(&str, &dyn Display)] = &[
+        ("deployment", &id.deployment),
+        ("volumes", &key),
+        ("node", &id.node),
+        detail,
+    ];
+    record(state, &Identity::system(), kind, payload);
+}

@@ -1,0 +1,122 @@
+//! Rules that keep a backup from displacing good ones, and that bound its commands.
+
+use std::time::Duration;
+
+use super::OwnedVolume;
+use super::snapshots::Retention;
+use super::store::StoreSettings;
+use super::tasks::CopyTask;
+use crate::cluster::ClusterState;
+use crate::cluster::lost_volumes::display_key;
+use crate::cluster::volume_copies::{TransferKind, VolumeSnapshot};
+use crate::manifest::spec::DeploymentSpec;
+use crate::ports::volume_copies::COMMAND_TIMEOUT;
+
+/// The contents that the repository of a volume must have before a backup is written to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExpectedRepository {
+    /// It must exist, because the state records a backup in it.
+    Existing,
+    /// It must have no backups. They would be those of an earlier volume of this name, and backups
+    /// of the new one, which is probably empty, would displace them.
+    Unused,
+    /// An operator has asked for this backup, or has restored the volume from the repository.
+    Any,
+}
+
+impl ExpectedRepository {
+    /// Returns the expectation for a volume.
+    pub fn of(state: &ClusterState, (deployment, volume): &OwnedVolume) -> Self {
+        let Some(record) = state.volume_copies.record(deployment, volume) else {
+            return Self::Unused;
+        };
+        let arrival = record.arrival.as_ref();
+        let was_restored = arrival.is_some_and(|arrival| {
+            arrival.kind == TransferKind::Restore && arrival.data_at.is_some()
+        });
+
+        if record.backup.is_some() {
+            Self::Existing
+        } else if record.requested.is_some() || was_restored {
+            Self::Any
+        } else {
+            Self::Unused
+        }
+    }
+}
+
+/// Returns the volumes that the state records a backup of.
+pub fn recorded(state: &ClusterState) -> Vec<OwnedVolume> {
+    let mut recorded = Vec::new();
+    for (deployment, records) in &state.volume_copies.records {
+        let backed_up = records.iter().filter(|(_, record)| record.backup.is_some());
+        recorded.extend(backed_up.map(|(volume, _)| (deployment.clone(), volume.clone())));
+    }
+    recorded
+}
+
+/// Returns the volumes that an apply of `spec` would create empty, and back up.
+pub fn starting_empty(state: &ClusterState, spec: &DeploymentSpec) -> Vec<OwnedVolume> {
+    let policies = spec.policies.iter();
+    let keys = policies.filter(|(_, policy)| policy.backup.is_some());
+    let names = keys.filter_map(|(key, _)| Some(&spec.volumes.get(key)?.engine_name));
+
+    let copies = &state.volume_copies;
+    let new = names.filter(|name| {
+        state.holders(&spec.name, name).next().is_none()
+            && (copies.record(&spec.name, name)).is_none_or(|record| record.lost_with.is_none())
+    });
+    new.map(|name| (spec.name.clone(), name.clone())).collect()
+}
+
+/// Returns the message for a volume whose repository has the backups of an earlier one.
+pub fn earlier_backups(spec: &DeploymentSpec, volume: &str) -> String {
+    let target = format!("{}/{}", spec.name, display_key(spec, volume));
+    format!(
+        "the store has backups of an earlier volume {target}, so its schedule is on hold; restore \
+         them with `jaco volume restore {target} --snapshot latest`, or back up the new contents \
+         with `jaco volume snapshot {target}`"
+    )
+}
+
+/// Returns the IDs to remove from the store after `new` was taken.
+pub fn expired(
+    retention: &Retention,
+    settings: &StoreSettings,
+    all: &[VolumeSnapshot],
+    new: &VolumeSnapshot,
+) -> Vec<String> {
+    let min_age = Duration::from_secs(settings.min_age_seconds);
+    let is_protected = |id: &String| {
+        let mut all = all.iter();
+        all.any(|snapshot| snapshot.id == *id && new.at.since(snapshot.at) < min_age)
+    };
+
+    let mut expired = retention.expired(all, new);
+    expired.retain(|id| !is_protected(id));
+    expired
+}
+
+/// Returns true if the removal of `count` backups belongs in the audit log. A schedule removes one
+/// with each backup.
+pub fn is_notable_removal(state: &ClusterState, id: &OwnedVolume, count: usize) -> bool {
+    let record = state.volume_copies.record(&id.0, &id.1);
+    let is_requested = record.is_some_and(|record| record.requested.is_some());
+
+    count > 1 || count == 1 && is_requested
+}
+
+/// Returns the maximum run time of each `before`, `after` and `check` command of a task.
+pub fn command_timeout(state: &ClusterState, task: &CopyTask) -> Duration {
+    let deployment = state.deployments.get(&task.deployment);
+    let services = deployment
+        .into_iter()
+        .flat_map(|deployment| deployment.spec().services.values());
+
+    let timeouts = services.flat_map(|service| service.extras().backup_timeouts);
+    let own = timeouts.filter(|(key, _)| task.volumes.contains_key(key));
+    own.map(|(_, timeout)| timeout)
+        .max()
+        .unwrap_or(COMMAND_TIMEOUT)
+}

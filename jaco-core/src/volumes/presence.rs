@@ -1,0 +1,166 @@
+//! Distinguishes a vanished volume from a new one.
+//!
+//! The state assigns a volume to a node before Docker creates it. The node therefore keeps a ledger
+//! of the volumes that it has seen, in its data directory, which outlives Docker's disk. A volume
+//! that is in the ledger and not in Docker is a loss, and is never created again as an empty one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::OwnedVolume;
+use crate::cluster::ClusterState;
+use crate::cluster::copy_findings::CopyFinding;
+use crate::cluster::lost_volumes::{is_missing, is_only_copy};
+use crate::cluster::volume_copies::TransferKind;
+use crate::id::{ClusterId, DeploymentName, NodeName};
+use crate::manifest::spec::VolumeSpec;
+use crate::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL};
+
+/// The label with the ID of the transfer that has created a volume. The name does not identify such
+/// a volume, since the disk with the original can return at any time.
+const TRANSFER_LABEL: &str = "jaco.transfer";
+
+/// Marks a volume that a transfer may create.
+pub fn mark_created(volume: &mut VolumeSpec, transfer: u64) {
+    volume
+        .labels
+        .insert(TRANSFER_LABEL.to_owned(), transfer.to_string());
+}
+
+/// Returns true if a transfer has created the volume with these labels.
+pub fn was_created(labels: &BTreeMap<String, String>, transfer: u64) -> bool {
+    labels.get(TRANSFER_LABEL) == Some(&transfer.to_string())
+}
+
+/// The result of looking for a deployment's volume in Docker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Presence {
+    /// It has the labels of the deployment.
+    Labelled,
+    /// It has no labels: it was adopted, or `docker run -v` has created an empty one.
+    Unlabelled,
+    /// It does not exist, or has another owner.
+    Absent,
+}
+
+impl Presence {
+    /// Returns the presence of a volume with these labels, or of none.
+    pub fn of(
+        labels: Option<&BTreeMap<String, String>>,
+        cluster: &ClusterId,
+        deployment: &DeploymentName,
+    ) -> Self {
+        let Some(labels) = labels else {
+            return Self::Absent;
+        };
+        let has = |key: &str, value: &str| labels.get(key).is_some_and(|label| label == value);
+
+        if labels.is_empty() {
+            Self::Unlabelled
+        } else if has(CLUSTER_LABEL, cluster.as_str()) && has(DEPLOYMENT_LABEL, deployment.as_str())
+        {
+            Self::Labelled
+        } else {
+            Self::Absent
+        }
+    }
+}
+
+/// The volumes that a node has seen in Docker, and has not removed itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeLedger {
+    seen: BTreeMap<DeploymentName, BTreeMap<String, Presence>>,
+}
+
+impl VolumeLedger {
+    /// Records a volume of `node`, and returns the finding if it has vanished or returned.
+    pub fn observe(
+        &mut self,
+        state: &ClusterState,
+        node: &NodeName,
+        id: &OwnedVolume,
+        presence: Presence,
+    ) -> Option<CopyFinding> {
+        let (deployment, volume) = id;
+        let holders = state.volumes.get(deployment)?.get(volume)?;
+        let transfer = state.volume_copies.transfer(deployment, volume);
+        if transfer.is_some() {
+            return None;
+        }
+
+        let record = state.volume_copies.record(deployment, volume);
+        if !holders.contains_key(node) {
+            // The volume was missing when another node took over, so it was not set aside then.
+            let record = record.filter(|record| !record.former.contains_key(node))?;
+            let is_newer = record.arrival.as_ref()?.kind != TransferKind::Move;
+            return (is_newer && presence == Presence::Labelled)
+                .then_some(CopyFinding::VolumeReturned);
+        }
+
+        let seen = self.seen(id);
+        if is_missing(state, deployment, volume) {
+            let is_back = presence == Presence::Labelled || Some(presence) == seen;
+            return is_back.then_some(CopyFinding::VolumeReturned);
+        }
+
+        let is_substitute = presence == Presence::Unlabelled && seen == Some(Presence::Labelled);
+        if presence != Presence::Absent && !is_substitute {
+            let volumes = self.seen.entry(deployment.clone()).or_default();
+            volumes.insert(volume.clone(), presence);
+            return None;
+        }
+
+        // The copy covers volumes that vanish before a node of an earlier version has a ledger.
+        let copy = record.and_then(|record| record.standby.as_ref());
+        let has_existed = seen.is_some() || copy.is_some_and(|copy| copy.from == *node);
+
+        let deployment = state.deployments.get(deployment)?;
+        let is_loss = has_existed && is_only_copy(deployment, volume, holders, node);
+        is_loss.then_some(CopyFinding::VolumeMissing)
+    }
+
+    /// Returns how a volume was last seen.
+    pub fn seen(&self, (deployment, volume): &OwnedVolume) -> Option<Presence> {
+        self.seen.get(deployment)?.get(volume).copied()
+    }
+
+    /// Drops a volume that the node is about to remove.
+    pub fn forget(&mut self, (owner, volume): &OwnedVolume) {
+        self.retain(|deployment, name| deployment != owner || name != volume);
+    }
+
+    /// Drops the volumes that the state no longer assigns to `node`.
+    pub fn prune(&mut self, state: &ClusterState, node: &NodeName) {
+        self.retain(|deployment, name| {
+            state.holders(deployment, name).any(|holder| holder == node)
+        });
+    }
+
+    fn retain(&mut self, stays: impl Fn(&DeploymentName, &str) -> bool) {
+        self.seen.retain(|deployment, volumes| {
+            volumes.retain(|name, _| stays(deployment, name));
+            !volumes.is_empty()
+        });
+    }
+}
+
+/// Returns the named volumes that the state assigns to a node.
+pub fn assigned(state: &ClusterState, node: &NodeName) -> Vec<OwnedVolume> {
+    let mut assigned = Vec::new();
+    for (deployment, volumes) in &state.volumes {
+        let is_named = |name: &str| !name.contains(':');
+        let here = volumes.iter().filter(|(_, nodes)| nodes.contains_key(node));
+        let names = here.map(|(name, _)| name).filter(|name| is_named(name));
+
+        assigned.extend(names.map(|name| (deployment.clone(), name.clone())));
+    }
+    assigned
+}
+
+/// Returns true while a volume is recorded as missing on its node.
+pub fn is_recorded_missing(state: &ClusterState, (deployment, volume): &OwnedVolume) -> bool {
+    is_missing(state, deployment, volume)
+}

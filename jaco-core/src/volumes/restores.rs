@@ -1,0 +1,270 @@
+//! Plans restores from the store: chooses the snapshots, and names what a restore leaves out.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Wanted;
+use super::group::VolumeGroup;
+use super::snapshots::SnapshotChoice;
+use super::store::SnapshotHistory;
+use super::transfers::{plan_restore, refused, restored_with};
+use super::unprotected::DataPlace;
+use crate::cluster::ClusterState;
+use crate::cluster::lost_volumes::display_key;
+use crate::cluster::volume_copies::{
+    CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
+};
+use crate::error::Error;
+use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+
+/// The label of a transfer's volume that holds its [`RestoreOptions`]. It never reaches Docker.
+const OPTIONS_LABEL: &str = "jaco.restore";
+
+/// The ways in which a restore departs from the safe default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// If true, the current data is not saved as a snapshot first.
+    pub skips_save: bool,
+    /// If true, the current data is deleted before the snapshot is unpacked.
+    pub overwrites: bool,
+    /// The Docker name of the volume whose repository has the snapshot, if it is another one.
+    pub source: Option<String>,
+}
+
+impl RestoreOptions {
+    /// Returns the options for one volume of a transfer.
+    pub fn of(transfer: &Transfer, volume: &VolumeSpec) -> Self {
+        let stored = volume.labels.get(OPTIONS_LABEL);
+        let stored = stored.filter(|_| transfer.kind == TransferKind::Restore);
+
+        let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
+        decoded.unwrap_or_default()
+    }
+
+    /// Removes the stored options from a volume that is about to be created.
+    pub fn strip(volume: &mut VolumeSpec) {
+        volume.labels.remove(OPTIONS_LABEL);
+    }
+
+    fn store(&self, volume: &mut VolumeSpec) {
+        Self::strip(volume);
+        if *self != Self::default() {
+            let json = serde_json::to_string(self).expect("plain data can be serialized");
+            volume.labels.insert(OPTIONS_LABEL.to_owned(), json);
+        }
+    }
+}
+
+/// An operator's request for a restore.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RestoreRequest {
+    /// The volume. An empty key stands for the deployment, with its files and all volumes.
+    pub wanted: Wanted,
+    pub choice: SnapshotChoice,
+    pub options: RestoreOptions,
+    /// If true, nothing is changed, and only the notices are returned.
+    pub is_preview: bool,
+}
+
+impl RestoreRequest {
+    /// Creates a request with the default options.
+    pub fn new(wanted: Wanted, choice: SnapshotChoice) -> Self {
+        Self {
+            wanted,
+            choice,
+            options: RestoreOptions::default(),
+            is_preview: false,
+        }
+    }
+}
+
+/// The snapshots that a restore uses.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ChosenSnapshots {
+    /// The snapshots, by the Docker name of the volume that gets them.
+    pub snapshots: BTreeMap<String, VolumeSnapshot>,
+    sources: BTreeMap<String, String>,
+    notices: Vec<String>,
+}
+
+/// The step that begins a restore, and what the operator should know about it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RestorePlan {
+    pub step: CopyStep,
+    pub notices: Vec<String>,
+}
+
+/// Chooses the snapshots for a request. A backup that failed its test needs its ID.
+///
+/// # Errors
+///
+/// `validation_failed` if the store has none that fits, or the errors of [`restored_with`].
+pub fn choose(
+    state: &ClusterState,
+    history: &SnapshotHistory,
+    request: &RestoreRequest,
+) -> Result<ChosenSnapshots, Error> {
+    let (wanted, choice) = (&request.wanted, &request.choice);
+    let mut chosen = ChosenSnapshots::default();
+    let mut usable = history.without_failed();
+
+    let volumes = if wanted.key.is_empty() {
+        for (volume, all) in &usable.volumes {
+            let snapshot = choice.select(all).cloned();
+            chosen
+                .snapshots
+                .extend(snapshot.map(|snapshot| (volume.clone(), snapshot)));
+        }
+        history.volumes.keys().cloned().collect()
+    } else {
+        let volumes = restored_with(state, wanted)?;
+        if let Some((source, snapshot)) = named_snapshot(history, choice) {
+            usable
+                .volumes
+                .insert(volumes[0].clone(), vec![snapshot.clone()]);
+            if *source != volumes[0] {
+                chosen.sources.insert(volumes[0].clone(), source.clone());
+            }
+        }
+        chosen.snapshots = choice
+            .select_together(&usable, &volumes)
+            .unwrap_or_default();
+        volumes
+    };
+
+    for volume in &volumes {
+        let newest = history
+            .volumes
+            .get(volume)
+            .and_then(|all| choice.select(all));
+        let Some(failed) = newest.filter(|snapshot| history.has_failed(snapshot)) else {
+            continue;
+        };
+
+        let (id, at) = (&failed.id, failed.at);
+        chosen.notices.push(match choice {
+            SnapshotChoice::Id(_) => format!("snapshot {id:.8} failed its test"),
+            _ => format!(
+                "the backup of {at} failed its test, so it is skipped; `--snapshot {id:.8}` \
+                 restores it anyway"
+            ),
+        });
+    }
+
+    match chosen.notices.first() {
+        _ if !chosen.snapshots.is_empty() => Ok(chosen),
+        Some(skipped) => Err(refused(format!("there is no good backup: {skipped}"))),
+        None => Err(choice.not_found(&wanted.deployment)),
+    }
+}
+
+/// Returns the snapshot that an ID names, with its volume. The volume may have been renamed.
+fn named_snapshot<'a>(
+    history: &'a SnapshotHistory,
+    choice: &SnapshotChoice,
+) -> Option<(&'a String, &'a VolumeSnapshot)> {
+    if !matches!(choice, SnapshotChoice::Id(_)) {
+        return None;
+    }
+
+    let volumes = history.volumes.iter();
+    let mut found = volumes.filter_map(|(volume, all)| Some((volume, choice.select(all)?)));
+    found.next().filter(|_| found.next().is_none())
+}
+
+/// Plans the restore of the chosen snapshots into the volumes of `spec`.
+///
+/// # Errors
+///
+/// `validation_failed` with the obstacle.
+pub fn plan(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    chosen: ChosenSnapshots,
+    request: &RestoreRequest,
+) -> Result<RestorePlan, Error> {
+    let has_options = request.options != RestoreOptions::default() || !chosen.sources.is_empty();
+    if has_options && !state.supports_format_2() {
+        return Err(refused(
+            "this restore needs JACO 0.2.0 on every node; run `jaco cluster upgrade` first",
+        ));
+    }
+
+    let mut step = plan_restore(state, spec, &chosen.snapshots, request.wanted.node.as_ref())?;
+    let mut notices = chosen.notices;
+
+    if let CopyStep::Begin { transfers, .. } = &mut step {
+        for transfer in transfers {
+            notices.extend(omissions(state, spec, transfer, request));
+
+            // An older node would unpack over the live data in this stage.
+            if transfer.is_in_place() && state.supports_format_2() {
+                transfer.stage = TransferStage::Loading;
+            }
+            for volume in transfer.volumes.values_mut() {
+                let options = RestoreOptions {
+                    source: chosen.sources.get(&volume.engine_name).cloned(),
+                    ..request.options.clone()
+                };
+                options.store(volume);
+            }
+        }
+    }
+
+    for (volume, source) in &chosen.sources {
+        let key = display_key(spec, volume);
+        notices.push(format!("volume {key} gets a snapshot of {source}"));
+    }
+    Ok(RestorePlan { step, notices })
+}
+
+/// Returns a notice for everything that the restored services use, and that is not restored.
+fn omissions(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    transfer: &Transfer,
+    request: &RestoreRequest,
+) -> Vec<String> {
+    let is_restored = |volume: &VolumeSpec| transfer.snapshots.contains_key(&volume.engine_name);
+    let mut groups = VolumeGroup::all(spec).into_iter();
+    let Some(group) = groups.find(|group| group.volumes.values().any(|volume| is_restored(volume)))
+    else {
+        return Vec::new();
+    };
+
+    let others = group
+        .volumes
+        .iter()
+        .filter(|(_, volume)| !is_restored(volume));
+    let deployment = &spec.name;
+    if transfer.is_in_place() {
+        // A restore of the deployment has named the volumes without a backup already.
+        let others = others.filter(|_| !request.wanted.key.is_empty());
+        let notices = others.map(|(key, _)| {
+            format!(
+                "volume {key} is mounted with it, and keeps its current data; `jaco volume \
+                 restore-deployment {deployment}` restores all volumes together"
+            )
+        });
+        return notices.collect();
+    }
+
+    let to = &transfer.to;
+    let empty = others.map(|(key, _)| format!("volume {key} has no backup, and starts empty"));
+    let local = group.left_behind(state).into_iter().map(|data| {
+        let (service, path) = (data.service, data.path);
+        match data.place {
+            DataPlace::UnnamedVolume => format!("{service}:{path} has no name, and starts empty"),
+            DataPlace::HostPath => {
+                format!("{service}:{path} is a path of the host, and will show what {to} has there")
+            }
+        }
+    });
+    empty.chain(local).collect()
+}

@@ -1,0 +1,199 @@
+//! Finds the data that services write and that no backup includes.
+
+use std::collections::BTreeSet;
+
+use crate::cluster::ClusterState;
+use crate::cluster::volumes::unnamed;
+use crate::id::ServiceName;
+use crate::manifest::host_access::normal;
+use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind, ServiceSpec};
+
+/// Directories of the host whose contents do not outlive a reboot.
+const VOLATILE: [&str; 5] = ["/dev/", "/proc/", "/sys/", "/run/", "/var/run/"];
+
+/// The places on a node that copies do not include.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum DataPlace {
+    UnnamedVolume,
+    HostPath,
+}
+
+/// A path in a service's containers whose contents stay on their node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LocalData {
+    pub(super) place: DataPlace,
+    pub(super) service: ServiceName,
+    pub(super) path: String,
+}
+
+/// Returns the unnamed volumes that a service has had, and its writable paths of the host.
+pub(super) fn local_data(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    (name, service): (&ServiceName, &ServiceSpec),
+) -> BTreeSet<LocalData> {
+    let data = |place, path: &str| LocalData {
+        place,
+        service: name.clone(),
+        path: path.to_owned(),
+    };
+
+    let held = state.volumes.get(&spec.name).into_iter();
+    let keys = held.flat_map(|volumes| unnamed(volumes, name, service));
+    let volumes =
+        keys.filter_map(|key| Some(data(DataPlace::UnnamedVolume, key.split_once(':')?.1)));
+
+    let mounts = service.container.mounts.iter();
+    let binds =
+        mounts.filter(|mount| !mount.read_only && matches!(mount.source, MountSource::Bind(_)));
+    let binds = binds.map(|mount| data(DataPlace::HostPath, &mount.target));
+
+    volumes.chain(binds).collect()
+}
+
+/// Data that is in no backup, although its deployment has backups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnprotectedData {
+    /// The volume, as `<deployment>/<key>` or `<deployment>/<service>:<path>`.
+    pub name: String,
+    pub problem: String,
+    pub advice: String,
+}
+
+impl UnprotectedData {
+    /// Returns the problem and the advice in one line.
+    pub fn notice(&self) -> String {
+        format!("{}; {}", self.problem, self.advice)
+    }
+}
+
+/// Returns the data that the backups of a deployment omit, unless its files choose that. A volume
+/// that only an image declares is known once a container has had it.
+pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<UnprotectedData> {
+    if spec.policies.values().all(|policy| policy.backup.is_none()) {
+        return Vec::new();
+    }
+
+    let deployment = &spec.name;
+    let named = spec.volumes.iter().filter(|(key, volume)| {
+        volume.is_plain() && !spec.policies.contains_key(*key) && is_written(spec, key)
+    });
+    let named = named.map(|(key, _)| UnprotectedData {
+        name: format!("{deployment}/{key}"),
+        problem: format!("volume {deployment}/{key} is in no backup"),
+        advice: "give it a `backup` in jaco.yaml, or set its `backup: off`".to_owned(),
+    });
+
+    let services = spec.services.iter();
+    let services = services.filter(|(_, service)| service.kind == ServiceKind::Service);
+    let local = services.flat_map(|service| kept_local_data(state, spec, service));
+    let local = local.map(|data| {
+        let name = format!("{deployment}/{}:{}", data.service, data.path);
+        let what = match data.place {
+            DataPlace::UnnamedVolume => "a volume without a name",
+            DataPlace::HostPath => "a path of the host",
+        };
+
+        UnprotectedData {
+            problem: format!("{name} is {what}, and is in no backup"),
+            advice: format!(
+                "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
+                data.path
+            ),
+            name,
+        }
+    });
+
+    named.chain(local).collect()
+}
+
+fn is_written(spec: &DeploymentSpec, key: &str) -> bool {
+    let mut mounts = spec
+        .mounting(key)
+        .flat_map(|(_, service)| &service.container.mounts);
+    mounts.any(|mount| {
+        let is_volume = matches!(&mount.source, MountSource::Volume { key: own, .. } if own == key);
+        is_volume && !mount.read_only
+    })
+}
+
+/// Returns the local data of a service that is worth keeping, including declared unnamed volumes
+/// that do not exist yet.
+fn kept_local_data(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    (name, service): (&ServiceName, &ServiceSpec),
+) -> BTreeSet<LocalData> {
+    let mut all = local_data(state, spec, (name, service));
+
+    for mount in &service.container.mounts {
+        match &mount.source {
+            MountSource::Anonymous => drop(all.insert(LocalData {
+                place: DataPlace::UnnamedVolume,
+                service: name.clone(),
+                path: mount.target.clone(),
+            })),
+            MountSource::Bind(bind) if is_volatile(&bind.path) => {
+                all.retain(|data| data.path != mount.target);
+            }
+            _ => {}
+        }
+    }
+
+    all.retain(|data| service.keeps(&data.path));
+    all
+}
+
+fn is_volatile(path: &str) -> bool {
+    let folder = normal(path) + "/";
+    folder.ends_with(".sock/")
+        || folder == "/etc/localtime/"
+        || VOLATILE.iter().any(|volatile| folder.starts_with(volatile))
+}
+
+/// Returns a notice for each new volume that takes the place of one with data, as after a rename.
+pub fn replaced_volumes(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+    let Some(old) = state.deployments.get(&spec.name) else {
+        return Vec::new();
+    };
+    let old = old.spec();
+    let exists = |spec: &DeploymentSpec, key: &str| {
+        let volume = spec.volumes.get(key);
+        volume.is_some_and(|volume| {
+            state
+                .holders(&spec.name, &volume.engine_name)
+                .next()
+                .is_some()
+        })
+    };
+
+    let mut notices = BTreeSet::new();
+    for (name, service) in &spec.services {
+        for (target, key) in volume_mounts(service) {
+            let before = old.services.get(name).into_iter().flat_map(volume_mounts);
+            let mut before = before.filter(|(old_target, _)| *old_target == target);
+
+            if let Some((_, old_key)) = before.next()
+                && exists(old, old_key)
+                && !exists(spec, key)
+                && spec.volumes.get(key).is_some_and(|volume| !volume.external)
+            {
+                notices.insert(format!(
+                    "volume {key} is new and starts empty at {target}; the data stays in {}",
+                    old.volumes[old_key].engine_name
+                ));
+            }
+        }
+    }
+    notices.into_iter().collect()
+}
+
+/// Returns the target and the key of each named volume of a service.
+fn volume_mounts(service: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {
+    let mounts = service.container.mounts.iter();
+    mounts.filter_map(|mount| match &mount.source {
+        MountSource::Volume { key, .. } => Some((mount.target.as_str(), key.as_str())),
+        _ => None,
+    })
+}

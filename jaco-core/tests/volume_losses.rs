@@ -1,0 +1,297 @@
+//! An empty volume never replaces data, and a node that cannot use its volume is failed over.
+
+use std::time::Duration;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind};
+use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::id::NodeName;
+use jaco_core::view::volume_copies::{after_loss, status};
+use jaco_core::volumes::backups::ExpectedRepository;
+use jaco_core::volumes::failover::StrandedGroups;
+use jaco_core::volumes::presence::{Presence, VolumeLedger};
+use jaco_core::volumes::standby::Outages;
+use jaco_core::volumes::tasks::{CopyWork, due};
+use jaco_core::volumes::transfers::{plan_backup, plan_cancel, plan_move, plan_promotion};
+use jaco_testkit::builders::{Cluster, capacity};
+
+use crate::support::copies::{
+    COMPOSE, VOLUME, back_up, complete, find, notices, report, stop_docker, transfer, volume, wait,
+    wanted, with_standby, with_store,
+};
+use crate::support::shop::{lose, only, replicas};
+
+const LATER: Duration = Duration::from_secs(31);
+
+fn promote(cluster: &mut Cluster) {
+    let step = plan_promotion(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(step));
+}
+
+fn cancel(cluster: &mut Cluster) {
+    let step = plan_cancel(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(step));
+}
+
+fn remove_node(cluster: &mut Cluster, node: &NodeName) {
+    cluster.must(Command::NodeRemove {
+        node: node.clone(),
+        force: true,
+        is_compromised: false,
+    });
+    cluster.settle();
+}
+
+/// Returns the promotion that the standby node would begin once it has waited.
+fn automatic_promotion(cluster: &Cluster, standby: &NodeName) -> Option<CopyEvent> {
+    let mut outages = Outages::default();
+    assert!(
+        outages
+            .due(&cluster.state, standby, Duration::ZERO)
+            .is_empty()
+    );
+
+    let due = outages.due(&cluster.state, standby, LATER).pop();
+    due.map(|(_, event)| event)
+}
+
+#[test]
+fn only_a_volume_that_was_seen_can_be_missing() {
+    let (cluster, node) = with_store("", COMPOSE);
+    let mut ledger = VolumeLedger::default();
+    let mut observe = |presence| ledger.observe(&cluster.state, &node, &volume(), presence);
+
+    assert_eq!(observe(Presence::Absent), None);
+    assert_eq!(observe(Presence::Labelled), None);
+    assert_eq!(observe(Presence::Absent), Some(CopyFinding::VolumeMissing));
+    assert_eq!(
+        observe(Presence::Unlabelled),
+        Some(CopyFinding::VolumeMissing)
+    );
+
+    ledger.forget(&volume());
+    assert_eq!(
+        ledger.observe(&cluster.state, &node, &volume(), Presence::Absent),
+        None
+    );
+}
+
+#[test]
+fn missing_volume_is_neither_started_nor_copied() {
+    let (mut cluster, node, _) = with_standby();
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    wait(&mut cluster, 400 * 86_400);
+    cluster.settle();
+
+    assert!(replicas(&cluster, "db").is_empty());
+    assert!(due(&cluster.state, &node, cluster.now).is_empty());
+
+    for plan in [plan_backup, plan_move] {
+        let refusal = plan(&cluster.state, &wanted("db")).unwrap_err().message;
+        assert!(
+            refusal.contains("`jaco volume promote shop/db`"),
+            "{refusal}"
+        );
+    }
+    assert!(notices(&cluster).contains(&format!("shop/db is missing on {node}")));
+}
+
+#[test]
+fn service_starts_again_when_its_volume_returns() {
+    let (mut cluster, node, _) = with_standby();
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+
+    let mut ledger = VolumeLedger::default();
+    let mut observe = |presence| ledger.observe(&cluster.state, &node, &volume(), presence);
+    assert_eq!(observe(Presence::Unlabelled), None);
+    assert_eq!(
+        observe(Presence::Labelled),
+        Some(CopyFinding::VolumeReturned)
+    );
+
+    find(&mut cluster, &node, &CopyFinding::VolumeReturned);
+    cluster.settle();
+    assert_eq!(only(&cluster, "db").node, node);
+}
+
+#[test]
+fn standby_copy_of_a_missing_volume_is_promoted() {
+    let (mut cluster, node, standby) = with_standby();
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+
+    promote(&mut cluster);
+    complete(&mut cluster);
+
+    assert_eq!(only(&cluster, "db").node, standby);
+    let set_aside = |cluster: &Cluster| status(&cluster.state, None).volumes.remove(0).set_aside_on;
+    assert!(notices(&cluster).is_empty() && set_aside(&cluster).is_empty());
+
+    // The disk returns with the newer data.
+    let mut ledger = VolumeLedger::default();
+    let finding = ledger.observe(&cluster.state, &node, &volume(), Presence::Labelled);
+    find(&mut cluster, &node, &finding.unwrap());
+    assert_eq!(set_aside(&cluster), [node]);
+}
+
+#[test]
+fn accepted_loss_puts_the_backup_schedule_on_hold() {
+    let (mut cluster, node, _) = with_standby();
+    back_up(&mut cluster, &node);
+    let expected = |cluster: &Cluster| ExpectedRepository::of(&cluster.state, &volume());
+    assert_eq!(expected(&cluster), ExpectedRepository::Existing);
+
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    let id = VolumeId {
+        deployment: "shop".into(),
+        volume: VOLUME.to_owned(),
+        node,
+    };
+    cluster.must(Command::VolumeHeld { id, is_held: false });
+    cluster.settle();
+    assert_eq!(replicas(&cluster, "db").len(), 1);
+    assert_eq!(expected(&cluster), ExpectedRepository::Unused);
+
+    let request = plan_backup(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(request));
+    assert_eq!(expected(&cluster), ExpectedRepository::Any);
+}
+
+#[test]
+fn cancelled_promotion_after_a_removal_can_be_repeated() {
+    let (mut cluster, node, standby) = with_standby();
+    lose(&mut cluster, &node);
+    remove_node(&mut cluster, &node);
+
+    cancel(&mut cluster);
+    cluster.settle();
+    assert!(replicas(&cluster, "db").is_empty());
+    assert!(notices(&cluster).contains("`jaco volume promote shop/db`"));
+
+    promote(&mut cluster);
+    complete(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, standby);
+}
+
+#[test]
+fn cancelled_promotion_does_not_begin_again() {
+    let (mut cluster, node, standby) = with_standby();
+    lose(&mut cluster, &node);
+    let event = automatic_promotion(&cluster, &standby).unwrap();
+    report(&mut cluster, &standby, event).unwrap();
+
+    cancel(&mut cluster);
+    assert!(automatic_promotion(&cluster, &standby).is_none());
+}
+
+#[test]
+fn node_without_docker_hands_its_volume_over() {
+    let (mut cluster, node, standby) = with_standby();
+    stop_docker(&mut cluster, &node);
+
+    let mut stranded = StrandedGroups::default();
+    assert!(
+        stranded
+            .due(&cluster.state, &node, Duration::ZERO)
+            .is_empty()
+    );
+    let handover = stranded.due(&cluster.state, &node, LATER).remove(0);
+    assert_eq!(handover.volumes, [volume()]);
+
+    report(&mut cluster, &node, handover.event).unwrap();
+    complete(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, standby);
+}
+
+#[test]
+fn return_of_docker_abandons_the_promotion() {
+    let (mut cluster, node, _) = with_standby();
+    stop_docker(&mut cluster, &node);
+    promote(&mut cluster);
+
+    cluster.report(node.as_str(), capacity());
+    assert!(transfer(&cluster).is_none());
+}
+
+#[test]
+fn old_copy_is_promoted_only_by_an_operator() {
+    let (mut cluster, node, standby) = with_standby();
+    wait(&mut cluster, 3_600);
+    lose(&mut cluster, &node);
+
+    assert!(automatic_promotion(&cluster, &standby).is_none());
+    let fate = after_loss(&cluster.state, &node, cluster.now).remove(0);
+    assert!(
+        fate.contains("with `jaco volume promote shop/db`"),
+        "{fate}"
+    );
+
+    remove_node(&mut cluster, &node);
+    assert!(transfer(&cluster).is_none() && replicas(&cluster, "db").is_empty());
+    promote(&mut cluster);
+}
+
+#[test]
+fn promotion_points_to_a_newer_backup() {
+    let (mut cluster, node, _) = with_standby();
+    wait(&mut cluster, 20);
+    back_up(&mut cluster, &node);
+    lose(&mut cluster, &node);
+
+    promote(&mut cluster);
+    complete(&mut cluster);
+    assert!(notices(&cluster).contains("there is a newer backup"));
+}
+
+#[test]
+fn unguarded_volume_is_not_promoted_automatically() {
+    let (mut cluster, node, standby) = with_standby();
+    find(&mut cluster, &node, &CopyFinding::Unguarded);
+    lose(&mut cluster, &node);
+
+    assert!(automatic_promotion(&cluster, &standby).is_none());
+}
+
+#[test]
+fn damaged_standby_copy_is_reported_and_sent_again() {
+    let (mut cluster, node, standby) = with_standby();
+    assert!(due(&cluster.state, &node, cluster.now).is_empty());
+
+    find(&mut cluster, &standby, &CopyFinding::StandbyDamaged);
+    let errors = status(&cluster.state, None).volumes.remove(0).errors;
+    assert!(errors[&CopyKind::Standby].contains("damaged"));
+
+    wait(&mut cluster, 5);
+    let work = due(&cluster.state, &node, cluster.now).remove(0).work;
+    assert!(matches!(work, CopyWork::Replicate { .. }), "{work:?}");
+}
+
+#[test]
+fn failure_of_a_former_holder_is_not_recorded() {
+    let (mut cluster, node, _) = with_standby();
+    wait(&mut cluster, 61);
+    let task = due(&cluster.state, &node, cluster.now).remove(0);
+
+    lose(&mut cluster, &node);
+    promote(&mut cluster);
+    complete(&mut cluster);
+
+    assert!(task.has_stale_source(&cluster.state, &node));
+    let failure = task.failure("no copy is expected".to_owned()).unwrap();
+    assert!(report(&mut cluster, &node, failure).is_err());
+}
+
+#[test]
+fn text_of_a_failure_is_never_taken_for_a_finding() {
+    let (mut cluster, node, _) = with_standby();
+    wait(&mut cluster, 61);
+    let task = due(&cluster.state, &node, cluster.now).remove(0);
+
+    let event = CopyFinding::VolumeMissing.event(&cluster.state, VOLUME);
+    let Some(CopyEvent::Failed { reason, .. }) = event else {
+        panic!("{event:?}");
+    };
+    report(&mut cluster, &node, task.failure(reason).unwrap()).unwrap();
+
+    assert_eq!(notices(&cluster), "");
+}

@@ -1,0 +1,260 @@
+//! A restore chooses a good backup, and names everything that it or the backups leave out.
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::backup::destination::Destination;
+use jaco_core::cluster::deployment::{Phase, ReplicaState};
+use jaco_core::cluster::volume_copies::TransferStage;
+use jaco_core::error::Error;
+use jaco_core::view::volume_copies::status;
+use jaco_core::volumes::backups::{command_timeout, expired};
+use jaco_core::volumes::restores::{RestoreOptions, RestoreRequest, choose, plan};
+use jaco_core::volumes::snapshots::{Retention, SnapshotChoice};
+use jaco_core::volumes::store::{
+    SnapshotHistory, StoreContents, StoreRequest, StoreSettings, TestResult,
+};
+use jaco_core::volumes::tasks::due;
+use jaco_core::volumes::unprotected::replaced_volumes;
+use jaco_testkit::builders::{Cluster, seen};
+
+use crate::support::Project;
+use crate::support::copies::{
+    COMPOSE, VOLUME, complete, notices, snapshot, transfer, wait, wanted, with_store,
+};
+use crate::support::shop::{lose, only};
+
+const YEARLY: &str = "backup: '0 0 1 1 *'\n";
+const WITH_WAL: &str = "services: {db: {image: db, volumes: ['db:/db', 'wal:/wal']}}
+volumes: {db: {}, wal: {}}
+";
+
+/// Returns backups of a volume that are a minute apart. Those whose ID starts with `bad` have
+/// failed.
+fn history(cluster: &mut Cluster, volume: &str, ids: &[&str]) -> SnapshotHistory {
+    let mut snapshots = Vec::new();
+    for id in ids {
+        wait(cluster, 60);
+        snapshots.push(snapshot(id, cluster));
+    }
+
+    let failed = ids.iter().filter(|id| id.starts_with("bad"));
+    let tests = failed.map(|id| (TestResult::Failed.file_name(id), 0));
+
+    let mut history = SnapshotHistory::default();
+    history.add(volume.to_owned(), snapshots, &tests.collect());
+    history
+}
+
+fn latest(key: &str) -> RestoreRequest {
+    RestoreRequest::new(wanted(key), SnapshotChoice::Latest)
+}
+
+fn by_id(id: &str) -> RestoreRequest {
+    RestoreRequest::new(wanted("db"), SnapshotChoice::Id(id.to_owned()))
+}
+
+/// Begins a restore, and returns its notices.
+fn restore(
+    cluster: &mut Cluster,
+    history: &SnapshotHistory,
+    request: &RestoreRequest,
+) -> Result<String, Error> {
+    let state = &cluster.state;
+    let chosen = choose(state, history, request)?;
+    let plan = plan(state, state.deployments["shop"].spec(), chosen, request)?;
+
+    cluster.must(Command::VolumeCopies(plan.step));
+    Ok(plan.notices.join("\n"))
+}
+
+fn restored_id(cluster: &Cluster) -> String {
+    transfer(cluster).unwrap().1.snapshots[VOLUME].clone()
+}
+
+#[test]
+fn latest_skips_backups_that_failed_their_test() {
+    for key in ["db", ""] {
+        let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+        let history = history(&mut cluster, VOLUME, &["good", "bad"]);
+
+        let notices = restore(&mut cluster, &history, &latest(key)).unwrap();
+        assert_eq!(restored_id(&cluster), "good");
+        assert!(notices.contains("`--snapshot bad`"), "{notices}");
+    }
+}
+
+#[test]
+fn failed_backup_is_restored_only_by_its_id() {
+    let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+    let history = history(&mut cluster, VOLUME, &["bad"]);
+
+    let refusal = restore(&mut cluster, &history, &latest("db")).unwrap_err();
+    assert!(refusal.message.contains("no good backup"), "{refusal}");
+
+    let notices = restore(&mut cluster, &history, &by_id("bad")).unwrap();
+    assert_eq!(notices, "snapshot bad failed its test");
+}
+
+#[test]
+fn service_runs_until_its_backup_is_verified() {
+    let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+    let history = history(&mut cluster, VOLUME, &["good"]);
+    restore(&mut cluster, &history, &latest("db")).unwrap();
+
+    assert_eq!(transfer(&cluster).unwrap().1.stage, TransferStage::Loading);
+    assert_eq!(only(&cluster, "db").phase, Phase::Active);
+}
+
+#[test]
+fn renamed_volume_gets_a_snapshot_of_its_old_name() {
+    let (mut cluster, _) = with_store(YEARLY, COMPOSE);
+    let history = history(&mut cluster, "jaco_shop_old", &["before"]);
+
+    let mut request = by_id("before");
+    request.options.skips_save = true;
+    restore(&mut cluster, &history, &request).unwrap();
+
+    let (_, transfer) = transfer(&cluster).unwrap();
+    let options = RestoreOptions::of(&transfer, &transfer.volumes["db"]);
+    assert_eq!(options.source.as_deref(), Some("jaco_shop_old"));
+    assert!(options.skips_save && !options.overwrites);
+}
+
+#[test]
+fn apply_reports_that_a_renamed_volume_starts_empty() {
+    let (cluster, _) = with_store("", COMPOSE);
+    let notices = |compose: &str| {
+        replaced_volumes(
+            &cluster.state,
+            &Project::default().spec("deployment: shop", compose),
+        )
+    };
+
+    assert!(notices(WITH_WAL).is_empty());
+    assert_eq!(
+        notices("services: {db: {image: db, volumes: ['new:/db']}}\nvolumes: {new: {}}"),
+        ["volume new is new and starts empty at /db; the data stays in jaco_shop_db"]
+    );
+}
+
+#[test]
+fn restore_in_place_names_the_rest_of_the_group() {
+    let (mut cluster, _) = with_store(YEARLY, WITH_WAL);
+    let history = history(&mut cluster, VOLUME, &["good"]);
+
+    let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
+    assert!(
+        notices.contains("volume wal is mounted with it"),
+        "{notices}"
+    );
+}
+
+#[test]
+fn restore_elsewhere_names_what_starts_empty() {
+    let compose = WITH_WAL.replace("'wal:/wal'", "'wal:/wal', '/srv/logs:/logs', '/a', '/b'");
+    let (mut cluster, node) = with_store(YEARLY, &compose);
+    let mut observed = seen(&only(&cluster, "db"), ReplicaState::Running);
+    observed.observation.volumes = ["/a".to_owned(), "/b".to_owned()].into();
+    cluster.must(Command::Observe {
+        node: node.clone(),
+        observations: vec![observed],
+    });
+
+    let history = history(&mut cluster, VOLUME, &["good"]);
+    lose(&mut cluster, &node);
+    let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
+    for part in [
+        "volume wal has no backup",
+        "db:/a has no name",
+        "db:/logs is a path of the host",
+    ] {
+        assert!(notices.contains(part), "{part}: {notices}");
+    }
+
+    complete(&mut cluster);
+    assert_ne!(only(&cluster, "db").node, node);
+
+    let rows = status(&cluster.state, None).volumes.into_iter();
+    let has_data: Vec<bool> = rows
+        .map(|row| row.arrival.unwrap().data_at.is_some())
+        .collect();
+    assert_eq!(has_data, [true, false]);
+}
+
+#[test]
+fn data_without_a_backup_is_named_unless_that_was_chosen() {
+    let mounts =
+        "'wal:/wal', '/srv/logs:/logs', '/tmp/cache', '/run/app.sock:/app.sock', '/etc/x:/x:ro'";
+    let compose = WITH_WAL.replace("'wal:/wal'", mounts);
+    let named = |settings: &str| {
+        let notices = notices(&with_store(settings, &compose).0);
+        let subjects = notices
+            .lines()
+            .map(|line| line.split(" is ").next().unwrap());
+        subjects.map(str::to_owned).collect::<Vec<_>>()
+    };
+
+    assert!(named("").is_empty());
+    assert_eq!(
+        named("volumes: {db: {backup: '0 0 1 1 *'}}"),
+        ["volume shop/wal", "shop/db:/tmp/cache", "shop/db:/logs"]
+    );
+
+    let chosen = "volumes: {db: {backup: '0 0 1 1 *'}, wal: {backup: off}}
+services: [{name: db, disposable: [/logs, /tmp/cache]}]";
+    assert!(named(chosen).is_empty());
+}
+
+#[test]
+fn store_is_refused_if_backups_would_become_unreadable() {
+    use StoreContents::{Empty, Locked, Readable};
+
+    let plain = StoreRequest::new(
+        Destination::Directory("/b".to_owned()),
+        String::new().into(),
+    );
+    let mut new = plain.clone();
+    new.is_new = true;
+
+    assert!(plain.check(Empty, false).is_ok() && plain.check(Readable, true).is_ok());
+    assert!(
+        plain
+            .check(Locked, false)
+            .unwrap_err()
+            .message
+            .contains("--password-file")
+    );
+    assert!(
+        plain
+            .check(Empty, true)
+            .unwrap_err()
+            .message
+            .contains("--new")
+    );
+    assert!(new.check(Empty, true).is_ok() && new.check(Locked, true).is_err());
+}
+
+#[test]
+fn minimum_age_outranks_keep() {
+    let mut cluster = Cluster::of(1);
+    let history = history(&mut cluster, VOLUME, &["a", "b", "c", "d"]);
+    let all = &history.volumes[VOLUME];
+
+    let retention = Retention::Backups {
+        keep: 1,
+        tested: None,
+    };
+    let mut settings = StoreSettings::default();
+    settings.min_age_seconds = 150;
+
+    assert_eq!(expired(&retention, &settings, all, &all[3]), ["a"]);
+}
+
+#[test]
+fn commands_of_a_backup_have_their_timeout() {
+    let settings = "volumes: {db: {backup: {schedule: '* * * * *', before: sync, timeout: 90s}}}";
+    let (mut cluster, node) = with_store(settings, COMPOSE);
+    wait(&mut cluster, 60);
+
+    let task = due(&cluster.state, &node, cluster.now).remove(0);
+    assert_eq!(command_timeout(&cluster.state, &task).as_secs(), 90);
+}
