@@ -78,6 +78,17 @@ fn only_a_volume_that_was_seen_can_be_missing() {
 }
 
 #[test]
+fn volume_that_vanishes_during_its_move_is_missing() {
+    let (mut cluster, node, _) = with_standby();
+    let step = plan_move(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(step));
+
+    let mut ledger = VolumeLedger::default();
+    let finding = ledger.observe(&cluster.state, &node, &volume(), Presence::Absent);
+    assert_eq!(finding, Some(CopyFinding::VolumeMissing));
+}
+
+#[test]
 fn missing_volume_is_neither_started_nor_copied() {
     let (mut cluster, node, _) = with_standby();
     find(&mut cluster, &node, &CopyFinding::VolumeMissing);

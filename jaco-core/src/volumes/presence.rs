@@ -86,24 +86,24 @@ impl VolumeLedger {
     ) -> Option<CopyFinding> {
         let (deployment, volume) = id;
         let holders = state.volumes.get(deployment)?.get(volume)?;
-        let transfer = state.volume_copies.transfer(deployment, volume);
-        if transfer.is_some() {
-            return None;
-        }
+
+        // A transfer creates volumes itself, so none counts as returned while it runs. A loss does
+        // count, because containers can start in its first stages.
+        let is_settled = state.volume_copies.transfer(deployment, volume).is_none();
 
         let record = state.volume_copies.record(deployment, volume);
         if !holders.contains_key(node) {
             // The volume was missing when another node took over, so it was not set aside then.
             let record = record.filter(|record| !record.former.contains_key(node))?;
             let is_newer = record.arrival.as_ref()?.kind != TransferKind::Move;
-            return (is_newer && presence == Presence::Labelled)
+            return (is_settled && is_newer && presence == Presence::Labelled)
                 .then_some(CopyFinding::VolumeReturned);
         }
 
         let seen = self.seen(id);
         if is_missing(state, deployment, volume) {
             let is_back = presence == Presence::Labelled || Some(presence) == seen;
-            return is_back.then_some(CopyFinding::VolumeReturned);
+            return (is_settled && is_back).then_some(CopyFinding::VolumeReturned);
         }
 
         let is_substitute = presence == Presence::Unlabelled && seen == Some(Presence::Labelled);

@@ -104,7 +104,7 @@ impl VolumePresence {
         Ok(self.look_up(id).await? == Presence::Absent)
     }
 
-    /// Returns true if the volume of this name is the very one that a transfer has created.
+    /// Returns true if `transfer` has created the volume that now has this name.
     pub(crate) async fn was_created(
         &self,
         volume: &str,
