@@ -92,7 +92,7 @@ impl Worker {
                 is_replaced: *is_replaced,
                 deployment: deployment.as_deref(),
             })?,
-            WorkerJob::Prepare(id) => self.restore(request, id)?.prepare(&self.place(request))?,
+            WorkerJob::Prepare(id) => self.prepare(request, id)?,
             WorkerJob::Switch(id) => self.place(request).switch(id, &self.warnings)?,
             WorkerJob::Overwrite(id) => {
                 self.restore(request, id)?.overwrite(&self.place(request))?;
@@ -103,6 +103,17 @@ impl Worker {
             _ => return Err(JobFailure::other("the worker does not support this job")),
         }
         Ok(outcome)
+    }
+
+    fn prepare(&self, request: &JobRequest, id: &str) -> JobResult<()> {
+        let place = self.place(request);
+
+        match self.restore(request, id) {
+            Ok(restore) => restore.prepare(&place),
+            // The service is stopped by now, and the switch does not read the repository.
+            Err(_) if place.has_verified_tree(id)? => Ok(()),
+            Err(failure) => Err(failure),
+        }
     }
 
     fn run_step(&mut self, request: &JobRequest, step: &WorkerStep) -> JobResult<WorkerReply> {

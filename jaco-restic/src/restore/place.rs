@@ -159,6 +159,15 @@ impl VolumePlace {
         is_there.then_some(tree)
     }
 
+    /// Returns true if a snapshot is prepared where no container can have changed it.
+    pub(crate) fn has_verified_tree(&self, snapshot: &str) -> JobResult<bool> {
+        Ok(self.record()?.is_some_and(|record| {
+            record.snapshot == snapshot
+                && !record.is_in_volume
+                && self.prepared_tree(&record).is_some()
+        }))
+    }
+
     pub(super) fn record_prepared(&self, stage: &Stage, snapshot: &str) -> JobResult<()> {
         let root = fs::metadata(stage.tree()).or_cannot("read", Path::new(STAGE_IN_HOME))?;
 

@@ -62,6 +62,29 @@ fn damaged_snapshot_never_replaces_live_data() {
 }
 
 #[test]
+fn prepared_snapshot_outlives_its_repository() {
+    let disk = Disk::in_memory("");
+    let store = MemoryStore::on_node();
+    let mut volume = Volume::new(&disk, &store);
+    fill(&volume);
+    let (id, saved) = (volume.back_up(), volume.list());
+    volume.write("later", "data");
+    let later = volume.back_up();
+    volume.job(WorkerJob::Prepare(id.clone()));
+
+    for path in store.paths("data") {
+        REMOVE(&store, &path);
+    }
+
+    let other = WorkerJob::Prepare(later);
+    assert_eq!(volume.failure(other), JobFailureKind::Damaged);
+
+    volume.job(WorkerJob::Prepare(id.clone()));
+    volume.job(WorkerJob::Switch(id));
+    assert_same(&volume.list(), &saved);
+}
+
+#[test]
 fn outage_of_the_store_is_not_taken_for_damage() {
     let disk = Disk::in_memory("");
     let store = MemoryStore::on_node();
@@ -194,8 +217,10 @@ fn store_keeps_all_data_while_a_tree_is_missing() {
     volume.write("file", noise(1, MIB));
     let first = volume.back_up();
 
-    // The smaller of the two packs has the trees.
-    REMOVE(&store, &store.paths("data")[0]);
+    // The largest pack has the file's contents, and one of the others has the trees.
+    for path in store.paths("data").iter().rev().skip(1) {
+        REMOVE(&store, path);
+    }
 
     let forget = WorkerJob::Step(WorkerStep::Forget(Vec::new()));
     assert_eq!(volume.failure(forget), JobFailureKind::Damaged);
