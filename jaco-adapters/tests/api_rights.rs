@@ -169,6 +169,7 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         | "Volume/Snapshot"
         | "Volume/Snapshots"
         | "Volume/RestoreSnapshot"
+        | "Volume/PreviewRestore"
         | "Volume/MoveTo"
         | "Volume/Promote"
         | "Volume/Cancel" => volume().encode_to_vec(),
