@@ -15,8 +15,8 @@ use jaco_testkit::bed::{Bed, Host};
 use jaco_testkit::project::Project;
 
 pub(crate) use data_sets::DataSet;
+use data_sets::MB;
 
-const MB: u64 = 1_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The cost of one backup or restore.

@@ -9,8 +9,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use jaco_benches::peer::setting;
 
-use super::MB;
-
+pub(super) const MB: u64 = 1_000_000;
 const FILE_MB: u64 = 1_000;
 const SMALL_FILES: u64 = 100_000;
 const FILES_PER_DIRECTORY: u64 = 500;
