@@ -370,7 +370,12 @@ fn deploy(bed: &Bed, project: &Project, marker: &str) {
         mount
             .args(["-t", "tmpfs", "-o", &format!("size={VOLUME_DISK}"), "tmpfs"])
             .arg(folder);
+
+        // A running engine would keep the labels of volumes in a file that the mount hides. After
+        // a clean stop, it would mount its directory again, and hide this mount in turn.
+        host.kill_engine().unwrap();
         assert!(mount.status().unwrap().success());
+        host.start_engine().unwrap();
     }
     bed.form_cluster().unwrap();
     let compose = format!(

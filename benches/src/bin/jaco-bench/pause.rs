@@ -4,6 +4,7 @@
 //! A loop in the database's container writes the time every 10 ms. The longest gap is the pause.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -130,9 +131,14 @@ impl VolumeDisk {
             .arg(&image))?;
 
         let disk = Self(host.directory().join("docker/volumes"));
-        host.stop_engine()?;
+
+        // After a clean stop, the engine would mount its directory again, and hide this mount.
+        host.kill_engine()?;
         run(Command::new("mount").arg("-oloop").arg(&image).arg(&disk.0))?;
         host.start_engine()?;
+
+        let is_mounted = fs::metadata(&disk.0)?.dev() != fs::metadata(&image)?.dev();
+        ensure!(is_mounted, "the volumes are not on their own disk");
         Ok(disk)
     }
 }
