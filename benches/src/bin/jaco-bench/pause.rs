@@ -88,7 +88,7 @@ fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {
     pgbench(
         host,
         PORT,
-        &["--initialize", "--init-steps", "dtGvp", "--scale", &scale],
+        &["--initialize", "--init-steps", "dtgvp", "--scale", &scale],
     )
 }
 
