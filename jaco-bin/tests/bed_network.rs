@@ -270,6 +270,7 @@ fn check_mesh_is_encrypted(bed: &Bed, shop: &[RunningContainer]) {
     let inside = Capture::start(bed.host(1).namespace()).unwrap();
     let between = Capture::start(&bed.switch()).unwrap();
     let answer = client.fetch(target.on("front"), &format!("/cgi-bin/env?{MARKER}"));
+    let answer = answer.unwrap();
     assert!(answer.contains(MARKER), "{answer}");
     let shows = |frame: &Vec<u8>| {
         frame

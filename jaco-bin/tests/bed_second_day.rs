@@ -22,8 +22,12 @@ fn containers_of(bed: &Bed, service: &str) -> Vec<RunningContainer> {
     containers
 }
 
-fn is_served(client: &RunningContainer, address: Ipv4Addr) -> bool {
-    client.fetch(address, "/").contains("\r\n\r\nweb ")
+/// Returns what a client got instead of the page.
+fn failed_request(client: &RunningContainer, address: Ipv4Addr) -> Option<String> {
+    match client.fetch(address, "/") {
+        Ok(text) if text.contains("\r\n\r\nweb ") => None,
+        answer => Some(format!("{} to {address}: {answer:?}", client.name)),
+    }
 }
 
 /// Runs `work` while each client fetches from each address, and asserts that no request fails.
@@ -36,8 +40,8 @@ fn while_fetching(
     let fetch = |client: &RunningContainer| {
         let mut failures = Vec::new();
         while !is_over.load(Ordering::Relaxed) {
-            let failed = addresses.iter().filter(|to| !is_served(client, **to));
-            failures.extend(failed.map(|to| format!("{} to {to}", client.name)));
+            let failed = addresses.iter().map(|to| failed_request(client, *to));
+            failures.extend(failed.flatten());
         }
         failures
     };
@@ -100,7 +104,7 @@ fn client_that_resolved_once_keeps_its_service() {
     })
     .unwrap();
 
-    let source = clients[0].fetch(addresses[0], "/cgi-bin/env");
+    let source = clients[0].fetch(addresses[0], "/cgi-bin/env").unwrap();
     assert!(source.contains(&clients[0].on("_default").to_string()));
 }
 

@@ -1,6 +1,10 @@
-//! Deletes UDP flows from the kernel's connection tracking.
+//! Deletes misdirected flows from the kernel's connection tracking.
 //!
 //! NAT rules see only the first packet of a flow, and a UDP flow lasts as long as its client sends.
+//!
+//! Closed TCP connections go too. When a container stops, Docker lists its flows and then deletes
+//! each by the client's port. By then, that port can belong to a connection to another replica,
+//! which would be reset.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,7 +15,8 @@ use netlink_packet_core::{
     NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };
 use netlink_packet_netfilter::conntrack::{
-    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoTuple, Protocol, Tuple,
+    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoInfo, ProtoInfoTCP, ProtoTuple, Protocol,
+    Tuple,
 };
 use netlink_packet_netfilter::{
     NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
@@ -19,7 +24,11 @@ use netlink_packet_netfilter::{
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use netlink_sys::{Socket, SocketAddr};
 
-/// Deletes the UDP flows that `forwards` would send elsewhere. Blocks the thread.
+/// The kernel's numbers for the TCP states `TIME_WAIT` and `CLOSE`.
+const CLOSED_STATES: [u8; 2] = [7, 8];
+
+/// Deletes the UDP flows and the closed TCP connections that `forwards` would send elsewhere.
+/// Blocks the thread.
 pub(super) fn forget_misdirected(forwards: &[AddressForward], pool: Pool) -> io::Result<()> {
     let mut socket = Socket::new(NETLINK_NETFILTER)?;
     socket.bind_auto()?;
@@ -32,7 +41,7 @@ pub(super) fn forget_misdirected(forwards: &[AddressForward], pool: Pool) -> io:
     })?;
 
     for tuple in stale {
-        let delete = ConntrackMessage::Delete(vec![ConntrackAttribute::CtaTupleOrig(tuple)]);
+        let delete = ConntrackMessage::Delete(vec![ConntrackAttribute::CtaTupleReply(tuple)]);
         match request(&socket, delete, NLM_F_ACK, |_| {}) {
             // The flow has expired since the dump.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -42,7 +51,8 @@ pub(super) fn forget_misdirected(forwards: &[AddressForward], pool: Pool) -> io:
     Ok(())
 }
 
-/// Returns the tuple that identifies a flow, if it is a misdirected UDP flow.
+/// Returns the reply tuple of a flow that must be deleted. Unlike the original tuple, it cannot
+/// match a later flow from the same port, since that has another receiver.
 fn misdirected_tuple(
     flow: &[ConntrackAttribute],
     forwards: &[AddressForward],
@@ -63,8 +73,22 @@ fn misdirected_tuple(
 
     let (client, destination) = addresses(original)?;
     let (receiver, _) = addresses(reply)?;
-    let is_stale = is_udp && is_misdirected(forwards, pool, client, destination, receiver);
-    is_stale.then(|| original.clone())
+    let is_stale = (is_udp || is_closed(flow))
+        && is_misdirected(forwards, pool, client, destination, receiver);
+    is_stale.then(|| reply.clone())
+}
+
+fn is_closed(flow: &[ConntrackAttribute]) -> bool {
+    let closed = CLOSED_STATES.map(ProtoInfoTCP::State);
+    let is_closed_tcp = |info: &ProtoInfo| match info {
+        ProtoInfo::TCP(fields) => fields.iter().any(|field| closed.contains(field)),
+        _ => false,
+    };
+
+    flow.iter().any(|attribute| match attribute {
+        ConntrackAttribute::CtaProtoInfo(infos) => infos.iter().any(is_closed_tcp),
+        _ => false,
+    })
 }
 
 /// Returns the source and the destination of one direction of a flow.

@@ -72,7 +72,7 @@ impl Firewall for Nftables {
         self.changed.notified().await;
     }
 
-    async fn redirect_udp_flows(
+    async fn forget_misdirected_flows(
         &self,
         forwards: &[AddressForward],
         pool: Pool,

@@ -11,6 +11,8 @@ use serde_json::Value;
 
 /// Time to wait for a packet, whether or not it is expected to arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time after which a request counts as lost. It outlasts several of TCP's retransmissions.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// A DNS query for the A records of `web`.
 const QUESTION: &[u8] =
     b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x03web\x00\x00\x01\x00\x01";
@@ -130,17 +132,18 @@ impl RunningContainer {
         sent.is_ok() && socket.recv(&mut [0; 512]).is_ok()
     }
 
-    /// Fetches a path from a web server. Returns an empty string if it does not respond.
-    pub fn fetch(&self, address: Ipv4Addr, path: &str) -> String {
-        let fetch = || -> std::io::Result<String> {
-            let mut stream = TcpStream::connect_timeout(&(address, 80).into(), READ_TIMEOUT)?;
-            stream.set_read_timeout(Some(READ_TIMEOUT))?;
+    /// Fetches a path from a web server.
+    pub fn fetch(&self, address: Ipv4Addr, path: &str) -> std::io::Result<String> {
+        let fetch = || {
+            let mut stream = TcpStream::connect_timeout(&(address, 80).into(), FETCH_TIMEOUT)?;
+            stream.set_read_timeout(Some(FETCH_TIMEOUT))?;
             write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;
+
             let mut text = String::new();
             stream.read_to_string(&mut text)?;
             Ok(text)
         };
-        self.namespace().enter(fetch).unwrap().unwrap_or_default()
+        self.namespace().enter(fetch).unwrap()
     }
 
     /// Runs a shell command in the container and returns its output.

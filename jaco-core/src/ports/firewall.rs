@@ -20,9 +20,9 @@ pub trait Firewall: Send + Sync + 'static {
     /// changes, so callers must also poll.
     async fn changed(&self);
 
-    /// Applies `forwards`, which are loaded, to the UDP flows that began before them.
-    /// `pool` has the addresses of all containers.
-    async fn redirect_udp_flows(
+    /// Forgets the UDP flows and the closed TCP connections that `forwards`, which are loaded,
+    /// would send elsewhere. `pool` has the addresses of all containers.
+    async fn forget_misdirected_flows(
         &self,
         _forwards: &[AddressForward],
         _pool: Pool,

@@ -33,7 +33,7 @@ pub(super) struct FirewallLoop {
     pub(super) verified: Option<Ruleset>,
     /// True if another program may have changed the table since then.
     pub(super) is_suspect: bool,
-    /// The forwards that UDP flows were last made to follow.
+    /// The forwards for which misdirected flows were last forgotten.
     pub(super) redirected: Option<Vec<AddressForward>>,
 }
 
@@ -84,7 +84,7 @@ impl Reconciler for FirewallLoop {
             self.verified = Some(wanted);
         }
         self.signals.isolated_at.send_replace(Some(state.index));
-        self.redirect_udp_flows(state).await;
+        self.forget_misdirected_flows(state).await;
 
         // Ports opened for an unknown leader must close soon after a leader is known, even if the
         // state does not change.
@@ -106,7 +106,7 @@ impl FirewallLoop {
         }
     }
 
-    async fn redirect_udp_flows(&mut self, state: &ClusterState) {
+    async fn forget_misdirected_flows(&mut self, state: &ClusterState) {
         let Some(cluster) = &state.cluster else {
             return;
         };
@@ -118,9 +118,9 @@ impl FirewallLoop {
 
         let redirected = self
             .firewall
-            .redirect_udp_flows(&forwards, cluster.ipam_pool);
+            .forget_misdirected_flows(&forwards, cluster.ipam_pool);
         if let Err(error) = redirected.await {
-            tracing::warn!(subsystem = "firewall", %error, "failed to redirect UDP flows");
+            tracing::warn!(subsystem = "firewall", %error, "failed to forget old flows");
         }
         self.redirected = Some(forwards);
     }
