@@ -136,6 +136,17 @@ fn invalid_networks_and_network_modes_are_rejected() {
 }
 
 #[test]
+fn volume_name_that_docker_would_refuse_is_rejected() {
+    check_compose(
+        "services:\n  web: {image: w, volumes: ['v:/v']}\nvolumes: {v: {name: a/b}}\n",
+        &[
+            "compose.yaml:3:21 validation_failed volumes.v.name: volumes.v.name must be letters, \
+             digits, `.`, `_` or `-`, starting with a letter or digit",
+        ],
+    );
+}
+
+#[test]
 fn invalid_dependencies_are_rejected() {
     check_compose(
         "services:\n  a: {image: w, depends_on: [b, a, c]}\n  \

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use bollard::models::{Volume, VolumeCreateRequest};
 use jaco_core::id::{ClusterId, ReplicaId};
+use jaco_core::manifest::bounds::is_volume_name;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
@@ -118,8 +119,7 @@ fn check_owner(
 
 /// Validates a volume name by the engine's rules, because it becomes part of an API path.
 pub(super) fn check_name(name: &str) -> Result<(), RuntimeError> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-    if name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(plain) {
+    if is_volume_name(name) {
         return Ok(());
     }
     Err(RuntimeError::Refused(format!(

@@ -45,10 +45,13 @@ pub const MAX_MERGED_FILES: usize = 32;
 /// Returns true for a valid network, volume, secret or config name: 1 to 63 letters, digits, `.`,
 /// `_` and `-`, starting with a letter or digit.
 pub fn is_name(name: &str) -> bool {
+    name.len() <= 63 && is_volume_name(name)
+}
+
+/// Returns true if Docker accepts a name for a volume.
+pub fn is_volume_name(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    name.len() <= 63
-        && name.bytes().all(inner)
-        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+    name.bytes().all(inner) && name.starts_with(|c: char| c.is_ascii_alphanumeric())
 }
 
 /// Checks the size limits that apply to a single deployment.

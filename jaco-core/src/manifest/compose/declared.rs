@@ -3,7 +3,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
-use crate::manifest::bounds::{MAX_SERVICES, is_name};
+use crate::manifest::bounds::{MAX_SERVICES, is_name, is_volume_name};
 use crate::manifest::contents::ContentSource;
 use crate::manifest::nested_keys;
 use crate::manifest::position::Positioned;
@@ -133,11 +133,19 @@ fn network(view: View<'_>) -> Option<NetworkSpec> {
 
 fn volume(view: View<'_>) -> Option<VolumeSpec> {
     let mut fields = view.fields()?;
-    let external = external(&mut fields, non_empty);
+    let name = |view: View<'_>| {
+        let name = non_empty(view)?;
+        if is_volume_name(&name) {
+            Some(name)
+        } else {
+            view.expected("letters, digits, `.`, `_` or `-`, starting with a letter or digit")
+        }
+    };
+    let external = external(&mut fields, name);
     let volume = VolumeSpec {
         external: external.is_some(),
         engine_name: external
-            .unwrap_or_else(|| fields.take("name", non_empty))
+            .unwrap_or_else(|| fields.take("name", name))
             .unwrap_or_default(),
         driver: fields.take("driver", string),
         driver_opts: fields.take_or_default("driver_opts", key_values),
