@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use clap::Parser;
+use jaco_bin::daemon::allocator::DaemonAllocator;
 use jaco_bin::daemon::lifecycle::{Args, DaemonError, run};
 use jaco_core::error::ErrorCode;
 
-/// ADR 0013 explains the choice of allocator.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: DaemonAllocator = DaemonAllocator;
 
 fn main() -> ExitCode {
     match run(&Args::parse()) {

@@ -2,6 +2,7 @@
 //! ports.
 
 mod address;
+pub mod allocator;
 mod checks;
 pub mod config;
 mod control_plane;
