@@ -108,12 +108,11 @@ impl Worker {
     fn prepare(&self, request: &JobRequest, id: &str) -> JobResult<()> {
         let place = self.place(request);
 
-        match self.restore(request, id) {
-            Ok(restore) => restore.prepare(&place),
-            // The service is stopped by now, and the switch does not read the repository.
-            Err(_) if place.has_verified_tree(id)? => Ok(()),
-            Err(failure) => Err(failure),
+        // The service is stopped by now, so neither a second pass nor a failing store may delay it.
+        if place.has_verified_tree(id)? {
+            return Ok(());
         }
+        self.restore(request, id)?.prepare(&place)
     }
 
     fn run_step(&mut self, request: &JobRequest, step: &WorkerStep) -> JobResult<WorkerReply> {

@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,17 +22,32 @@ pub struct RepositoryDirectory(pub PathBuf);
 #[async_trait]
 impl RepositoryFiles for RepositoryDirectory {
     async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        self.call_shared(call, Arc::new(data)).await
+    }
+
+    async fn call_shared(
+        &self,
+        call: &FileCall,
+        data: Arc<Vec<u8>>,
+    ) -> Result<Vec<u8>, BackupStoreError> {
+        // Each thread that allocates large blocks keeps a few, and blocking threads are many.
+        let buffer = match call {
+            FileCall::Read(_, Some((_, length))) => vec![0; MAX_FILE_BYTES.min(*length as usize)],
+            _ => Vec::new(),
+        };
+
         let (root, call) = (self.0.clone(), call.clone());
-        let done = tokio::task::spawn_blocking(move || run(&root, &call, &data));
+        let done = tokio::task::spawn_blocking(move || run(&root, &call, &data, buffer));
         Ok(done.await.map_err(io::Error::other)??)
     }
 }
 
-fn run(root: &Path, call: &FileCall, data: &[u8]) -> io::Result<Vec<u8>> {
+/// Carries out a call. `buffer` has the length of the range that it reads, if any.
+fn run(root: &Path, call: &FileCall, data: &[u8], buffer: Vec<u8>) -> io::Result<Vec<u8>> {
     let relative = call.path().ok_or(ErrorKind::InvalidFilename)?;
     let (path, mut listing) = (root.join(relative), FileListing::new());
     match call {
-        FileCall::Read(_, range) => return read(&path, *range),
+        FileCall::Read(_, range) => return read(&path, *range, buffer),
         FileCall::Write(_) => return write(root, relative, data).map(|()| Vec::new()),
         FileCall::Remove(_) => return if_exists(fs::remove_file(path)).map(|()| Vec::new()),
         FileCall::List(_) => list(&path, &mut listing)?,
@@ -47,13 +63,10 @@ fn if_exists(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-fn read(path: &Path, range: Option<(u64, u32)>) -> io::Result<Vec<u8>> {
-    let (file, mut bytes) = (File::open(path)?, Vec::new());
+fn read(path: &Path, range: Option<(u64, u32)>, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
     match range {
-        Some((offset, length)) => {
-            bytes.resize(MAX_FILE_BYTES.min(length as usize), 0);
-            file.read_exact_at(&mut bytes, offset)?;
-        }
+        Some((offset, _)) => file.read_exact_at(&mut bytes, offset)?,
         None => drop(file.take(MAX_FILE_BYTES as u64).read_to_end(&mut bytes)?),
     }
     Ok(bytes)

@@ -80,6 +80,15 @@ pub trait RepositoryFiles: Send + Sync + 'static {
     /// Carries out a call. `data` is the contents of a write. Returns the bytes of a read, or a
     /// [`FileListing`] as JSON.
     async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError>;
+
+    /// The same for a caller that keeps `data`. An implementation can save the copy of it.
+    async fn call_shared(
+        &self,
+        call: &FileCall,
+        data: Arc<Vec<u8>>,
+    ) -> Result<Vec<u8>, BackupStoreError> {
+        self.call(call, Arc::unwrap_or_clone(data)).await
+    }
 }
 
 /// One step of a worker, on the repository and the mount of one volume.

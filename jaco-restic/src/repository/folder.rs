@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use jaco_core::ports::volume_copies::{FileCall, FileListing};
 use jaco_core::ports::volume_worker::JobFailure;
-use parking_lot::Mutex;
 
 use crate::failure::{JobResult, damaged};
 use crate::format::id::Id;
@@ -62,17 +61,11 @@ impl FileKind {
 pub(crate) struct RepositoryFolder {
     calls: Arc<dyn FileCalls>,
     root: String,
-    /// The daemon's rate limit applies to each write, so they must not overlap.
-    writing: Mutex<()>,
 }
 
 impl RepositoryFolder {
     pub(crate) fn new(calls: Arc<dyn FileCalls>, root: String) -> Self {
-        Self {
-            calls,
-            root,
-            writing: Mutex::default(),
-        }
+        Self { calls, root }
     }
 
     /// Returns the IDs and sizes of the files of a kind.
@@ -97,8 +90,6 @@ impl RepositoryFolder {
 
     pub(super) fn write(&self, kind: FileKind, data: &[u8]) -> JobResult<Id> {
         let id = Id::of(data);
-
-        let _writing = self.writing.lock();
         self.call(FileCall::Write, &kind.path(id), data)?;
         Ok(id)
     }

@@ -28,6 +28,8 @@ pub(crate) struct BlobWriter<'a> {
     data: Mutex<OpenPack>,
     trees: Mutex<OpenPack>,
     uploaded: Mutex<Vec<Pack>>,
+    /// The buffers of uploaded packs. New ones would be spread over the heaps of all threads.
+    spare: Mutex<Vec<Vec<u8>>>,
 }
 
 #[derive(Default)]
@@ -51,6 +53,7 @@ impl BlobWriter<'_> {
             data: Mutex::default(),
             trees: Mutex::default(),
             uploaded: Mutex::default(),
+            spare: Mutex::default(),
         };
         let result = work(&writer, index)?;
         for open in [&writer.data, &writer.trees] {
@@ -86,6 +89,7 @@ impl BlobWriter<'_> {
             BlobKind::Tree => self.trees.lock(),
         };
         if open.bytes.is_empty() {
+            open.bytes = self.spare.lock().pop().unwrap_or_default();
             open.bytes.reserve(PACK_BYTES + PACK_BYTES / 2);
         }
 
@@ -132,6 +136,9 @@ impl BlobWriter<'_> {
             state: PackState::Live,
             listed_in: None,
         });
+
+        pack.bytes.clear();
+        self.spare.lock().push(pack.bytes);
         Ok(())
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! The invariant is that **a volume's data is removed only after its replacement has been
 //! verified**, and that no existing file is ever written to. `prepare` unpacks a snapshot into a
-//! new tree, flushes it, reads it back and then records that it is prepared. `switch` exchanges
+//! new tree, reads it back, flushes it and then records that it is prepared. `switch` exchanges
 //! that tree with the volume's directory.
 //!
 //! A move prepares twice: a snapshot of the running service, and then one of the stopped service.
 //! The second tree takes the unchanged files of the first as hard links, and the unchanged chunks
 //! of the other files as copies.
 
+mod flush;
 mod pieces;
 mod place;
 mod plan;
@@ -28,6 +29,7 @@ use crate::format::pack::BlobKind;
 use crate::parallel;
 use crate::repository::{BlobReader, Index, Repository, load_deployment, load_volume};
 use crate::tree::{Entry, RootIds, attributes};
+use flush::flushing;
 pub(crate) use place::VolumePlace;
 use place::{Phase, PreparedRecord, Stage};
 use plan::{EarlierTree, UnpackPlan};
@@ -147,9 +149,9 @@ impl<'a> Restore<'a> {
             attributes::clear(&place.data);
             let plan = UnpackPlan::new(&self.entries, None);
             unpack::unpack(&place.data, &plan, self.reader())?;
-            verify::flush_and_verify(&place.data, &plan, self.warnings)
+            verify::verify(&place.data, &plan, self.warnings)
         };
-        replace().map_err(|failure| match failure.kind {
+        flushing(&place.data, replace).map_err(|failure| match failure.kind {
             // That kind promises that the data is unchanged.
             JobFailureKind::NoRoom => JobFailure::other(failure.message),
             _ => failure,
@@ -187,9 +189,11 @@ impl<'a> Restore<'a> {
         }
 
         let tree = stage.create_tree()?;
-        unpack::unpack(&tree, &plan, self.reader())?;
-        stage.remove_earlier_tree()?;
-        verify::flush_and_verify(&tree, &plan, self.warnings)
+        flushing(&tree, || {
+            unpack::unpack(&tree, &plan, self.reader())?;
+            stage.remove_earlier_tree()?;
+            verify::verify(&tree, &plan, self.warnings)
+        })
     }
 }
 

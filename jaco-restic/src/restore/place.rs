@@ -131,12 +131,12 @@ impl VolumePlace {
     /// Removes the record, and makes room for a new tree. If `keeps_tree`, the prepared tree
     /// becomes the earlier one, and the time of its verification is returned.
     pub(super) fn set_aside(&self, stage: &Stage, keeps_tree: bool) -> JobResult<Option<FileTime>> {
-        let record = fs::metadata(self.home.join(RECORD)).ok();
+        let verified_at = self.verified_at();
         self.remove_record()?;
         stage.remove_earlier_tree()?;
 
         if keeps_tree && fs::rename(stage.tree(), stage.earlier_tree()).is_ok() {
-            return Ok(record.map(|record| Stat::new(&record, 0).modified));
+            return Ok(verified_at);
         }
         remove_all(&stage.tree()).or_cannot("remove", Path::new(STAGE_IN_HOME))?;
         Ok(None)
@@ -159,13 +159,22 @@ impl VolumePlace {
         is_there.then_some(tree)
     }
 
-    /// Returns true if a snapshot is prepared where no container can have changed it.
+    /// Returns true if a snapshot is prepared outside the volume, and unchanged since its
+    /// verification.
     pub(crate) fn has_verified_tree(&self, snapshot: &str) -> JobResult<bool> {
-        Ok(self.record()?.is_some_and(|record| {
-            record.snapshot == snapshot
-                && !record.is_in_volume
-                && self.prepared_tree(&record).is_some()
-        }))
+        let record = self.record()?;
+        let record = record.filter(|record| record.snapshot == snapshot && !record.is_in_volume);
+        let Some(tree) = record.and_then(|record| self.prepared_tree(&record)) else {
+            return Ok(false);
+        };
+
+        let verified_at = self.verified_at();
+        let mut is_unchanged = true;
+        walk(&tree, |_, stat| {
+            is_unchanged &= stat.changed <= verified_at;
+            Ok(())
+        })?;
+        Ok(is_unchanged)
     }
 
     pub(super) fn record_prepared(&self, stage: &Stage, snapshot: &str) -> JobResult<()> {
@@ -209,6 +218,12 @@ impl VolumePlace {
             Ok(())
         })?;
         Ok(bytes)
+    }
+
+    /// Returns the time of the record, which is written right after the verification.
+    fn verified_at(&self) -> Option<FileTime> {
+        let record = fs::metadata(self.home.join(RECORD)).ok()?;
+        Some(Stat::new(&record, 0).modified)
     }
 
     fn require_writable(&self) -> JobResult<()> {

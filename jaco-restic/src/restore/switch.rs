@@ -6,9 +6,9 @@ use std::{fs, io};
 use jaco_core::ports::volume_worker::{JobFailure, JobFailureKind};
 use rustix::fs::{AtFlags, CWD, utimensat};
 
+use super::flush::flush;
 use super::place::{Phase, PreparedRecord, VolumePlace, exchange, inode, names_in, sync_directory};
 use super::unpack::set_metadata;
-use super::verify::flush;
 use crate::failure::{IoContext, JobResult, Warnings};
 use crate::tree::{Entry, Stat, attributes};
 

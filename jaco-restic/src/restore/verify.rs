@@ -1,7 +1,7 @@
 //! Reads a tree back, and compares it with a snapshot.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -14,25 +14,6 @@ use crate::format::chunker::is_zero;
 use crate::format::id::Id;
 use crate::parallel;
 use crate::tree::{Entry, Stat, attributes, walk};
-
-/// Writes a tree to disk, and verifies it at the same time.
-pub(super) fn flush_and_verify(
-    root: &Path,
-    plan: &UnpackPlan<'_>,
-    warnings: &Warnings,
-) -> JobResult<()> {
-    std::thread::scope(|scope| {
-        let flush = scope.spawn(|| flush(root));
-        verify(root, plan, warnings)?;
-        flush.join().expect("a panic ends the process")
-    })
-}
-
-/// Writes all changes to the file system of `path` to disk.
-pub(super) fn flush(path: &Path) -> JobResult<()> {
-    let flushed = File::open(path).and_then(|file| Ok(rustix::fs::syncfs(file)?));
-    flushed.or_cannot("flush the disk of", Path::new(""))
-}
 
 /// Fails unless a tree has exactly the planned entries. Differences in extended attributes are
 /// warnings, since not every file system can store all of them.

@@ -17,6 +17,7 @@ use jaco_core::ports::{BackupStoreError, Sealer};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::snapshots::SavedDeployment;
 use jaco_core::volumes::store::{SnapshotHistory, StoreContents};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -48,6 +49,8 @@ pub(crate) struct DeploymentRepositories {
     is_mount: bool,
     /// Maximum upload rate in bytes per second.
     pub(crate) rate_limit: Option<u64>,
+    /// The time at which the uploads so far have used up the rate limit.
+    limited_until: Arc<Mutex<Instant>>,
     /// If true, file calls wait for minutes for a store that has a transient failure.
     pub(crate) is_patient: bool,
 }
@@ -67,6 +70,7 @@ impl DeploymentRepositories {
             is_shared: false,
             is_mount: false,
             rate_limit: None,
+            limited_until: Arc::new(Mutex::new(Instant::now())),
             is_patient: false,
         }
     }
@@ -98,7 +102,11 @@ impl DeploymentRepositories {
 
 impl DeploymentRepositories {
     /// Runs a call once. A file is written only into a repository that exists.
-    async fn attempt(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+    async fn attempt(
+        &self,
+        call: &FileCall,
+        data: Arc<Vec<u8>>,
+    ) -> Result<Vec<u8>, BackupStoreError> {
         if let (true, FileCall::Write(path)) = (self.is_mount, call)
             && let Some((deployment, volume)) = call.repository()
         {
@@ -113,10 +121,25 @@ impl DeploymentRepositories {
                 })?;
             }
         }
-        self.files.call(call, data).await
+        self.files.call_shared(call, data).await
     }
 
     /// Returns the time for which a call with this failure is repeated.
+    /// Waits until the rate limit allows an upload. Several can wait at once.
+    async fn await_turn(&self, bytes: usize) {
+        let Some(rate) = self.rate_limit.filter(|_| bytes > 0) else {
+            return;
+        };
+
+        let turn = {
+            let mut limited_until = self.limited_until.lock();
+            let turn = Instant::now().max(*limited_until);
+            *limited_until = turn + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            turn
+        };
+        tokio::time::sleep_until(turn).await;
+    }
+
     fn retry_time(&self, error: &BackupStoreError) -> Duration {
         match error {
             _ if error.is_transient() && self.is_patient => PATIENT_RETRY_TIME,
@@ -134,23 +157,17 @@ impl DeploymentRepositories {
 #[async_trait]
 impl RepositoryFiles for DeploymentRepositories {
     async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
-        let seconds = self.rate_limit.map(|rate| data.len() as f64 / rate as f64);
-        let end = Instant::now() + Duration::from_secs_f64(seconds.unwrap_or_default());
-        let began = Instant::now();
+        self.await_turn(data.len()).await;
+        let (began, data) = (Instant::now(), Arc::new(data));
 
         let mut failures = 0;
-        let answer = loop {
-            match self.attempt(call, data.clone()).await {
+        loop {
+            match self.attempt(call, Arc::clone(&data)).await {
                 Err(error) if began.elapsed() < self.retry_time(&error) => failures += 1,
-                answer => break answer?,
+                answer => return answer,
             }
             tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
-        };
-
-        if seconds.is_some() {
-            tokio::time::sleep_until(end).await;
         }
-        Ok(answer)
     }
 }
 
@@ -191,6 +208,7 @@ impl StoreService {
             is_shared: true,
             is_mount: matches!(destination, Destination::Directory(_)),
             rate_limit: None,
+            limited_until: Arc::new(Mutex::new(Instant::now())),
             is_patient: false,
         })
     }
