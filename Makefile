@@ -219,7 +219,7 @@ bench-rollout: deps release ## A rolling update of three replicas, compared with
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) rollout
 
 .PHONY: bench-backup
-bench-backup: deps release ## Backups and restores, compared with restic (needs 45 GB of disk)
+bench-backup: deps release ## Backups and restores, compared with restic (needs 35 GB of disk)
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) backup $(DATA)
 
 .PHONY: bench-pause

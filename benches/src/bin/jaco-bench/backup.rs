@@ -18,6 +18,8 @@ pub(crate) use data_sets::DataSet;
 use data_sets::MB;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The request to the kernel to forget the peak memory of a process.
+const RESET_PEAK: &str = "5";
 
 /// The cost of one backup or restore.
 struct BackupCost {
@@ -42,18 +44,20 @@ fn compare(data_set: DataSet) -> Result<()> {
     bed.form_cluster()?;
     let host = bed.host(1);
     let project = Project::new("bbackup")?;
-    let data = deploy(&bed, &project)?;
-    data_set.write(&data, 0, 1)?;
-
     let store = host.directory().join("backups");
     host.jaco_text(&["volume", "store", &store.to_string_lossy()])?;
-    let first = ours(host, &project, &store)?;
+
+    let data = deploy(&bed, &project)?;
+    data_set.write(&data, 0, 1)?;
+    let first = our_backup(host, &store)?;
     data_set.write(&data, 10, 100)?;
-    let second = ours(host, &project, &store)?;
+    let second = our_backup(host, &store)?;
 
     // A restore first saves the current data, which restic does not do.
     data_sets::empty(&data)?;
-    let restore = our_restore(host, &store)?;
+    let command = "volume restore big/db --snapshot latest --yes";
+    let is_in_place = || fs::read_dir(&data).is_ok_and(|mut files| files.next().is_some());
+    let restore = ours(host, &store, command, is_in_place)?;
 
     // The disk need not hold both repositories.
     host.stop_daemon()?;
@@ -107,7 +111,7 @@ fn deploy(bed: &Bed, project: &Project) -> Result<PathBuf> {
          volumes: {{db: {{}}}}\n"
     );
     project.write("compose.yaml", &compose)?;
-    project.write("jaco.yaml", "deployment: big\n")?;
+    project.write("jaco.yaml", "deployment: big\nbackup: '0 0 1 1 *'\n")?;
     let host = bed.host(1);
     host.jaco_text(&["apply", &project.path("jaco.yaml"), "--wait"])?;
     let inspect = [
@@ -133,15 +137,18 @@ fn megabytes_in(directory: &Path) -> Result<f64> {
     Ok(bytes.unwrap_or(0.0) / MB as f64)
 }
 
+/// Returns the directories in `/proc` of the processes whose arguments contain `marker`.
+fn processes(marker: &str) -> impl Iterator<Item = PathBuf> {
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
+    all.map(|entry| entry.path()).filter(move |process| {
+        fs::read_to_string(process.join("cmdline")).is_ok_and(|line| line.contains(marker))
+    })
+}
+
 /// Returns the peak resident memory of the processes whose arguments contain `marker`, in MB.
 fn peak_of(marker: &str) -> f64 {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let peaks = processes.filter_map(|it| {
-        let arguments = fs::read_to_string(it.path().join("cmdline")).ok()?;
-        let status = arguments
-            .contains(marker)
-            .then(|| fs::read_to_string(it.path().join("status")))?;
-        let status = status.ok()?;
+    let peaks = processes(marker).filter_map(|process| {
+        let status = fs::read_to_string(process.join("status")).ok()?;
         let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"))?;
         line.trim().trim_end_matches(" kB").parse::<f64>().ok()
     });
@@ -167,48 +174,38 @@ fn measure(
     })
 }
 
-/// Takes one backup. The schedule is removed again before a test restore fills the disk.
-fn ours(host: &Host, project: &Project, store: &Path) -> Result<BackupCost> {
-    let apply = |text: &str| {
-        project.write("jaco.yaml", &format!("deployment: big\n{text}"))?;
-        host.jaco_text(&["apply", &project.path("jaco.yaml"), "--wait"])
-    };
-    let row =
-        || Ok::<_, anyhow::Error>(host.jaco_json(&["volume", "status"])?["volumes"][0].take());
-    apply("backup: '0 0 1 1 *'\n")?;
-    let (before, last) = (megabytes_in(store)?, row()?["backup"].take());
-    host.jaco_text(&["volume", "snapshot", "big", "--no-wait"])?;
-    let daemon = host.daemon().config_file();
-    let cost = measure(
-        store,
-        &["volume-worker", &daemon.to_string_lossy()],
-        before,
-        || {
-            let row = row()?;
-            ensure!(row["errors"]["backup"].is_null(), "{row}");
-            Ok(row["backup"] != last)
-        },
-    );
-    apply("")?;
-    cost
+/// Measures a backup until its snapshot is in the store. Its test restore, which restic does not
+/// have, ends before the next step begins.
+fn our_backup(host: &Host, store: &Path) -> Result<BackupCost> {
+    let snapshots = store.join("big/jaco_big_db/snapshots");
+    let count = || fs::read_dir(&snapshots).map_or(0, Iterator::count);
+
+    let before = count();
+    ours(host, store, "volume snapshot big", || count() > before)
 }
 
-fn our_restore(host: &Host, store: &Path) -> Result<BackupCost> {
-    let daemon = host.daemon().config_file();
-    let markers = ["volume-worker", &daemon.to_string_lossy()];
-    let arguments = [
-        "volume",
-        "restore",
-        "big/db",
-        "--snapshot",
-        "latest",
-        "--yes",
-    ];
+/// Runs a command of `jaco`, and measures until it ends or `is_done`.
+fn ours(
+    host: &Host,
+    store: &Path,
+    command: &str,
+    is_done: impl Fn() -> bool,
+) -> Result<BackupCost> {
+    let config = host.daemon().config_file();
+    let daemon = config.to_string_lossy();
+    for process in processes(&daemon) {
+        fs::write(process.join("clear_refs"), RESET_PEAK)?;
+    }
 
+    let arguments: Vec<&str> = command.split(' ').collect();
+    let before = megabytes_in(store)?;
     std::thread::scope(|scope| {
-        let restore = scope.spawn(|| host.jaco_text(&arguments));
-        let cost = measure(store, &markers, 0.0, || Ok(restore.is_finished()));
-        restore.join().expect("running a command does not panic")?;
+        let running = scope.spawn(|| host.jaco_text(&arguments));
+        let cost = measure(store, &["volume-worker", &daemon], before, || {
+            Ok(running.is_finished() || is_done())
+        });
+
+        running.join().expect("running a command does not panic")?;
         cost
     })
 }

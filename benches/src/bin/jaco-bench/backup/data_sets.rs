@@ -39,7 +39,7 @@ impl DataSet {
 
     /// Writes every `step`th megabyte or small file, starting at `first`, and flushes the disk.
     pub(super) fn write(self, directory: &Path, first: u64, step: usize) -> Result<()> {
-        let gigabytes = setting("JACO_BENCH_GIGABYTES", 20);
+        let gigabytes = setting("JACO_BENCH_GIGABYTES", 10);
         let mut random = File::open("/dev/urandom")?;
 
         match self {
