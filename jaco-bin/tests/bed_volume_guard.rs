@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::SystemTime;
 
 use anyhow::ensure;
 use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};
@@ -171,4 +172,42 @@ fn pauses_end_and_health_checks_go_on() {
 
     export.kill().unwrap();
     export.wait().unwrap();
+}
+
+#[test]
+fn unmounted_disk_of_a_volume_does_not_empty_its_copy() {
+    let bed = bed("unmounted", 2);
+    bed.form_cluster().unwrap();
+    let project = Project::new("unmounted").unwrap();
+    deploy(&bed, &project, "standby: 5s", "");
+
+    let (home, standby) = hosts(&bed, |row| row["standby_node"].is_string());
+    let checksum = ["exec", "shop/db", "--", "md5sum", "/data/ledger"];
+    poll_until(SOON, "the file is copied", || large_pack(standby).is_some()).unwrap();
+    let copying = volume(standby, "the status", |_| true)["standby_at"].take();
+    volume(standby, "a later copy", |row| row["standby_at"] != copying);
+    let before = home.jaco_text(&checksum).unwrap();
+
+    // The host starts again with an old, empty directory in the place of the data.
+    let data = home.directory().join("docker/volumes/jaco_shop_data/_data");
+    let disk = data.with_file_name("disk");
+    home.stop_daemon().unwrap();
+    home.stop_engine().unwrap();
+    fs::rename(&data, &disk).unwrap();
+    fs::create_dir(&data).unwrap();
+    let mount_point = fs::File::open(&data).unwrap();
+    mount_point.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    home.start_engine().unwrap();
+    home.start_daemon().unwrap();
+
+    poll_until(SOON, "the volume is reported as missing", || {
+        let status = home.jaco_text(&["volume", "status"]);
+        status.is_ok_and(|text| text.contains("is missing"))
+    })
+    .unwrap();
+    assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
+
+    fs::rename(&disk, &data).unwrap();
+    let after = poll_ok(SOON, "the service is back", || home.jaco_text(&checksum)).unwrap();
+    assert_eq!(after, before);
 }

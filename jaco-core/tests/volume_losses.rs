@@ -10,8 +10,8 @@ use jaco_core::id::NodeName;
 use jaco_core::view::volume_copies::{after_loss, status};
 use jaco_core::volumes::backups::ExpectedRepository;
 use jaco_core::volumes::failover::StrandedGroups;
-use jaco_core::volumes::presence::{Presence, VolumeLedger};
-use jaco_core::volumes::standby::Outages;
+use jaco_core::volumes::presence::{Presence, VolumeLedger, had_data_at, is_mount_point};
+use jaco_core::volumes::standby::{Outages, scrub_delay};
 use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::{plan_backup, plan_cancel, plan_move, plan_promotion};
 use jaco_testkit::builders::{Cluster, capacity};
@@ -75,6 +75,20 @@ fn only_a_volume_that_was_seen_can_be_missing() {
         ledger.observe(&cluster.state, &node, &volume(), Presence::Absent),
         None
     );
+}
+
+#[test]
+fn volume_that_its_service_emptied_is_not_a_mount_point() {
+    let (cluster, node, standby) = with_standby();
+    assert_eq!(had_data_at(&cluster.state, &standby, &volume()), None);
+
+    let copied_at = had_data_at(&cluster.state, &node, &volume()).unwrap();
+    assert!(is_mount_point(copied_at - LATER, copied_at));
+    assert!(!is_mount_point(copied_at + LATER, copied_at));
+
+    // Docker drops the fraction of a second.
+    let rounded = copied_at - Duration::from_millis(999);
+    assert!(!is_mount_point(rounded, copied_at));
 }
 
 #[test]
@@ -305,4 +319,14 @@ fn text_of_a_failure_is_never_taken_for_a_finding() {
     report(&mut cluster, &node, task.failure(reason).unwrap()).unwrap();
 
     assert_eq!(notices(&cluster), "");
+}
+
+#[test]
+fn larger_standby_copies_are_checked_less_often_but_daily() {
+    let seconds = |sizes: &[u64]| scrub_delay(sizes).as_secs();
+
+    assert_eq!(seconds(&[]), 15);
+    assert_eq!(seconds(&[8_000_000; 250]), 1_000);
+    assert_eq!(seconds(&[1; 1_000]), 32);
+    assert_eq!(seconds(&[1 << 40]), 86_400);
 }

@@ -2,6 +2,7 @@
 //! volume is mounted in a helper container that never runs.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use jaco_core::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
+use jaco_core::time::Timestamp;
 use tokio::sync::mpsc;
 
 use super::archives::outgoing;
@@ -101,6 +103,24 @@ impl Mounted {
         }
     }
 
+    /// Returns the start of the volume's archive.
+    async fn first_entries(&self) -> Result<Vec<u8>, DockerFailure> {
+        let (sender, mut chunks) = mpsc::channel(1);
+        let pump = async move { self.pump(&sender).await };
+        let read = async move {
+            let mut start = Vec::new();
+            while start.len() < FIRST_ENTRIES_BYTES
+                && let Some(Ok(chunk)) = chunks.recv().await
+            {
+                start.extend(chunk);
+            }
+            start
+        };
+
+        let (pumped, start) = futures::future::join(pump, read).await;
+        pumped.map(|()| start)
+    }
+
     async fn fill(&self, archive: Box<dyn Archive>) -> Result<(), DockerFailure> {
         let docker = self.engine.client().await?.docker;
         // Upload to `/`: the archive includes the volume's root directory and its owner.
@@ -121,6 +141,16 @@ impl Mounted {
             );
         }
     }
+}
+
+/// Returns the time of an archive's first entry, the volume's root, if there is no other.
+fn time_of_empty_root(start: &[u8]) -> io::Result<Option<Timestamp>> {
+    let mut archive = tar::Archive::new(start);
+    let mut entries = archive.entries()?;
+
+    let root = entries.next().ok_or(io::ErrorKind::UnexpectedEof)??;
+    let modified = Timestamp(root.header().mtime()?.saturating_mul(1_000));
+    Ok(entries.next().is_none().then_some(modified))
 }
 
 /// Returns a mount that does not copy the image's files into the volume.
@@ -259,7 +289,16 @@ impl VolumeStore for DockerRuntime {
             ..Granted::NONE
         };
         volumes::ensure(self.engine(), volume, adopts).await?;
-        self.has_no_files(&volume.engine_name).await
+        Ok(self.empty_since(&volume.engine_name).await?.is_some())
+    }
+
+    async fn empty_since(&self, name: &str) -> Result<Option<Timestamp>, RuntimeError> {
+        let mounted = Mounted::new(self.engine(), name).await?;
+        let start = mounted.first_entries().await;
+        mounted.close().await;
+
+        time_of_empty_root(&start?)
+            .map_err(|error| RuntimeError::Refused(format!("cannot read volume {name}: {error}")))
     }
 
     async fn fill(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), RuntimeError> {
@@ -267,7 +306,7 @@ impl VolumeStore for DockerRuntime {
         let filled = mounted.fill(archive).await;
         mounted.close().await;
         filled?;
-        if self.has_no_files(name).await? {
+        if self.empty_since(name).await?.is_some() {
             let reason = "the archive has no files under `volume/`, so it is not a volume backup";
             return Err(RuntimeError::Refused(reason.to_owned()));
         }
@@ -370,33 +409,5 @@ impl DockerRuntime {
         let docker = self.engine().client().await?.docker;
         let inspection = docker.inspect_container(container, None::<InspectContainerOptions>);
         self.engine().within(SHORT_TIMEOUT, inspection).await
-    }
-
-    async fn has_no_files(&self, name: &str) -> Result<bool, RuntimeError> {
-        let mounted = Mounted::new(self.engine(), name).await?;
-        let (sender, mut chunks) = mpsc::channel(1);
-        let read = async move {
-            let mut start = Vec::new();
-            while start.len() < FIRST_ENTRIES_BYTES
-                && let Some(Ok(chunk)) = chunks.recv().await
-            {
-                start.extend(chunk);
-            }
-            start
-        };
-        let pump = async {
-            let sender = sender;
-            mounted.pump(&sender).await
-        };
-        let (pumped, start) = futures::future::join(pump, read).await;
-        mounted.close().await;
-        pumped?;
-        let mut archive = tar::Archive::new(start.as_slice());
-        let entries = archive.entries();
-        let entries = entries.map_err(|error| {
-            RuntimeError::Refused(format!("cannot read volume {name}: {error}"))
-        })?;
-        // The first entry is the volume's root directory.
-        Ok(entries.take(2).count() < 2)
     }
 }

@@ -10,6 +10,7 @@ use super::container_runtime::Archive;
 use crate::cluster::volumes::VolumeId;
 use crate::id::{ClusterId, DeploymentName, ReplicaId};
 use crate::manifest::spec::VolumeSpec;
+use crate::time::Timestamp;
 
 /// Exports, imports and removes entire volumes, using tar archives.
 #[async_trait]
@@ -35,6 +36,11 @@ pub trait VolumeStore: Send + Sync + 'static {
     /// Returns true if a volume is empty. Creates the volume if it does not exist. The caller
     /// checks who owns one without labels.
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError>;
+
+    /// Returns the modification time of a volume's directory, if that is empty.
+    async fn empty_since(&self, _name: &str) -> Result<Option<Timestamp>, RuntimeError> {
+        Ok(None)
+    }
 
     /// Unpacks an archive into a volume. After an error, the volume may hold part of it.
     async fn fill(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), RuntimeError>;

@@ -3,8 +3,12 @@
 //! The state assigns a volume to a node before Docker creates it. The node therefore keeps a ledger
 //! of the volumes that it has seen, in its data directory, which outlives Docker's disk. A volume
 //! that is in the ledger and not in Docker is a loss, and is never created again as an empty one.
+//!
+//! Docker still lists a volume whose data is on a disk of its own that is not mounted. For a volume
+//! with a standby copy, [`is_mount_point`] recognizes this.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +20,10 @@ use crate::cluster::volume_copies::TransferKind;
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::spec::VolumeSpec;
 use crate::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL};
+use crate::time::Timestamp;
+
+/// The precision with which Docker reports the time of a directory.
+const TIME_PRECISION: Duration = Duration::from_secs(2);
 
 /// The label with the ID of the transfer that has created a volume. The name does not identify such
 /// a volume, since the disk with the original can return at any time.
@@ -145,6 +153,24 @@ impl VolumeLedger {
             !volumes.is_empty()
         });
     }
+}
+
+/// Returns the time at which the standby copy found data in a volume of `node`, if it did.
+pub fn had_data_at(
+    state: &ClusterState,
+    node: &NodeName,
+    (deployment, volume): &OwnedVolume,
+) -> Option<Timestamp> {
+    let record = state.volume_copies.record(deployment, volume)?;
+    let copy = record.standby.as_ref()?;
+
+    (copy.from == *node && copy.snapshot.bytes > 0).then_some(copy.snapshot.at)
+}
+
+/// Returns true if a volume was empty before it had data, and has been since. It is then another
+/// directory, since a service that removes the last file updates the time.
+pub fn is_mount_point(empty_since: Timestamp, had_data_at: Timestamp) -> bool {
+    had_data_at.since(empty_since) > TIME_PRECISION
 }
 
 /// Returns the named volumes that the state assigns to a node.

@@ -258,8 +258,12 @@ pub fn is_repairable(state: &ClusterState, node: &NodeName, id: &OwnedVolume) ->
         && copies.transfer(deployment, volume).is_none()
 }
 
-/// Returns the time until a node checks its standby copies again, given how long the last round
-/// took. Checks take at most a two-hundredth of the time, but run daily.
-pub fn scrub_delay(last_round: Duration) -> Duration {
-    (last_round * 200).clamp(Duration::from_secs(15), Duration::from_secs(86_400))
+/// Returns the time until a node checks its standby copies again, given the sizes of their files.
+/// A stall during one check must not postpone the next, so its duration does not count.
+pub fn scrub_delay(sizes: &[u64]) -> Duration {
+    const BYTES_PER_SECOND: u64 = 2_000_000;
+    const MIN_FILE_BYTES: u64 = 64_000;
+
+    let bytes: u64 = sizes.iter().map(|size| MIN_FILE_BYTES.max(*size)).sum();
+    Duration::from_secs((bytes / BYTES_PER_SECOND).clamp(15, 86_400))
 }

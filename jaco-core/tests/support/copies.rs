@@ -39,6 +39,7 @@ pub fn snapshot(id: &str, cluster: &Cluster) -> VolumeSnapshot {
     VolumeSnapshot {
         id: id.to_owned(),
         at: cluster.now,
+        bytes: 1_000,
         ..VolumeSnapshot::default()
     }
 }

@@ -60,23 +60,28 @@ impl NodeRepositories {
     }
 
     /// Checks the files of all standby copies. Removes damaged ones, which the next copy replaces.
-    pub(crate) async fn scrub(&self) {
+    /// Returns the sizes of the files.
+    pub(crate) async fn scrub(&self) -> Vec<u64> {
+        let mut sizes = Vec::new();
         for (deployment, folder) in entries(&self.directory) {
             for (volume, _) in entries(&folder) {
                 let id = (DeploymentName::new(&deployment), volume);
-                if let Err(error) = self.scrub_repository(&id).await {
-                    tracing::warn!(subsystem = "runtime", volume = id.1, %error, "failed to check \
-                        standby copy");
+                match self.scrub_repository(&id).await {
+                    Ok(checked) => sizes.extend(checked),
+                    Err(error) => tracing::warn!(subsystem = "runtime", volume = id.1, %error,
+                        "failed to check standby copy"),
                 }
             }
         }
+        sizes
     }
 
-    async fn scrub_repository(&self, id: &OwnedVolume) -> Result<(), BackupStoreError> {
+    async fn scrub_repository(&self, id: &OwnedVolume) -> Result<Vec<u64>, BackupStoreError> {
         let member = &self.member;
+        let (paths, sizes): (Vec<_>, Vec<_>) = self.hashed_files(id).await?.into_iter().unzip();
         let mut is_damaged = false;
 
-        for path in self.hashed_files(id).await? {
+        for path in paths {
             // Even a damaged file is worth keeping once its source is gone.
             if self.is_damaged(&path).await && is_repairable(&member.state(), &member.name, id) {
                 tracing::warn!(
@@ -94,14 +99,14 @@ impl NodeRepositories {
                 .report_finding(id, &CopyFinding::StandbyDamaged)
                 .await;
         }
-        Ok(())
+        Ok(sizes)
     }
 
-    /// Returns the paths of a repository's files that are named after the hash of their contents.
+    /// Returns the paths and sizes of a repository's files that are named after their hash.
     async fn hashed_files(
         &self,
         (deployment, volume): &OwnedVolume,
-    ) -> Result<Vec<String>, BackupStoreError> {
+    ) -> Result<FileListing, BackupStoreError> {
         let mut paths = Vec::new();
         for folder in ["snapshots", "index", "data"] {
             let root = format!("{deployment}/{volume}/{folder}");
@@ -111,9 +116,9 @@ impl NodeRepositories {
                 .await?;
             let listing: FileListing = serde_json::from_slice(&listed).map_err(io::Error::from)?;
 
-            paths.extend(listing.iter().map(|(name, _)| match folder {
-                "data" => format!("{root}/{name:.2}/{name}"),
-                _ => format!("{root}/{name}"),
+            paths.extend(listing.iter().map(|(name, size)| match folder {
+                "data" => (format!("{root}/{name:.2}/{name}"), *size),
+                _ => (format!("{root}/{name}"), *size),
             }));
         }
         Ok(paths)

@@ -12,7 +12,7 @@ use jaco_core::ports::volume_store::VolumeStore;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
 use jaco_core::volumes::presence::{
-    Presence, VolumeLedger, assigned, is_recorded_missing, was_created,
+    Presence, VolumeLedger, assigned, had_data_at, is_mount_point, is_recorded_missing, was_created,
 };
 use parking_lot::Mutex;
 
@@ -29,6 +29,8 @@ pub(crate) struct VolumePresence {
     locks: Arc<VolumeLocks>,
     ledger: DurableFile<VolumeLedger>,
     changes: Arc<Mutex<VolumeChanges>>,
+    /// The volumes whose directories have been checked since their last container started.
+    checked: Mutex<BTreeSet<String>>,
 }
 
 /// The volumes that the node itself is filling or removing. Docker's answers about them prove
@@ -69,6 +71,7 @@ impl VolumePresence {
             locks,
             ledger: DurableFile::open(data_dir.join(LEDGER))?,
             changes: Arc::default(),
+            checked: Mutex::default(),
         })
     }
 
@@ -99,6 +102,14 @@ impl VolumePresence {
         Ok(None)
     }
 
+    /// Makes the next check of these volumes include their directories.
+    pub(crate) fn distrust(&self, volumes: &[OwnedVolume]) {
+        let mut checked = self.checked.lock();
+        for (_, name) in volumes {
+            checked.remove(name);
+        }
+    }
+
     /// Returns true if Docker has no volume of this name that the deployment could use.
     pub(crate) async fn is_absent(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
         Ok(self.look_up(id).await? == Presence::Absent)
@@ -120,7 +131,7 @@ impl VolumePresence {
         let finding = loop {
             let ended = self.changes.lock().ended;
             let seen = self.ledger.read(|ledger| ledger.seen(id));
-            let presence = self.look_up(id).await?;
+            let presence = self.look_inside(id).await?;
 
             let changes = self.changes.lock();
             if changes.active.iter().any(|name| name == volume) || self.locks.is_incoming(volume) {
@@ -200,6 +211,25 @@ impl VolumePresence {
 
         forgotten.map_err(|error| ledger_error(&error))?;
         Ok(change)
+    }
+
+    /// Looks a volume up, and counts the empty mount point of its disk as absent. Listing the
+    /// directory takes a helper container, so a good result is remembered.
+    async fn look_inside(&self, id: &OwnedVolume) -> Result<Presence, RuntimeError> {
+        let presence = self.look_up(id).await?;
+        if presence == Presence::Absent || self.checked.lock().contains(&id.1) {
+            return Ok(presence);
+        }
+
+        if let Some(had_data_at) = had_data_at(&self.member.state(), &self.member.name, id)
+            && let Some(empty_since) = self.store.empty_since(&id.1).await?
+            && is_mount_point(empty_since, had_data_at)
+        {
+            return Ok(Presence::Absent);
+        }
+
+        self.checked.lock().insert(id.1.clone());
+        Ok(presence)
     }
 
     async fn look_up(&self, (deployment, volume): &OwnedVolume) -> Result<Presence, RuntimeError> {

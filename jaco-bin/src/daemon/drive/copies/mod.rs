@@ -105,9 +105,8 @@ impl CopyLoop {
             self.checks.spawn(
                 STANDBY_CHECK,
                 without_deadline(async move {
-                    let began = Instant::now();
-                    repositories.scrub().await;
-                    tokio::time::sleep(scrub_delay(began.elapsed())).await;
+                    let sizes = repositories.scrub().await;
+                    tokio::time::sleep(scrub_delay(&sizes)).await;
                 }),
             );
         }

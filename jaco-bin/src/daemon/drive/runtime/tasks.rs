@@ -232,6 +232,8 @@ impl ReplicaTasks {
             self.shared.wake.notify_one();
         };
 
+        self.volumes.presence.distrust(named);
+
         let mut has_waited = false;
         loop {
             let state = self.member.state();
