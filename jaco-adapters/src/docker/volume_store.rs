@@ -143,7 +143,7 @@ impl Mounted {
     }
 }
 
-/// Returns the time of an archive's first entry, the volume's root, if there is no other.
+/// Returns the time of an archive's first entry, the volume's root, if it is the only one.
 fn time_of_empty_root(start: &[u8]) -> io::Result<Option<Timestamp>> {
     let mut archive = tar::Archive::new(start);
     let mut entries = archive.entries()?;

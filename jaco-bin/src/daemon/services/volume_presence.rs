@@ -102,7 +102,7 @@ impl VolumePresence {
         Ok(None)
     }
 
-    /// Makes the next check of these volumes include their directories.
+    /// Includes the directories of these volumes in their next check.
     pub(crate) fn distrust(&self, volumes: &[OwnedVolume]) {
         let mut checked = self.checked.lock();
         for (_, name) in volumes {
