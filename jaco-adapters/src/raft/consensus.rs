@@ -127,9 +127,13 @@ impl RaftShared {
                 .data
                 .0
                 .ok_or_else(|| LeaderRefusal::Failed("the command produced no outcome".to_owned())),
-            Ok(Err(RaftError::APIError(
-                ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
-            ))) => Err(LeaderRefusal::NotLeader),
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
+                Err(LeaderRefusal::NotLeader)
+            }
+            // Another member may have the entry, and commit it.
+            Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)))) => {
+                Err(LeaderRefusal::Unknown)
+            }
             Ok(Err(error)) => Err(LeaderRefusal::Failed(error.to_string())),
         }
     }
