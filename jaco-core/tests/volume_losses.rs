@@ -92,6 +92,20 @@ fn volume_that_its_service_emptied_is_not_a_mount_point() {
 }
 
 #[test]
+fn mount_point_is_recognized_after_a_promotion() {
+    let (mut cluster, node, _) = with_standby();
+    let copied_at = had_data_at(&cluster.state, &node, &volume()).unwrap();
+
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    promote(&mut cluster);
+    complete(&mut cluster);
+    assert_eq!(
+        had_data_at(&cluster.state, &node, &volume()),
+        Some(copied_at)
+    );
+}
+
+#[test]
 fn volume_that_vanishes_during_its_move_is_missing() {
     let (mut cluster, node, _) = with_standby();
     let step = plan_move(&cluster.state, &wanted("db")).unwrap();

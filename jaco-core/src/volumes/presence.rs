@@ -155,15 +155,24 @@ impl VolumeLedger {
     }
 }
 
-/// Returns the time at which the standby copy found data in a volume of `node`, if it did.
+/// Returns the time at which a copy found data in a volume of `node`, if one did.
 pub fn had_data_at(
     state: &ClusterState,
     node: &NodeName,
     (deployment, volume): &OwnedVolume,
 ) -> Option<Timestamp> {
     let record = state.volume_copies.record(deployment, volume)?;
-    let copy = record.standby.as_ref()?;
 
+    // Another node has continued from a copy, and the volume has not been seen here since.
+    if state
+        .holders(deployment, volume)
+        .all(|holder| holder != node)
+    {
+        let data_at = record.arrival.as_ref()?.data_at;
+        return data_at.filter(|_| !record.former.contains_key(node));
+    }
+
+    let copy = record.standby.as_ref()?;
     (copy.from == *node && copy.snapshot.bytes > 0).then_some(copy.snapshot.at)
 }
 
