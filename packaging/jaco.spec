@@ -32,6 +32,7 @@ sed -i 's,^lib/,usr/lib/,; s,vendor-completions,site-functions,' %{buildroot}/us
 /usr/bin/jaco
 /usr/bin/jacod
 /usr/lib/jaco
+/usr/lib/sysctl.d/10-jaco.conf
 /usr/lib/systemd/system/jaco.*
 /usr/lib/tmpfiles.d/jaco.conf
 /usr/share/bash-completion/completions/jaco

@@ -2,6 +2,8 @@
 
 use std::convert::Infallible;
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 
 use http::Response;
@@ -24,6 +26,8 @@ struct StubEngine {
     runtime: DockerRuntime,
     /// The bodies of the requests that it received.
     bodies: Receiver<Value>,
+    /// The number of requests for its version.
+    negotiations: Arc<AtomicUsize>,
     _directory: TempDir,
 }
 
@@ -33,9 +37,14 @@ impl StubEngine {
         let socket = directory.path().join("docker.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let (sender, bodies) = channel();
+        let negotiations = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&negotiations);
         let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
             let answer = match request.uri().path().rsplit('/').next() {
-                Some("version") => json!({"ApiVersion": "1.52"}),
+                Some("version") => {
+                    counter.fetch_add(1, Ordering::Relaxed);
+                    json!({"ApiVersion": "1.52"})
+                }
                 Some("info") => info.clone(),
                 Some("create") => json!({"Id": "1", "Warning": ""}),
                 _ => json!([]),
@@ -58,6 +67,7 @@ impl StubEngine {
         Self {
             runtime: DockerRuntime::connect(socket.to_str().unwrap(), directory.path().into()),
             bodies,
+            negotiations,
             _directory: directory,
         }
     }
@@ -98,4 +108,13 @@ async fn containerd_disk_counts_when_it_stores_images() {
         }));
         assert_eq!(engine.runtime.disk().await.unwrap().used, used, "{driver}");
     }
+}
+
+#[tokio::test]
+async fn concurrent_calls_share_one_negotiation() {
+    let engine = StubEngine::with_info(json!({}));
+    let calls = (0..4).map(|_| engine.runtime.is_on_nftables());
+
+    futures::future::try_join_all(calls).await.unwrap();
+    assert_eq!(engine.negotiations.load(Ordering::Relaxed), 1);
 }

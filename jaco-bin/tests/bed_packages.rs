@@ -30,7 +30,7 @@ fn package_forms_a_cluster_and_purges_cleanly() {
     let raft = first
         .shell("journalctl --output cat SUBSYSTEM=raft")
         .unwrap();
-    assert!(raft.contains("became leader"), "{raft}");
+    assert!(raft.contains("became leader term=1"), "{raft}");
 
     let token =
         "jaco node issue-join-token -o json | grep -o '\"token\": *\"[^\"]*' | cut -d'\"' -f4";

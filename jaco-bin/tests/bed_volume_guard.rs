@@ -211,3 +211,19 @@ fn unmounted_disk_of_a_volume_does_not_empty_its_copy() {
     let after = poll_ok(SOON, "the service is back", || home.jaco_text(&checksum)).unwrap();
     assert_eq!(after, before);
 }
+
+#[test]
+fn removed_node_deletes_its_standby_copies() {
+    let bed = bed("leftover", 2);
+    bed.form_cluster().unwrap();
+    let project = Project::new("leftover").unwrap();
+    deploy(&bed, &project, "standby: 5s", "");
+
+    let (home, standby) = hosts(&bed, |row| row["standby_node"].is_string());
+    let repository = standby.daemon().data().join("standby/shop/jaco_shop_data");
+    assert!(repository.exists());
+
+    let remove = ["node", "remove", &standby.name(), "--yes"];
+    poll_ok(SOON, "the removal", || home.jaco_text(&remove)).unwrap();
+    poll_until(SOON, "the copy is gone", || !repository.exists()).unwrap();
+}

@@ -57,10 +57,11 @@ proptest! {
         let reported = loss.placed.into_iter().map(|placed| (placed.replica, placed.node));
         prop_assert_eq!(reported.collect::<BTreeMap<_, _>>(), new);
         let waiting = cluster.state.replicas().filter(|r| r.node == node);
+        let waiting = waiting.filter(|r| r.service.as_str() == "store");
         let waiting: Vec<_> = waiting.map(|r| r.id.clone()).collect();
         prop_assert_eq!(loss.waiting, waiting);
         let large = cluster.state.replicas().filter(|r| r.service.as_str() == "large");
-        let is_short = large.count() < counts[2] as usize;
+        let is_short = large.filter(|r| r.node != node).count() < counts[2] as usize;
         let reported = loss.short.iter().any(|short| short.service.as_str() == "large");
         prop_assert_eq!(reported, is_short);
     }

@@ -92,6 +92,7 @@ mod schedules;
 mod service_names;
 mod shared_networks;
 mod shared_volumes;
+mod slow_nodes;
 mod slow_paths;
 mod stale_plan_props;
 mod start_failure_props;

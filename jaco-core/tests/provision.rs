@@ -92,6 +92,11 @@ fn all_missing_requirements_are_reported() {
         ],
     );
     check("engine_firewall=iptables", &[]);
+    check(
+        r#"listener=udp UNCONN 0 0 0.0.0.0:51820 0.0.0.0:*
+interfaces=[{"ifname": "eth0", "addr_info": [{"local": "10.0.0.1"}]}, {"ifname": "jaco-wg"}]"#,
+        &[],
+    );
     check("free_kib=1000000", &["only 1024 MB of disk space is free"]);
     check(
         "listener=tcp LISTEN 0 511 *:80 *:* users:((\"nginx\",pid=7,fd=6),(\"nginx\",pid=6,fd=6))\n\

@@ -33,6 +33,11 @@ fn only(cluster: &Cluster) -> Replica {
 
 /// Reports that the container exited with `exit_code` at time `at`.
 fn ended(cluster: &mut Cluster, exit_code: i64, at: Timestamp) {
+    ended_on_host(cluster, exit_code, at, Timestamp(0));
+}
+
+/// The same for a host that started at `booted_at`.
+fn ended_on_host(cluster: &mut Cluster, exit_code: i64, at: Timestamp, booted_at: Timestamp) {
     let replica = only(cluster);
     let container = ObservedContainer {
         id: format!("{}/{}", replica.id, replica.generation),
@@ -53,7 +58,7 @@ fn ended(cluster: &mut Cluster, exit_code: i64, at: Timestamp) {
         ..LocalReportInputs::default()
     };
     let desired = containers::desired(&cluster.state, &replica.node);
-    let observations = report::changes(&desired, &local, cluster.now);
+    let observations = report::changes_since_boot(&desired, &local, booted_at, cluster.now);
     let node = replica.node;
     cluster.must(Command::Observe { node, observations });
 }
@@ -114,4 +119,30 @@ fn service_stopped_by_a_reboot_is_restarted() {
     cluster.now = cluster.now + Duration::from_secs(60);
     while cluster.schedule() {}
     assert_eq!(only(&cluster).generation, replica.generation + 1);
+}
+
+#[test]
+fn reboot_is_not_a_crash_and_hides_none() {
+    let (before_boot, booted_at) = (Timestamp(100), Timestamp(500));
+    let outcome = |cluster: &Cluster| {
+        let replica = only(cluster);
+        (
+            replica.crashes.len(),
+            replica.observed.cause.unwrap().message,
+        )
+    };
+
+    // The second report must not revise the first.
+    let mut rebooted = deployed(Always);
+    for _ in 0..2 {
+        ended_on_host(&mut rebooted, 143, before_boot, booted_at);
+        let message = "the container stopped because its host restarted";
+        assert_eq!(outcome(&rebooted), (0, message.to_owned()));
+    }
+
+    let mut crashed = deployed(Never);
+    ended(&mut crashed, 3, before_boot);
+    ended_on_host(&mut crashed, 3, before_boot, booted_at);
+    let message = "the container exited with code 3";
+    assert_eq!(outcome(&crashed), (1, message.to_owned()));
 }

@@ -11,7 +11,7 @@ use jaco_core::view::volume_copies::{after_loss, status};
 use jaco_core::volumes::backups::ExpectedRepository;
 use jaco_core::volumes::failover::StrandedGroups;
 use jaco_core::volumes::presence::{Presence, VolumeLedger, had_data_at, is_mount_point};
-use jaco_core::volumes::standby::{Outages, scrub_delay};
+use jaco_core::volumes::standby::{Outages, is_spare, scrub_delay};
 use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::{plan_backup, plan_cancel, plan_move, plan_promotion};
 use jaco_testkit::builders::{Cluster, capacity};
@@ -343,4 +343,13 @@ fn larger_standby_copies_are_checked_less_often_but_daily() {
     assert_eq!(seconds(&[8_000_000; 250]), 1_000);
     assert_eq!(seconds(&[1; 1_000]), 32);
     assert_eq!(seconds(&[1 << 40]), 86_400);
+}
+
+#[test]
+fn standby_copy_is_not_spare_once_its_source_is_lost() {
+    let (mut cluster, node, standby) = with_standby();
+    assert!(is_spare(&cluster.state, &standby, &volume()));
+
+    lose(&mut cluster, &node);
+    assert!(!is_spare(&cluster.state, &standby, &volume()));
 }

@@ -39,6 +39,8 @@ install() {
     fi
     has_systemd || return 0
     systemd-tmpfiles --create jaco.conf
+    # This fails in a container, whose host has the setting.
+    /lib/systemd/systemd-sysctl --prefix=/fs/inotify 2>/dev/null || true
     systemctl daemon-reload
     systemctl enable --quiet --now jaco.socket
     if [ -e $was_enabled ]; then

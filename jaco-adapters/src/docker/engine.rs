@@ -58,6 +58,8 @@ pub(super) struct EngineClient {
 pub(super) struct DockerEngine {
     host: String,
     client: Mutex<Option<EngineClient>>,
+    /// Held during a negotiation, for which the engine starts several programs.
+    negotiating: tokio::sync::Mutex<()>,
 }
 
 impl DockerEngine {
@@ -65,29 +67,39 @@ impl DockerEngine {
         Self {
             host: host.to_owned(),
             client: Mutex::new(None),
+            negotiating: tokio::sync::Mutex::default(),
         }
     }
 
     /// Returns a client, negotiating the API version first if necessary.
     pub(super) async fn client(&self) -> Result<EngineClient, DockerFailure> {
-        let known = self.client.lock().clone();
-        match known {
-            Some(client) => Ok(client),
-            None => self.negotiate().await,
+        let known = || self.client.lock().clone();
+        if let Some(client) = known() {
+            return Ok(client);
         }
+
+        let negotiated = async {
+            let _only = self.negotiating.lock().await;
+            match known() {
+                Some(client) => Ok(client),
+                None => self.negotiate().await,
+            }
+        };
+        let negotiated = tokio::time::timeout(SHORT_TIMEOUT, negotiated).await;
+        negotiated.map_err(|_| no_answer(SHORT_TIMEOUT))?
     }
 
     /// Runs a call with a deadline. After a failure that suggests that the engine was replaced, the
-    /// next call negotiates the version again.
+    /// next call negotiates the version again. A time-out suggests only that it is busy.
     pub(super) async fn within<T>(
         &self,
         deadline: Duration,
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, DockerFailure> {
-        let outcome = tokio::time::timeout(deadline, call)
-            .await
-            .map_err(|_| no_answer(deadline))
-            .and_then(|answer| answer.map_err(DockerFailure::from));
+        let answer = tokio::time::timeout(deadline, call).await;
+        let answer = answer.map_err(|_| no_answer(deadline))?;
+
+        let outcome = answer.map_err(DockerFailure::from);
         if let Err(failure) = &outcome
             && (matches!(failure, DockerFailure::Unreachable(_)) || failure.is_version_mismatch())
         {
@@ -98,7 +110,7 @@ impl DockerEngine {
 
     async fn negotiate(&self) -> Result<EngineClient, DockerFailure> {
         let docker = self.connect()?;
-        let answer = self.within(SHORT_TIMEOUT, docker.version()).await?;
+        let answer = docker.version().await?;
         let supported = answer.api_version.unwrap_or_default();
         let supported = ApiVersion::parse(&supported)
             .ok_or_else(|| DockerFailure::Unreadable(format!("API version {supported:?}")))?;

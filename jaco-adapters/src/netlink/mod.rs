@@ -87,14 +87,7 @@ impl HostNetwork for LinuxNetwork {
     }
 
     async fn remove_bridge(&self, interface: &str) -> Result<(), HostError> {
-        let links = Links::open()?;
-        let Some(index) = links.index(interface).await? else {
-            return Ok(());
-        };
-        match links.handle.link().del(index).execute().await {
-            Err(error) if code(&error) == Some(nix::libc::ENODEV) => Ok(()),
-            done => done.map_err(|error| failed(&error)),
-        }
+        Links::open()?.delete(interface).await
     }
 
     async fn ensure_engine_chain(&self, chain: &EngineChain) -> Result<bool, HostError> {

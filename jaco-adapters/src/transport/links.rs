@@ -43,6 +43,18 @@ impl Links {
         self.find(name).await?.ok_or_else(missing)
     }
 
+    /// Deletes an interface. Succeeds if it does not exist.
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), HostError> {
+        let Some(index) = self.index(name).await? else {
+            return Ok(());
+        };
+
+        match self.handle.link().del(index).execute().await {
+            Err(error) if code(&error) == Some(nix::libc::ENODEV) => Ok(()),
+            done => done.map_err(|error| failed(&error)),
+        }
+    }
+
     async fn find(&self, name: &str) -> Result<Option<LinkMessage>, HostError> {
         let mut found = self.handle.link().get().match_name(name).execute();
         match found.try_next().await {

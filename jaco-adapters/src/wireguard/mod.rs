@@ -92,7 +92,14 @@ impl Mesh for WireGuardMesh {
             state.endpoints.clear();
         }
         if state.backend.is_none() {
-            state.backend = Some(self.start(&links).await?);
+            let backend = self.start(&links).await?;
+
+            // The peers that the kernel has kept are not set again, but limit the MTU.
+            if let WireguardBackend::Kernel(kernel) = &backend {
+                let peers = kernel.peers().await?.into_iter();
+                state.endpoints = peers.map(|peer| (peer.key, peer.endpoint)).collect();
+            }
+            state.backend = Some(backend);
         }
         link::bring_up(&links, INTERFACE, address).await?;
         link::fit_mtu(&links, INTERFACE, state.peers()).await?;
@@ -146,5 +153,11 @@ impl Mesh for WireGuardMesh {
         }
         state.endpoints.remove(&key);
         Ok(())
+    }
+
+    async fn delete(&self) -> Result<(), HostError> {
+        let mut state = self.state.lock().await;
+        *state = State::default();
+        Links::open()?.delete(INTERFACE).await
     }
 }

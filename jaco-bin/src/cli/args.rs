@@ -72,7 +72,7 @@ pub(super) enum CliCommand {
     /// Show deployments, replicas, routes or networks in detail
     #[command(subcommand)]
     Get(GetCommand),
-    /// Show CPU and memory usage of nodes and replicas, route traffic and changes in progress
+    /// Show five-minute averages of CPU and memory, route traffic and changes in progress
     Top {
         /// Show the paths of requests that took a second or more in the last hour
         #[arg(long)]

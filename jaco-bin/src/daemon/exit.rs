@@ -8,11 +8,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use jaco_core::cluster::{ClusterState, members};
 use jaco_core::node::firewall::Ruleset;
-use jaco_core::ports::{ContainerRuntime, Firewall, MemberLog};
+use jaco_core::ports::{ContainerRuntime, Firewall, MemberLog, Mesh};
 
 use super::member::LocalMember;
 use super::services::bridges::BridgeService;
 use super::services::keys::KeyService;
+use super::services::repositories::NodeRepositories;
 use super::wiring::{is_managed, manager};
 
 /// Interval at which a node without a leader asks its peers whether it is still a member.
@@ -25,7 +26,9 @@ pub(super) struct Teardown {
     pub(super) runtime: Arc<dyn ContainerRuntime>,
     pub(super) bridges: Arc<BridgeService>,
     pub(super) firewall: Arc<dyn Firewall>,
+    pub(super) mesh: Arc<dyn Mesh>,
     pub(super) keys: Arc<KeyService>,
+    pub(super) repositories: Arc<NodeRepositories>,
 }
 
 /// Waits for this node's removal from the cluster. Then stops its containers, deletes its keys and
@@ -35,20 +38,23 @@ pub(super) async fn when_removed(
     consensus: Arc<dyn MemberLog>,
     node: Teardown,
 ) {
-    let mut was_member = false;
+    // The last state in which this node was a member, if it has seen its removal.
+    let mut before: Option<Arc<ClusterState>> = None;
     loop {
         let state = member.consensus.snapshot();
-        let is_member = state.nodes.contains_key(&member.name);
-        if was_member && !is_member {
+        if state.nodes.contains_key(&member.name) {
+            before = Some(Arc::clone(&state));
+        } else if before.is_some() {
             break;
         }
-        was_member |= is_member;
+
         let change = member.consensus.applied_after(state.index);
         let is_silent = tokio::time::timeout(REMOVAL_CHECK_INTERVAL, change)
             .await
             .is_err();
         if is_silent && !consensus.hears_leader() && is_refused(&member, &*consensus, &state).await
         {
+            before = None;
             break;
         }
     }
@@ -69,6 +75,10 @@ pub(super) async fn when_removed(
     }
     node.bridges.remove_all().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), member.consensus.shutdown()).await;
+    node.repositories.leave(before.as_deref()).await;
+    if let Err(error) = node.mesh.delete().await {
+        tracing::warn!(subsystem = "mesh", %error, "failed to delete the mesh interface");
+    }
     if let Err(error) = node.keys.leave() {
         tracing::error!(subsystem = "cluster", %error, "failed to delete membership files");
     }

@@ -15,6 +15,7 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use super::config::{self, Config};
 use super::control_plane::Daemon;
+use super::journal::{self, Journal};
 use super::supervisor::Supervisor;
 use super::wiring::{SystemClock, manager};
 use super::{exit, identity, stalled, wiring};
@@ -94,9 +95,8 @@ fn start_logging(level: &str, spans: Option<&wiring::Spans>) {
     let registry = tracing_subscriber::registry().with(spans.map(wiring::Spans::layer));
     // systemd sets this variable if our output is connected to the journal.
     if std::env::var_os("JOURNAL_STREAM").is_some()
-        && let Ok(journal) = tracing_journald::layer()
+        && let Ok(journal) = Journal::open(journal::SOCKET.into())
     {
-        let journal = journal.with_field_prefix(None);
         return registry.with(journal.with_filter(filter)).init();
     }
     let text = fmt::layer().with_target(false).with_writer(std::io::stderr);

@@ -10,6 +10,7 @@ mod drive;
 mod exit;
 mod identity;
 pub(crate) mod installed;
+mod journal;
 pub mod lifecycle;
 mod member;
 pub mod recover;

@@ -31,6 +31,7 @@ mod replica;
 pub mod rollout;
 pub mod state;
 mod step;
+pub(crate) mod stranded;
 pub mod succession;
 pub mod token;
 pub mod traffic;

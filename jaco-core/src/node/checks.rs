@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use crate::cluster::addresses::Scope;
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::is_stranded;
 use crate::id::NodeName;
 use crate::node::bridges::{BridgeAction, ObservedBridge};
 use crate::node::firewall::Ruleset;
@@ -112,6 +113,7 @@ fn containers(
             continue;
         };
         let serving = deployment.replicas.values().filter(|it| it.is_serving());
+        let serving = serving.filter(|it| !is_stranded(state, deployment, it));
         let ends = serving.filter_map(|it| Some((&it.node, *it.addresses.get(&scope.network)?)));
         let (own, others): (Vec<_>, Vec<_>) = ends.partition(|(on, _)| *on == node);
         let (Some((_, from)), Some(bridge)) = (own.first(), interfaces.get(scope)) else {

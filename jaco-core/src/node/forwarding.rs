@@ -18,7 +18,6 @@ use std::net::Ipv4Addr;
 use super::bridges;
 use crate::cluster::addresses::{Pool, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::ServiceKind;
@@ -44,7 +43,7 @@ struct ServiceAddresses {
     serving: Vec<Ipv4Addr>,
     /// Addresses of containers that have started, but do not serve.
     started: Vec<Ipv4Addr>,
-    /// Addresses of replicas that served when their node became unreachable.
+    /// Addresses of replicas that served when their node was lost.
     silent: Vec<Ipv4Addr>,
     /// Addresses of replicas that do not serve, and have or will have a container.
     unready: Vec<Ipv4Addr>,
@@ -159,8 +158,7 @@ fn is_long_running(deployment: &Deployment, replica: &Replica) -> bool {
 
 impl ServiceAddresses {
     fn add(&mut self, state: &ClusterState, replica: &Replica, address: Ipv4Addr) {
-        let node = state.nodes.get(&replica.node);
-        let is_reachable = node.is_some_and(|node| node.condition == NodeCondition::Reachable);
+        let is_reachable = !state.is_lost(&replica.node);
 
         if !is_reachable || replica.phase != Phase::Stopping && !replica.is_serving() {
             self.unready.push(address);
@@ -188,7 +186,7 @@ impl ServiceAddresses {
             return &self.started;
         }
 
-        // Only the daemon of an unreachable node may be down.
+        // Only the daemon or the engine of a lost node may be down.
         &self.silent
     }
 

@@ -15,6 +15,7 @@ pub mod contents;
 mod counters;
 pub mod dns;
 pub mod early_check;
+pub mod engine_watch;
 pub mod firewall;
 pub mod forward;
 pub mod forwarding;

@@ -22,6 +22,8 @@ use crate::ports::container_runtime::{
 };
 use crate::time::Timestamp;
 
+const HOST_RESTARTED: &str = "the container stopped because its host restarted";
+
 /// The operation that the node is currently performing for a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicaActivity {
@@ -112,20 +114,47 @@ pub fn changes(
     local: &LocalReportInputs,
     now: Timestamp,
 ) -> Vec<Observed> {
+    changes_since_boot(desired, local, Timestamp::default(), now)
+}
+
+/// The same for a host that started at `booted_at`, which explains why older containers stopped.
+pub fn changes_since_boot(
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    local: &LocalReportInputs,
+    booted_at: Timestamp,
+    now: Timestamp,
+) -> Vec<Observed> {
     let changed = desired.values().filter_map(|wanted| {
         let mut observation = observe(wanted, local, now)?;
+        let is_rebooted = is_stopped_by_boot(&wanted.replica, &observation, booted_at);
+        if let Some(cause) = observation.cause.as_mut().filter(|_| is_rebooted) {
+            HOST_RESTARTED.clone_into(&mut cause.message);
+        }
+
         let volumes = local.unnamed.get(&wanted.replica.id);
         observation.volumes = volumes.cloned().unwrap_or_default();
         observation.replacement = replacement(wanted, local, now);
         (observation != wanted.replica.observed).then(|| Observed {
             deployment: wanted.replica.deployment.clone(),
             replica: wanted.replica.id.clone(),
-            is_crash: is_crash(wanted, &observation),
+            is_crash: !is_rebooted && is_crash(wanted, &observation),
             observation,
             last_lines: Vec::new(),
         })
     });
     changed.collect()
+}
+
+/// Returns true for a failed container of the host's previous run, unless it had failed by itself.
+fn is_stopped_by_boot(replica: &Replica, seen: &Observation, booted_at: Timestamp) -> bool {
+    let before = &replica.observed;
+    let cause = before.cause.as_ref();
+    let had_failed = before.state == ReplicaState::Failed
+        && cause.is_none_or(|cause| cause.message != HOST_RESTARTED);
+
+    seen.state == ReplicaState::Failed
+        && seen.started_at.is_some_and(|at| at < booted_at)
+        && !had_failed
 }
 
 /// Returns true if a container that should run has exited or become unhealthy. The exit code of

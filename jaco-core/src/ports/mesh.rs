@@ -24,4 +24,9 @@ pub trait Mesh: Send + Sync + 'static {
 
     /// Removes a peer. Succeeds if it does not exist.
     async fn remove(&self, key: MeshKey) -> Result<(), HostError>;
+
+    /// Deletes the interface with its key, peers and routes, which can outlive the daemon.
+    async fn delete(&self) -> Result<(), HostError> {
+        Ok(())
+    }
 }

@@ -10,6 +10,7 @@ use crate::cluster::mesh_pool::MeshPool;
 use crate::error::Error;
 use crate::node::advertise::{Interface, InterfaceKind, choose_with};
 use crate::node::host::{ON_NFTABLES, USE_IPTABLES};
+use crate::node::mesh;
 use crate::release::{Version, architecture};
 use crate::time::Timestamp;
 use crate::view::cluster::ClusterStatus;
@@ -26,8 +27,9 @@ const PORTS: [(&str, u16); 5] = [
     ("tcp", 443),
     ("tcp", 7000),
     ("tcp", 7001),
-    ("udp", 51820),
+    MESH_PORT,
 ];
+const MESH_PORT: (&str, u16) = ("udp", 51820);
 
 /// The default address pools, unless `jacod.yaml` overrides them.
 const IPAM_POOL: &str = "10.244.0.0/16";
@@ -189,7 +191,13 @@ impl Facts {
         if self.engine_firewall.as_deref() == Some("nftables") {
             report(ON_NFTABLES.to_owned(), USE_IPTABLES);
         }
+        let has_mesh = self.interfaces.iter().any(|it| it.name == mesh::INTERFACE);
         for (protocol, port) in PORTS {
+            // The kernel holds this port for the mesh interface of an earlier membership.
+            if has_mesh && (protocol, port) == MESH_PORT {
+                continue;
+            }
+
             // Ignore jacod, which may already be running and waiting to join.
             let taken = self
                 .listeners

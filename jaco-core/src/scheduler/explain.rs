@@ -9,6 +9,7 @@ use crate::cluster::deployment::{Cause, Deployment, Phase, Replica};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::lost_volumes;
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::is_stranded;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
@@ -63,7 +64,7 @@ pub fn pending(
     name: &ServiceName,
     service: &ServiceSpec,
 ) -> Option<Cause> {
-    if service.placement == Placement::Global || !is_short(deployment, name, service) {
+    if service.placement == Placement::Global || !is_short(state, deployment, name, service) {
         return None;
     }
 
@@ -83,7 +84,7 @@ pub fn pending(
     }
     if let NetworkMode::Service(with) = &service.network_mode
         && let Some(other) = deployment.spec().services.get(with)
-        && is_short(deployment, with, other)
+        && is_short(state, deployment, with, other)
         && pending(state, deployment, with, other).is_none()
     {
         // The service whose network it shares is about to be placed, and this one follows.
@@ -126,10 +127,16 @@ pub fn pending(
     })
 }
 
-fn is_short(deployment: &Deployment, name: &ServiceName, service: &ServiceSpec) -> bool {
+fn is_short(
+    state: &ClusterState,
+    deployment: &Deployment,
+    name: &ServiceName,
+    service: &ServiceSpec,
+) -> bool {
     let replicas = deployment.replicas_of(name);
     let active = replicas.filter(|replica| replica.phase == Phase::Active);
-    active.count() < service.replicas as usize
+    let present = active.filter(|replica| !is_stranded(state, deployment, replica));
+    present.count() < service.replicas as usize
 }
 
 /// Explains why a `hosts` placement cannot be satisfied. Returns `None` if the next plan can

@@ -10,6 +10,7 @@ use super::{Planner, decide, explain};
 use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
+use crate::cluster::stranded::is_stranded;
 use crate::cluster::{ClusterState, Command, apply};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
@@ -146,7 +147,10 @@ pub fn predict(
     let id = |replica: &Arc<Replica>| replica.id.clone();
     forecast.placed = new.map(placed).collect();
     forecast.removed = gone.filter(|r| !lost(r)).map(id).collect();
-    let waiting = after.replicas().filter(lost).filter(|r| !r.has_completed());
+    let waiting = after.replicas().filter(lost).filter(|replica| {
+        let deployment = &after.deployments[&replica.deployment];
+        !replica.has_completed() && !is_stranded(after, deployment, replica)
+    });
     forecast.waiting = waiting.map(id).collect();
     forecast.short = short(after);
     forecast.notices = replaced_in_place(&before, after);

@@ -9,6 +9,7 @@ use super::placement::{place, place_at};
 use super::{barrier, relocate, restart};
 use crate::cluster::deployment::Replica;
 use crate::cluster::node::NodeStatus;
+use crate::cluster::stranded::is_stranded;
 use crate::manifest::spec::Placement;
 
 pub(super) use view::ServiceView;
@@ -32,7 +33,8 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
             return;
         }
     }
-    let have = view.active() + drop_lost_replicas(view, plan);
+    let (waiting, stranded) = drop_lost_replicas(view, plan);
+    let have = view.active() + waiting;
     let outgoing = view.outgoing(have);
     for replica in &outgoing {
         plan.retire(replica);
@@ -60,6 +62,14 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     if view.keeps_data {
         let count = view.substitutes(have).saturating_sub(missing);
         placed += returning + place_next_to_outdated(view, count, plan);
+    }
+
+    // A global replica has no other node, so nothing ever takes its place.
+    if view.spec.placement != Placement::Global {
+        let unfilled = view.missing(have).saturating_sub(returning + placed);
+        for replica in stranded.into_iter().skip(unfilled) {
+            plan.forget(replica);
+        }
     }
 
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
@@ -120,19 +130,27 @@ fn make_room(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) {
 }
 
 /// Drops the replicas on lost nodes. Returns the number that wait for their node instead, because
-/// starting on an empty volume elsewhere would lose data.
-fn drop_lost_replicas(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) -> usize {
+/// starting on an empty volume elsewhere would lose data, and those that stay until they have a
+/// replacement.
+fn drop_lost_replicas<'a>(
+    view: &ServiceView<'a>,
+    plan: &mut DeploymentPlan<'a, '_>,
+) -> (usize, Vec<&'a Arc<Replica>>) {
     let open = view.wanted.saturating_sub(view.active());
-    let mut waiting = 0;
+    let (mut waiting, mut stranded) = (0, Vec::new());
     for replica in &view.lost {
-        let is_member = plan.state.nodes.contains_key(&replica.node);
-        if waiting < open && is_member && view.survives_node_loss(replica) {
+        let node = plan.state.nodes.get(&replica.node);
+        let will_return = node.is_some_and(|node| node.drain.is_none());
+
+        if waiting < open && node.is_some() && view.survives_node_loss(replica) {
             waiting += 1;
+        } else if will_return && is_stranded(plan.state, plan.deployment, replica) {
+            stranded.push(*replica);
         } else {
             plan.forget(replica);
         }
     }
-    waiting
+    (waiting, stranded)
 }
 
 /// Drops stopped replicas, and returns the number of missing slots that are accounted for.

@@ -16,6 +16,7 @@ use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
+use crate::manifest::spec::Placement;
 use crate::node::gates;
 use crate::scheduler::placement::Rejection;
 use crate::scheduler::{explain, restart};
@@ -197,7 +198,12 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
         let waits = waits_for_node(state, deployment, replica);
         row.message = Some(waits.unwrap_or_else(|| {
             let loss_reason = loss_reason(state, &replica.node);
-            format!("{loss_reason}; will start on another node with capacity")
+            let service = deployment.service_of(replica);
+            if service.is_some_and(|service| service.placement == Placement::Global) {
+                format!("{loss_reason}; waiting for the node")
+            } else {
+                format!("{loss_reason}; will start on another node with capacity")
+            }
         }));
     }
     let exhausted = |service| restart::is_exhausted(replica, service);

@@ -11,6 +11,7 @@ use super::{failing_routes, rollbacks};
 use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::is_stranded;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::Placement;
@@ -391,7 +392,8 @@ pub fn progress(state: &ClusterState, deployment: &Deployment) -> Vec<ServicePro
             failed: 0,
             data_per_replica: spec.has_data_per_replica(service),
         };
-        for replica in deployment.replicas_of(name) {
+        let replicas = deployment.replicas_of(name);
+        for replica in replicas.filter(|replica| !is_stranded(state, deployment, replica)) {
             if replica.phase != Phase::Active || replica.spec_hash != service.spec_hash {
                 progress.leaving += 1;
                 continue;

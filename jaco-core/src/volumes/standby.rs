@@ -258,6 +258,11 @@ pub fn is_repairable(state: &ClusterState, node: &NodeName, id: &OwnedVolume) ->
         && copies.transfer(deployment, volume).is_none()
 }
 
+/// Returns true if a repository on `node` can be deleted without the loss of data.
+pub fn is_spare(state: &ClusterState, node: &NodeName, id: &OwnedVolume) -> bool {
+    is_repairable(state, node, id) || !keeps_repository(state, node, &id.0, &id.1)
+}
+
 /// Returns the time until a node checks its standby copies again, given the sizes of their files.
 /// A stall during one check must not postpone the next, so its duration does not count.
 pub fn scrub_delay(sizes: &[u64]) -> Duration {

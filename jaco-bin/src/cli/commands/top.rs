@@ -96,7 +96,7 @@ fn render(top: &Top) -> String {
     }
     if !top.replicas.is_empty() {
         let header = ["REPLICA", "NODE", "CORES", "MEMORY", "STATE"];
-        parts.push(table(&header, replicas));
+        parts.push(table(&header, replicas) + "CORES and MEMORY are five-minute averages.\n");
     }
     parts.join("\n")
 }

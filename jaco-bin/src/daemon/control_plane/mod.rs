@@ -105,7 +105,9 @@ impl Daemon {
             runtime: Arc::clone(&node.runtime),
             bridges: Arc::clone(&node.bridges),
             firewall: Arc::clone(&node.firewall),
+            mesh: Arc::clone(&node.mesh),
             keys: Arc::clone(&storage.keys),
+            repositories: Arc::clone(&node.repositories),
         };
         let removed = exit::when_removed(node.member.clone(), storage.log(), teardown);
         *self.membership.write() = Some(Arc::new(ActiveMember::new(node, storage)));

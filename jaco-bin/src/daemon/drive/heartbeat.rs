@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use jaco_core::cluster::node::NodeReport;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::advertise::egress_addresses;
+use jaco_core::node::engine_watch::EngineWatch;
 use jaco_core::node::host::{self, HostLimits};
 use jaco_core::node::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, REPORT_INTERVAL};
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
@@ -42,6 +43,7 @@ pub(super) struct HeartbeatLoop {
     /// The path of `jacod`, recorded at startup because an upgrade may replace the file.
     pub(super) program: PathBuf,
     pub(super) host: HostSurvey,
+    pub(super) engine: EngineWatch,
 }
 
 #[async_trait]
@@ -63,8 +65,16 @@ impl Reconciler for HeartbeatLoop {
     }
 
     async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, Infallible> {
-        let engine = self.runtime.describe().await.ok();
-        self.survey_host(engine.is_some()).await;
+        let asked_at = Instant::now();
+        let answer = self.runtime.describe().await.ok();
+        let took = asked_at.elapsed();
+        self.survey_host(answer.is_some()).await;
+
+        let state = self.member.state();
+        let known = state.nodes.get(&self.member.name);
+        let reported = known.and_then(|node| node.engine());
+        let engine = self.engine.observe(answer, took, reported);
+
         let (member, config) = (&self.member, &self.config);
         let mut problems = self
             .supervisor
@@ -87,8 +97,6 @@ impl Reconciler for HeartbeatLoop {
             host: problems,
             failed_upgrade: self.program.parent().and_then(failed_upgrade::read),
         };
-        let state = member.state();
-        let known = state.nodes.get(&member.name);
         if known.is_some_and(|node| node.report.as_ref() != Some(&report)) {
             let (node, report) = (member.name.clone(), Box::new(report));
             member.write(Command::NodeReport { node, report }).await;

@@ -28,8 +28,11 @@ mod scheduler;
 mod usage;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use jaco_core::node::engine_watch::EngineWatch;
 use jaco_core::ports::BlobStore;
+use jaco_core::time::Timestamp;
 
 use super::supervisor::{Supervisor, TaskSet, without_deadline};
 use super::wiring::{MemberStorage, NodeComponents};
@@ -159,6 +162,7 @@ fn start_container_loops(
             guard: Arc::clone(&node.guard),
         }),
         reported_term: 0,
+        booted_at: booted_at(node),
     };
     supervisor.spawn_loop(member, runtime);
     let log = logs::LogLoop {
@@ -206,6 +210,7 @@ fn start_reporting_loops(
 ) {
     let member = &node.member;
     let heartbeat = heartbeat::HeartbeatLoop {
+        engine: EngineWatch::new(node.config.node_unreachable_after),
         member: member.clone(),
         config: Arc::clone(&node.config),
         runtime: Arc::clone(&node.runtime),
@@ -264,6 +269,12 @@ fn start_reporting_loops(
         logged: member.state().index,
     };
     supervisor.spawn_loop(member, audit);
+}
+
+/// Returns the time at which the host started, or the epoch if that is unknown.
+fn booted_at(node: &NodeComponents) -> Timestamp {
+    let uptime = node.helpers.uptime().unwrap_or(Duration::MAX);
+    node.member.clock.now() - uptime
 }
 
 fn start_storage_loops(supervisor: &Arc<Supervisor>, storage: &MemberStorage) {

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};
 use jaco_core::ports::{BackupStoreError, DataDisk};
 use jaco_core::volumes::OwnedVolume;
-use jaco_core::volumes::standby::{accepts_writes, is_repairable, keeps_repository};
+use jaco_core::volumes::standby::{accepts_writes, is_repairable, is_spare, keeps_repository};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -57,6 +58,23 @@ impl NodeRepositories {
             }
         }
         delete(&removed).await
+    }
+
+    /// Deletes the repositories of a node that is removed, given the last state before that. One
+    /// that may be the only copy of its volume stays.
+    pub(crate) async fn leave(&self, state: Option<&ClusterState>) {
+        for (deployment, folder) in entries(&self.directory) {
+            let deployment = DeploymentName::new(deployment);
+            for (volume, path) in entries(&folder) {
+                let id = (deployment.clone(), volume);
+                let is_spare = state.is_some_and(|state| is_spare(state, &self.member.name, &id));
+
+                if !is_spare || delete(&path).await.is_err() {
+                    tracing::warn!(subsystem = "runtime", path = %path.display(),
+                        "a standby copy remains on this host");
+                }
+            }
+        }
     }
 
     /// Checks the files of all standby copies. Removes damaged ones, which the next copy replaces.

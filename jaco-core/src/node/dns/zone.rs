@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::cluster::addresses::{Pool, gateway};
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::is_avoided;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 use crate::node::blocks::Block;
@@ -115,7 +116,7 @@ pub fn zones(state: &ClusterState, node: &NodeName) -> Zones {
     };
     for (deployment, networks) in hosted {
         if let Some(deployment) = state.deployments.get(&deployment) {
-            zones.add(deployment, &networks);
+            zones.add(state, deployment, &networks);
         }
     }
     for (network, gateway) in shared {
@@ -141,7 +142,7 @@ impl Zones {
             services.any(|service| service.networks.contains_key(network))
                 || replicas.any(|replica| replica.addresses.contains_key(network))
         });
-        let members = members.map(|it| (it.as_ref(), Zone::new(it, network)));
+        let members = members.map(|it| (it.as_ref(), Zone::new(state, it, network)));
         let members: Vec<(&Deployment, Zone)> = members.collect();
         self.bridges.insert(gateway, self.zones.len());
         self.zones.push(Zone::shared(&members, network, None));
@@ -195,12 +196,17 @@ impl Zones {
         }
     }
 
-    fn add(&mut self, deployment: &Deployment, networks: &[(NetworkName, Ipv4Addr)]) {
+    fn add(
+        &mut self,
+        state: &ClusterState,
+        deployment: &Deployment,
+        networks: &[(NetworkName, Ipv4Addr)],
+    ) {
         let mut numbers = BTreeMap::new();
         for (network, gateway) in networks {
             numbers.insert(network, self.zones.len());
             self.bridges.insert(*gateway, self.zones.len());
-            self.zones.push(Zone::new(deployment, network));
+            self.zones.push(Zone::new(state, deployment, network));
         }
         for replica in deployment.replicas.values() {
             let seen = replica.addresses.keys().filter_map(|n| numbers.get(n));
@@ -255,7 +261,7 @@ impl Zone {
         zone
     }
 
-    fn new(deployment: &Deployment, network: &NetworkName) -> Self {
+    fn new(state: &ClusterState, deployment: &Deployment, network: &NetworkName) -> Self {
         let name = deployment.name.as_str().to_ascii_lowercase();
         let mut zone = Self {
             suffix: format!(".{name}"),
@@ -278,6 +284,7 @@ impl Zone {
         for replica in deployment.replicas.values() {
             let is_named =
                 replica.is_serving() || replica.is_started() && !served.contains(&replica.service);
+            let is_named = is_named && !is_avoided(state, deployment, replica);
             zone.add(deployment, replica, network, is_named);
         }
         zone

@@ -13,6 +13,7 @@ use serde::Serialize;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::is_avoided;
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
 use crate::node::mesh;
@@ -114,7 +115,9 @@ impl<'a> DeploymentUpstreams<'a> {
         (service, port): ServicePort<'_>,
     ) {
         let reached = |replica: &&Arc<Replica>| {
-            replica.is_serving() && mesh::reaches(self.state, self.node, &replica.node)
+            replica.is_serving()
+                && mesh::reaches(self.state, self.node, &replica.node)
+                && !is_avoided(self.state, self.deployment, replica)
         };
         let replicas = self.deployment.replicas_of(service).filter(reached);
         upstreams.extend(replicas.filter_map(|replica| {

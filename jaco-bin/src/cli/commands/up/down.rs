@@ -20,6 +20,8 @@ use crate::cli::{Context, Failure};
 /// Maximum time to wait for the daemon of a removed node to leave the cluster.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const STORE_PASSWORD_NOTE: &str = "Any backups of volumes remain, but only the password from \
+    `jaco volume store` opens them. The cluster's copy of it will be deleted.";
 
 pub(in crate::cli) async fn run(context: &Context, args: Down) -> Result<(), Failure> {
     let hosts = hosts(&args.hosts);
@@ -45,6 +47,9 @@ pub(in crate::cli) async fn run(context: &Context, args: Down) -> Result<(), Fai
     });
     let plan: Vec<String> = plan.collect();
     if !plan.is_empty() {
+        if !visits.iter().any(leaves) {
+            context.printer.note(STORE_PASSWORD_NOTE);
+        }
         confirm(context, &plan, args.yes)?;
     }
     let work = async {
@@ -116,7 +121,8 @@ impl PurgedHost {
         if let Some(path) = &self.state_key {
             text += &format!(
                 "\n{host}: backups remain in /var/backups/jaco, along with the unencrypted state \
-                 key that decrypts them\n  -> copy the key to a safe place, then run: rm {path}"
+                 key, which decrypts those of the cluster\n  \
+                 -> copy the key to a safe place, then run: rm {path}"
             );
         }
         text + "\n"

@@ -21,6 +21,7 @@ use jaco_core::node::report::{self, ReplicaActivity};
 use jaco_core::node::supervision::TASK_DEADLINE;
 use jaco_core::ports::container_runtime::{ObservedContainer, RuntimeEvents};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
+use jaco_core::time::Timestamp;
 use jaco_core::volumes::standby::explain_expiry;
 
 use crate::daemon::member::LocalMember;
@@ -32,6 +33,7 @@ pub(super) struct RuntimeLoop {
     pub(super) tasks: Arc<ReplicaTasks>,
     /// The term of the last leader that received a full report.
     pub(super) reported_term: u64,
+    pub(super) booted_at: Timestamp,
 }
 
 #[async_trait]
@@ -85,7 +87,7 @@ impl Reconciler for RuntimeLoop {
             local
                 .refused
                 .retain(|replica, _| desired.contains_key(replica));
-            report::changes(&desired, &local, member.clock.now())
+            report::changes_since_boot(&desired, &local, self.booted_at, member.clock.now())
         };
         explain_kills(tasks, &desired, &mut changes);
         last_lines::add(&*tasks.logs, &desired, &mut changes).await;

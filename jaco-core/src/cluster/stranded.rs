@@ -1,0 +1,35 @@
+//! Stateless replicas on a lost node.
+//!
+//! A node counts as lost while its daemon or its engine is silent, and its containers may be
+//! serving all the while. A replica therefore keeps its record until another takes its place. If
+//! the node returns first, the replica continues in the same container.
+
+use super::deployment::{Deployment, Phase, Replica};
+use super::kept_data::keeps_data;
+use super::state::ClusterState;
+use crate::manifest::spec::{ServiceKind, ServiceSpec};
+
+/// Returns true for a replica of a stateless service that had a container when its node was lost.
+pub(crate) fn is_stranded(
+    state: &ClusterState,
+    deployment: &Deployment,
+    replica: &Replica,
+) -> bool {
+    let is_stateless = |service: &ServiceSpec| {
+        service.kind == ServiceKind::Service
+            && !keeps_data(state, &deployment.name, &replica.service, service)
+    };
+
+    replica.phase == Phase::Active
+        && replica.is_started()
+        && state.is_lost(&replica.node)
+        && deployment.service_of(replica).is_some_and(is_stateless)
+}
+
+/// Returns true if clients should avoid a replica, because it is stranded and another one serves.
+pub(crate) fn is_avoided(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> bool {
+    let mut peers = deployment.replicas_of(&replica.service);
+
+    is_stranded(state, deployment, replica)
+        && peers.any(|peer| peer.is_serving() && !state.is_lost(&peer.node))
+}
