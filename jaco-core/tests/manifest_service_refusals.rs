@@ -137,13 +137,16 @@ fn invalid_networks_and_network_modes_are_rejected() {
 
 #[test]
 fn volume_name_that_docker_would_refuse_is_rejected() {
-    check_compose(
-        "services:\n  web: {image: w, volumes: ['v:/v']}\nvolumes: {v: {name: a/b}}\n",
-        &[
-            "compose.yaml:3:21 validation_failed volumes.v.name: volumes.v.name must be letters, \
-             digits, `.`, `_` or `-`, starting with a letter or digit",
-        ],
-    );
+    for name in ["a/b", "a", &"a".repeat(256)] {
+        let services = "services:\n  web: {image: w, volumes: ['v:/v']}";
+        check_compose(
+            &format!("{services}\nvolumes: {{v: {{name: {name}}}}}\n"),
+            &[
+                "compose.yaml:3:21 validation_failed volumes.v.name: volumes.v.name must be 2 to \
+                 255 letters, digits, `.`, `_` or `-`, starting with a letter or digit",
+            ],
+        );
+    }
 }
 
 #[test]

@@ -45,11 +45,15 @@ pub const MAX_MERGED_FILES: usize = 32;
 /// Returns true for a valid network, volume, secret or config name: 1 to 63 letters, digits, `.`,
 /// `_` and `-`, starting with a letter or digit.
 pub fn is_name(name: &str) -> bool {
-    name.len() <= 63 && is_volume_name(name)
+    name.len() <= 63 && is_plain(name)
 }
 
-/// Returns true if Docker accepts a name for a volume.
+/// Returns true if Docker accepts a name for a volume, which becomes the name of a directory.
 pub fn is_volume_name(name: &str) -> bool {
+    (2..=255).contains(&name.len()) && is_plain(name)
+}
+
+fn is_plain(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     name.bytes().all(inner) && name.starts_with(|c: char| c.is_ascii_alphanumeric())
 }

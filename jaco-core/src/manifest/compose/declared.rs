@@ -138,7 +138,9 @@ fn volume(view: View<'_>) -> Option<VolumeSpec> {
         if is_volume_name(&name) {
             Some(name)
         } else {
-            view.expected("letters, digits, `.`, `_` or `-`, starting with a letter or digit")
+            view.expected(
+                "2 to 255 letters, digits, `.`, `_` or `-`, starting with a letter or digit",
+            )
         }
     };
     let external = external(&mut fields, name);
