@@ -49,6 +49,14 @@ fn hosts(bed: &Bed, is_ready: impl Fn(&Value) -> bool) -> (&Host, &Host) {
     (named("node").unwrap(), named("standby_node").unwrap())
 }
 
+fn wait_until_missing(host: &Host) {
+    poll_until(SOON, "the volume is reported as missing", || {
+        let status = host.jaco_text(&["volume", "status"]);
+        status.is_ok_and(|text| text.contains("is missing"))
+    })
+    .unwrap();
+}
+
 fn inspect(host: &Host, format: &str) -> String {
     let id = host
         .docker_text(&["ps", "--quiet", "--filter", "name=shop-db"])
@@ -200,16 +208,59 @@ fn unmounted_disk_of_a_volume_does_not_empty_its_copy() {
     home.start_engine().unwrap();
     home.start_daemon().unwrap();
 
-    poll_until(SOON, "the volume is reported as missing", || {
-        let status = home.jaco_text(&["volume", "status"]);
-        status.is_ok_and(|text| text.contains("is missing"))
-    })
-    .unwrap();
+    wait_until_missing(home);
     assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
 
     fs::rename(&disk, &data).unwrap();
     let after = poll_ok(SOON, "the service is back", || home.jaco_text(&checksum)).unwrap();
     assert_eq!(after, before);
+}
+
+#[test]
+fn disk_that_returns_after_a_restore_is_not_used() {
+    let bed = bed("olddisk", 1);
+    bed.form_cluster().unwrap();
+    let project = Project::new("olddisk").unwrap();
+    deploy(&bed, &project, "", "");
+
+    let host = bed.host(1);
+    let data = host.directory().join("docker/volumes/jaco_shop_data/_data");
+    let disk = host.directory().join("disk");
+    let reboot_with = |command: &str| {
+        // The engine keeps running, because at its start it may hide the mounts in its directory.
+        host.stop_daemon().unwrap();
+        for id in host.docker_text(&["ps", "--quiet"]).unwrap().lines() {
+            host.docker_text(&["stop", id]).unwrap();
+        }
+
+        let mut shell = Command::new("sh");
+        shell.env("DATA", &data).env("DISK", &disk);
+        assert!(shell.args(["-ec", command]).status().unwrap().success());
+
+        host.start_daemon().unwrap();
+    };
+    let run = |script: &str| {
+        let exec = ["exec", "shop/db", "--", "sh", "-c", script];
+        poll_ok(SOON, "the service runs", || host.jaco_text(&exec)).unwrap()
+    };
+
+    reboot_with("mv $DATA $DISK; mkdir $DATA; mount --bind $DISK $DATA");
+    run("echo old >/data/age");
+    let archive = project.path("data.tar.gz");
+    host.jaco_text(&["volume", "backup", "shop/data", &archive])
+        .unwrap();
+
+    reboot_with("umount $DATA");
+    wait_until_missing(host);
+    let restore = ["volume", "restore", "shop/data", &archive];
+    poll_ok(SOON, "the restore", || host.jaco_text(&restore)).unwrap();
+    run("echo new >/data/age");
+
+    reboot_with("mount --bind $DISK $DATA");
+    wait_until_missing(host);
+
+    reboot_with("umount $DATA");
+    assert_eq!(run("cat /data/age"), "new");
 }
 
 #[test]

@@ -4,6 +4,7 @@ pub mod backups;
 pub mod failover;
 pub mod group;
 pub mod ownership;
+pub mod places;
 pub mod presence;
 pub mod restores;
 pub mod snapshots;

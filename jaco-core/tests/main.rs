@@ -112,6 +112,7 @@ mod usage_props;
 mod use_cases;
 mod volume_losses;
 mod volume_owners;
+mod volume_places;
 mod volume_policies;
 mod volume_restores;
 mod volumes_props;

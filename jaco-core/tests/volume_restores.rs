@@ -2,7 +2,6 @@
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
 use jaco_core::cluster::volume_copies::TransferStage;
 use jaco_core::error::Error;
@@ -19,7 +18,7 @@ use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::Project;
 use crate::support::copies::{
-    COMPOSE, VOLUME, complete, find, notices, snapshot, transfer, wait, wanted, with_store,
+    COMPOSE, VOLUME, complete, notices, snapshot, transfer, wait, wanted, with_store,
 };
 use crate::support::shop::{lose, only};
 
@@ -93,16 +92,6 @@ fn failed_backup_is_restored_only_by_its_id() {
 
     let notices = restore(&mut cluster, &history, &by_id("bad")).unwrap();
     assert_eq!(notices, "snapshot bad failed its test");
-}
-
-#[test]
-fn restore_of_a_missing_volume_warns_of_its_disk() {
-    let (mut cluster, node) = with_store(YEARLY, COMPOSE);
-    let history = history(&mut cluster, VOLUME, &["good"]);
-    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
-
-    let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
-    assert!(notices.contains("a disk that is not mounted"), "{notices}");
 }
 
 #[test]

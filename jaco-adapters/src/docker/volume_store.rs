@@ -254,17 +254,14 @@ impl VolumeStore for DockerRuntime {
     }
 
     async fn labels(&self, name: &str) -> Result<Option<BTreeMap<String, String>>, RuntimeError> {
-        volumes::check_name(name)?;
-        let docker = self.engine().client().await?.docker;
+        let volume = volumes::find(self.engine(), name).await?;
+        Ok(volume.map(|volume| volume.labels.into_iter().collect()))
+    }
 
-        match self
-            .engine()
-            .within(SHORT_TIMEOUT, docker.inspect_volume(name))
-            .await
-        {
-            Ok(volume) => Ok(Some(volume.labels.into_iter().collect())),
-            Err(failure) if failure.is_not_found() => Ok(None),
-            Err(failure) => Err(failure.into()),
+    async fn has_own_disk(&self, name: &str) -> Result<bool, RuntimeError> {
+        match volumes::find(self.engine(), name).await? {
+            Some(volume) => volumes::has_own_disk(&volume),
+            None => Ok(false),
         }
     }
 

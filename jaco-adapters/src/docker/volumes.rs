@@ -17,6 +17,8 @@ use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::observe;
 
+const MOUNTS: &str = "/proc/self/mounts";
+
 /// Creates a volume if it is missing, and checks that the deployment may use it.
 pub(super) async fn ensure(
     engine: &DockerEngine,
@@ -35,6 +37,40 @@ pub(super) async fn ensure(
         Err(failure) if failure.is_not_found() => create(engine, spec).await,
         Err(failure) => Err(failure.into()),
     }
+}
+
+/// Returns the volume with this name, if there is one.
+pub(super) async fn find(
+    engine: &DockerEngine,
+    name: &str,
+) -> Result<Option<Volume>, RuntimeError> {
+    check_name(name)?;
+    let docker = engine.client().await?.docker;
+
+    match engine
+        .within(SHORT_TIMEOUT, docker.inspect_volume(name))
+        .await
+    {
+        Ok(volume) => Ok(Some(volume)),
+        Err(failure) if failure.is_not_found() => Ok(None),
+        Err(failure) => Err(failure.into()),
+    }
+}
+
+/// Returns true if a volume's directory is a mount point that Docker does not manage. The daemon
+/// may not enter Docker's directory, but sees the mounts in it.
+pub(super) fn has_own_disk(volume: &Volume) -> Result<bool, RuntimeError> {
+    if volume.driver != "local" || !volume.options.is_empty() {
+        return Ok(false);
+    }
+
+    let mounts = std::fs::read(MOUNTS)
+        .map_err(|error| RuntimeError::Refused(format!("cannot read {MOUNTS}: {error}")))?;
+    let mounts = String::from_utf8_lossy(&mounts);
+    let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+
+    let escaped = volume.mountpoint.replace(' ', "\\040");
+    Ok(mount_points.any(|path| path == escaped))
 }
 
 /// Lists the anonymous volumes of containers that have no [`VOLUMES_LABEL`].
@@ -123,6 +159,6 @@ pub(super) fn check_name(name: &str) -> Result<(), RuntimeError> {
         return Ok(());
     }
     Err(RuntimeError::Refused(format!(
-        "{name:?} is not a valid volume name: it must match [a-zA-Z0-9][a-zA-Z0-9_.-]*"
+        "{name:?} is not a valid volume name: it must match [a-zA-Z0-9][a-zA-Z0-9_.-]{{1,254}}"
     )))
 }

@@ -155,7 +155,7 @@ pub(super) enum CliCommand {
     Plan(PlanArgs),
     /// Explain a replica's placement and crashes, or why it is not running
     Why {
-        /// Replica ID, such as shop-web-1
+        /// Replica ID, such as shop-web-1, or <deployment>/<service>
         replica: String,
     },
     /// Restart a deployment or service with a rolling update

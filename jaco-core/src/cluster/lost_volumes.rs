@@ -100,7 +100,9 @@ pub(crate) fn describe(
 
     let mut remedies = Vec::new();
     let problem = if is_missing(state, &deployment.name, volume) {
-        remedies.push("mount its disk again and restart Docker".to_owned());
+        remedies.push(
+            "mount its disk again (or unmount one that hides it) and restart Docker".to_owned(),
+        );
         format!("volume {target} is missing on {node}")
     } else {
         format!("volume {target} was lost with {node}")

@@ -29,6 +29,11 @@ pub trait VolumeStore: Send + Sync + 'static {
         Err(RuntimeError::Refused(reason.to_owned()))
     }
 
+    /// Returns true if a volume exists, and its directory is a mount point.
+    async fn has_own_disk(&self, _name: &str) -> Result<bool, RuntimeError> {
+        Ok(false)
+    }
+
     /// Returns the contents of a volume as an archive, which ends with an error if it is
     /// interrupted.
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError>;

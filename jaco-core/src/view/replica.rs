@@ -227,6 +227,66 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
     row
 }
 
+/// Resolves the target of `jaco why`: a replica id, or a replica of `<deployment>/<service>`.
+/// Prefers a replica that is not running.
+///
+/// # Errors
+///
+/// `deployment_not_found`, `service_not_found`, and `replica_not_found` with the reason why the
+/// service has no replica.
+pub fn why_target(state: &ClusterState, target: &str) -> Result<ReplicaId, Error> {
+    let Some((deployment, name)) = target.split_once('/') else {
+        let id = ReplicaId::new(target);
+        return match (state.replica(&id), former_service(state, target)) {
+            (Err(error), Some((deployment, name))) => {
+                Err(with_reason(error, state, deployment, name))
+            }
+            (found, _) => found.map(|_| id),
+        };
+    };
+
+    let deployment = state.deployment(&DeploymentName::new(deployment))?;
+    let name = ServiceName::new(name);
+    if !deployment.spec().services.contains_key(&name) {
+        return Err(service_not_found(deployment.spec(), &name));
+    }
+
+    let replicas = deployment.replicas_of(&name);
+    let worst = replicas.min_by_key(|it| visible_state(state, it) == ReplicaState::Running);
+    worst.map(|replica| replica.id.clone()).ok_or_else(|| {
+        let message = format!("\"{target}\" has no replica");
+        let error = Error::new(ErrorCode::ReplicaNotFound, message);
+        with_reason(error, state, deployment, &name)
+    })
+}
+
+/// Returns the service to which a replica with this id would belong.
+fn former_service<'a>(
+    state: &'a ClusterState,
+    id: &str,
+) -> Option<(&'a Deployment, &'a ServiceName)> {
+    let (stem, _number) = id.rsplit_once('-')?;
+
+    state.deployments.values().find_map(|deployment| {
+        let mut names = deployment.spec().services.keys();
+        let name = names.find(|name| stem == format!("{}-{name}", deployment.name))?;
+        Some((deployment.as_ref(), name))
+    })
+}
+
+/// Adds the reason why a service lacks replicas to an error, if there is one.
+fn with_reason(
+    error: Error,
+    state: &ClusterState,
+    deployment: &Deployment,
+    name: &ServiceName,
+) -> Error {
+    match explain::pending(state, deployment, name, &deployment.spec().services[name]) {
+        Some(cause) => Error::new(error.code, format!("{}: {}", error.message, cause.message)),
+        None => error,
+    }
+}
+
 /// Returns the details of one replica.
 ///
 /// # Errors

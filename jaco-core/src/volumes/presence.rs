@@ -4,8 +4,8 @@
 //! of the volumes that it has seen, in its data directory, which outlives Docker's disk. A volume
 //! that is in the ledger and not in Docker is a loss, and is never created again as an empty one.
 //!
-//! Docker still lists a volume whose data is on a disk of its own that is not mounted. For a volume
-//! with a standby copy, [`is_mount_point`] recognizes this.
+//! Docker still lists a volume whose data is on a disk of its own that is not mounted. The ledger
+//! recognizes this if it has seen the disk, and [`is_mount_point`] if there is a standby copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::OwnedVolume;
+use super::places::{PlaceHistory, TRANSFER_LABEL, VolumePlace};
 use crate::cluster::ClusterState;
 use crate::cluster::copy_findings::CopyFinding;
 use crate::cluster::lost_volumes::{is_missing, is_only_copy};
@@ -24,10 +25,6 @@ use crate::time::Timestamp;
 
 /// The precision with which Docker reports the time of a directory.
 const TIME_PRECISION: Duration = Duration::from_secs(2);
-
-/// The label with the ID of the transfer that has created a volume. The name does not identify such
-/// a volume, since the disk with the original can return at any time.
-const TRANSFER_LABEL: &str = "jaco.transfer";
 
 /// Marks a volume that a transfer may create.
 pub fn mark_created(volume: &mut VolumeSpec, transfer: u64) {
@@ -81,9 +78,36 @@ impl Presence {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeLedger {
     seen: BTreeMap<DeploymentName, BTreeMap<String, Presence>>,
+    /// By the names of the volumes in Docker.
+    #[serde(default)]
+    places: BTreeMap<String, PlaceHistory>,
 }
 
 impl VolumeLedger {
+    /// Records where a volume of `node` is, if it exists. Returns true if a disk with older data
+    /// has taken its place, in which case it counts as absent.
+    pub fn is_hidden(
+        &mut self,
+        state: &ClusterState,
+        node: &NodeName,
+        (deployment, volume): &OwnedVolume,
+        place: Option<&VolumePlace>,
+    ) -> bool {
+        let mut holders = state.holders(deployment, volume);
+        if !holders.any(|holder| holder == node) {
+            return false;
+        }
+
+        let history = self.places.entry(volume.clone()).or_default();
+        history.is_outdated(place, is_missing(state, deployment, volume))
+    }
+
+    /// Returns true if a volume had a disk of its own, and has none at `place`.
+    pub fn lacks_disk(&self, volume: &str, place: &VolumePlace) -> bool {
+        let history = self.places.get(volume);
+        history.is_some_and(|history| history.lacks_disk(place))
+    }
+
     /// Records a volume of `node`, and returns the finding if it has vanished or returned.
     pub fn observe(
         &mut self,
@@ -136,15 +160,25 @@ impl VolumeLedger {
     }
 
     /// Drops a volume that the node is about to remove.
-    pub fn forget(&mut self, (owner, volume): &OwnedVolume) {
+    pub fn forget(&mut self, id: &OwnedVolume) {
+        self.forget_contents(id);
+        self.places.remove(&id.1);
+    }
+
+    /// Drops how a volume was seen, because a transfer has replaced its data.
+    pub fn forget_contents(&mut self, (owner, volume): &OwnedVolume) {
         self.retain(|deployment, name| deployment != owner || name != volume);
     }
 
     /// Drops the volumes that the state no longer assigns to `node`.
     pub fn prune(&mut self, state: &ClusterState, node: &NodeName) {
-        self.retain(|deployment, name| {
+        let is_here = |deployment: &DeploymentName, name: &str| {
             state.holders(deployment, name).any(|holder| holder == node)
-        });
+        };
+
+        self.retain(is_here);
+        self.places
+            .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
     }
 
     fn retain(&mut self, stays: impl Fn(&DeploymentName, &str) -> bool) {

@@ -11,7 +11,7 @@ use super::store::SnapshotHistory;
 use super::transfers::{plan_restore, refused, restored_with};
 use super::unprotected::DataPlace;
 use crate::cluster::ClusterState;
-use crate::cluster::lost_volumes::{display_key, is_missing};
+use crate::cluster::lost_volumes::display_key;
 use crate::cluster::volume_copies::{
     CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
@@ -202,7 +202,6 @@ pub fn plan(
     if let CopyStep::Begin { transfers, .. } = &mut step {
         for transfer in transfers {
             notices.extend(omissions(state, spec, transfer, request));
-            notices.extend(returning_disk(state, transfer));
 
             // An older node would unpack over the live data in this stage.
             if transfer.is_in_place() && state.supports_format_2() {
@@ -223,20 +222,6 @@ pub fn plan(
         notices.push(format!("volume {key} gets a snapshot of {source}"));
     }
     Ok(RestorePlan { step, notices })
-}
-
-/// Returns a warning if a restore writes to the place from which a volume has vanished.
-fn returning_disk(state: &ClusterState, transfer: &Transfer) -> Option<String> {
-    let mut names = transfer.names();
-    let has_vanished = names.any(|name| is_missing(state, &transfer.deployment, name));
-
-    (has_vanished && transfer.is_in_place()).then(|| {
-        format!(
-            "if {} has a disk that is not mounted, remove it from /etc/fstab: mounted later, its \
-             old data would replace the restored data unnoticed",
-            transfer.to
-        )
-    })
 }
 
 /// Returns a notice for everything that the restored services use, and that is not restored.

@@ -9,7 +9,7 @@ use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
+use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::images::push::PushedImage;
 use jaco_core::ports::ControlPlane;
 use jaco_core::ports::control_plane::DeployOptions;
@@ -337,7 +337,8 @@ impl GetKinds for GetHandler<'_> {
     }
 
     async fn get_replica(&self) -> Result<ReplicaDetail, Error> {
-        view::replica::detail(&self.state, &ReplicaId::new(&self.request.name))
+        let id = view::replica::why_target(&self.state, &self.request.name)?;
+        view::replica::detail(&self.state, &id)
     }
 
     async fn get_route(&self) -> Result<DomainDetail, Error> {

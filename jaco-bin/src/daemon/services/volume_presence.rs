@@ -11,6 +11,7 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_store::VolumeStore;
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
+use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{
     Presence, VolumeLedger, assigned, had_data_at, is_mount_point, is_recorded_missing, was_created,
 };
@@ -131,7 +132,7 @@ impl VolumePresence {
         let finding = loop {
             let ended = self.changes.lock().ended;
             let seen = self.ledger.read(|ledger| ledger.seen(id));
-            let presence = self.look_inside(id).await?;
+            let (presence, place) = self.look_inside(id).await?;
 
             let changes = self.changes.lock();
             if changes.active.iter().any(|name| name == volume) || self.locks.is_incoming(volume) {
@@ -140,13 +141,7 @@ impl VolumePresence {
 
             // Otherwise the answer may be older than the volume's creation or removal.
             if changes.ended == ended && self.ledger.read(|ledger| ledger.seen(id)) == seen {
-                let state = member.state();
-                let observe =
-                    |ledger: &mut VolumeLedger| ledger.observe(&state, &member.name, id, presence);
-                break self
-                    .ledger
-                    .update(observe)
-                    .map_err(|error| ledger_error(&error))?;
+                break self.record(id, presence, place.as_ref())?;
             }
         };
 
@@ -158,17 +153,40 @@ impl VolumePresence {
                 "volume changed outside JACO"
             );
             member.report_finding(id, finding).await;
+
+            // The ledger must know of a loss before a restore can end it.
+            self.update(|ledger| ledger.is_hidden(&member.state(), &member.name, id, None))?;
         }
         Ok(finding == Some(CopyFinding::VolumeMissing) || is_recorded_missing(&member.state(), id))
+    }
+
+    /// Enters what Docker has shown into the ledger, and returns the finding, if there is one.
+    fn record(
+        &self,
+        id: &OwnedVolume,
+        presence: Presence,
+        place: Option<&VolumePlace>,
+    ) -> Result<Option<CopyFinding>, RuntimeError> {
+        let (state, node) = (self.member.state(), &self.member.name);
+
+        self.update(|ledger| {
+            if ledger.is_hidden(&state, node, id, place) {
+                return ledger.observe(&state, node, id, Presence::Absent);
+            }
+            ledger.observe(&state, node, id, presence)
+        })
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut VolumeLedger) -> T) -> Result<T, RuntimeError> {
+        self.ledger
+            .update(change)
+            .map_err(|error| RuntimeError::Refused(format!("cannot write {LEDGER}: {error}")))
     }
 
     /// Checks the volumes that the state assigns to this node, and those that others took over.
     pub(crate) async fn check_all(&self) -> Result<(), RuntimeError> {
         let (state, node) = (self.member.state(), &self.member.name);
-        let pruned = self
-            .ledger
-            .update(|ledger| ledger.prune(&self.member.state(), node));
-        pruned.map_err(|error| ledger_error(&error))?;
+        self.update(|ledger| ledger.prune(&self.member.state(), node))?;
 
         let assigned = assigned(&state, node);
         if assigned.is_empty() && state.volume_copies.records.is_empty() {
@@ -207,29 +225,55 @@ impl VolumePresence {
     /// Begins a deliberate removal, after which the absence of the volume is not a loss.
     pub(crate) fn begin_removal(&self, id: &OwnedVolume) -> Result<VolumeChange, RuntimeError> {
         let change = self.begin_change(&id.1);
-        let forgotten = self.ledger.update(|ledger| ledger.forget(id));
 
-        forgotten.map_err(|error| ledger_error(&error))?;
+        self.update(|ledger| ledger.forget(id))?;
         Ok(change)
     }
 
-    /// Looks a volume up, and counts the empty mount point of its disk as absent. Listing the
-    /// directory takes a helper container, so a good result is remembered.
-    async fn look_inside(&self, id: &OwnedVolume) -> Result<Presence, RuntimeError> {
-        let presence = self.look_up(id).await?;
-        if presence == Presence::Absent || self.checked.lock().contains(&id.1) {
-            return Ok(presence);
+    /// Records that a transfer has replaced the data of a volume.
+    pub(crate) fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
+        let _change = self.begin_change(&id.1);
+        self.update(|ledger| ledger.forget_contents(id))
+    }
+
+    /// Looks a volume up, and counts the empty mount point of its disk as absent.
+    async fn look_inside(
+        &self,
+        id: &OwnedVolume,
+    ) -> Result<(Presence, Option<VolumePlace>), RuntimeError> {
+        let labels = self.store.labels(&id.1).await?;
+        let presence = Presence::of(labels.as_ref(), &self.member.cluster, &id.0);
+        let Some(labels) = labels.filter(|_| presence != Presence::Absent) else {
+            return Ok((Presence::Absent, None));
+        };
+
+        let place = VolumePlace::of(&labels, self.store.has_own_disk(&id.1).await?);
+        if self.is_empty_mount_point(id, &place).await? {
+            return Ok((Presence::Absent, None));
+        }
+        Ok((presence, Some(place)))
+    }
+
+    /// Listing a directory takes a helper container, so a good result is remembered.
+    async fn is_empty_mount_point(
+        &self,
+        id: &OwnedVolume,
+        place: &VolumePlace,
+    ) -> Result<bool, RuntimeError> {
+        if self.ledger.read(|ledger| ledger.lacks_disk(&id.1, place)) {
+            return Ok(self.store.empty_since(&id.1).await?.is_some());
         }
 
-        if let Some(had_data_at) = had_data_at(&self.member.state(), &self.member.name, id)
+        if !self.checked.lock().contains(&id.1)
+            && let Some(had_data_at) = had_data_at(&self.member.state(), &self.member.name, id)
             && let Some(empty_since) = self.store.empty_since(&id.1).await?
             && is_mount_point(empty_since, had_data_at)
         {
-            return Ok(Presence::Absent);
+            return Ok(true);
         }
 
         self.checked.lock().insert(id.1.clone());
-        Ok(presence)
+        Ok(false)
     }
 
     async fn look_up(&self, (deployment, volume): &OwnedVolume) -> Result<Presence, RuntimeError> {
@@ -240,8 +284,4 @@ impl VolumePresence {
             deployment,
         ))
     }
-}
-
-fn ledger_error(error: &io::Error) -> RuntimeError {
-    RuntimeError::Refused(format!("cannot write {LEDGER}: {error}"))
 }

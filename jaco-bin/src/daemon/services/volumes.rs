@@ -19,6 +19,7 @@ use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes, VolumeStore};
 use jaco_core::ports::{Consensus, RuntimeError};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::adopted;
+use jaco_core::volumes::places::mark_filled;
 use tokio::sync::watch;
 
 use super::pauses::{MAX_STALL, Pauses, while_paused};
@@ -289,8 +290,11 @@ impl NodeVolumes for VolumeService {
         }
 
         let owned = (id.deployment.clone(), name.clone());
+        let mut marked = volume.clone();
+        mark_filled(&mut marked, self.consensus.snapshot().index);
+
         let _change = self.presence.begin_change(name);
-        if let Err(reason) = self.begin_filling(&owned, volume).await {
+        if let Err(reason) = self.begin_filling(&owned, &marked).await {
             self.end_filling(name);
             return Err(reason.into());
         }

@@ -173,9 +173,8 @@ impl Copier {
             session.perform(&load.source, job).await?;
         }
 
-        // The ledger describes the data that was replaced.
         for id in volume_ids(task).iter().filter(|_| is_last) {
-            self.volumes.presence.begin_removal(id)?;
+            self.volumes.presence.mark_replaced(id)?;
         }
 
         self.report_warnings(task, &session.warnings).await;

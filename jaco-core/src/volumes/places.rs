@@ -1,0 +1,86 @@
+//! Recognizes a disk that returns after its volume was restored without it.
+//!
+//! A disk that is not mounted makes its volume missing, and an operator may restore the volume on
+//! the same node. If the disk is mounted later, its old data has the volume's name again. A node
+//! therefore remembers where each volume was before it went missing, and does not accept that place
+//! once the volume has continued in another.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::manifest::spec::VolumeSpec;
+
+/// The label with the ID of the transfer that has created a volume. The name does not identify such
+/// a volume, since the disk with the original can return at any time.
+pub(super) const TRANSFER_LABEL: &str = "jaco.transfer";
+
+/// The label with the log index at which a volume was created for an archive.
+const FILLED_LABEL: &str = "jaco.filled";
+
+/// Distinguishes a volume that is created for an archive from earlier ones of its name.
+pub fn mark_filled(volume: &mut VolumeSpec, index: u64) {
+    volume
+        .labels
+        .insert(FILLED_LABEL.to_owned(), index.to_string());
+}
+
+/// What distinguishes the directories that can have one volume's name on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumePlace {
+    /// The transfer or archive for which the volume was created. It changes with Docker's disk.
+    origin: Option<String>,
+    /// True if the volume's directory is a mount point.
+    has_own_disk: bool,
+}
+
+impl VolumePlace {
+    /// Returns the place of a volume with these labels.
+    pub fn of(labels: &BTreeMap<String, String>, has_own_disk: bool) -> Self {
+        let origin = labels.get(TRANSFER_LABEL).or(labels.get(FILLED_LABEL));
+
+        Self {
+            origin: origin.cloned(),
+            has_own_disk,
+        }
+    }
+}
+
+/// The places of one volume on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PlaceHistory {
+    current: VolumePlace,
+    /// The place from which the volume vanished, before it continued in another.
+    superseded: Option<VolumePlace>,
+    /// True if the volume has been missing since it was last seen in use.
+    was_missing: bool,
+}
+
+impl PlaceHistory {
+    /// Returns true if the volume had its own disk, and has none at `place`.
+    pub(super) fn lacks_disk(&self, place: &VolumePlace) -> bool {
+        self.current.has_own_disk && !place.has_own_disk
+    }
+
+    /// Records where a volume is, if it exists. Returns true if that place has outdated data.
+    pub(super) fn is_outdated(&mut self, place: Option<&VolumePlace>, is_missing: bool) -> bool {
+        self.was_missing |= is_missing;
+        let Some(place) = place else {
+            return false;
+        };
+
+        // The loss has ended, so the volume has returned to this place or was restored there.
+        if self.was_missing && !is_missing {
+            self.was_missing = false;
+            if *place != self.current {
+                self.superseded = Some(std::mem::replace(&mut self.current, place.clone()));
+            }
+        }
+
+        let is_outdated = self.superseded.as_ref() == Some(place);
+        if !is_outdated && !is_missing {
+            self.current = place.clone();
+        }
+        is_outdated
+    }
+}
