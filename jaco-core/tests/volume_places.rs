@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use jaco_core::access::Caller;
 use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::{Command, precheck};
 use jaco_core::id::NodeName;
 use jaco_core::view::replica::why_target;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::VolumeLedger;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::copies::{COMPOSE, VOLUME, find, volume, with_store};
+use crate::support::copies::{COMPOSE, VOLUME, find, volume, with_standby, with_store};
 use crate::support::shop::{converge, only};
 
-fn place(transfer: Option<&str>, has_own_disk: bool) -> VolumePlace {
+fn place(transfer: Option<&str>, own_disk: Option<&str>) -> VolumePlace {
     let label = transfer.map(|id| ("jaco.transfer".to_owned(), id.to_owned()));
-    VolumePlace::of(&BTreeMap::from_iter(label), has_own_disk)
+    VolumePlace::of(&BTreeMap::from_iter(label), own_disk.map(str::to_owned))
 }
 
 struct Node {
@@ -57,13 +59,15 @@ impl Node {
 
 #[test]
 fn old_disk_hides_the_restored_volume_until_it_is_restored_onto() {
-    let own_disk = (place(None, true), place(None, false));
-    let dockers_disk = (place(None, false), place(Some("7"), false));
+    let own_disk = (place(None, Some("old")), place(None, None));
+    let dockers_disk = (place(None, None), place(Some("7"), None));
 
     for (old, new) in [own_disk, dockers_disk] {
         let mut node = Node::with_volume_at(&old);
         node.lose();
         node.restore_at(&new);
+        assert!(!node.is_hidden(Some(&place(None, Some("replacement")))));
+        assert!(!node.is_hidden(Some(&new)));
         assert!(node.is_hidden(Some(&old)));
 
         node.lose();
@@ -78,21 +82,25 @@ fn old_disk_hides_the_restored_volume_until_it_is_restored_onto() {
 
 #[test]
 fn volume_that_was_never_lost_may_change_its_disk() {
-    let (shared, own) = (place(None, false), place(None, true));
+    let (shared, own) = (place(None, None), place(None, Some("old")));
     let mut node = Node::with_volume_at(&shared);
     assert!(!node.ledger.lacks_disk(VOLUME, &shared));
 
     assert!(!node.is_hidden(Some(&own)));
     assert!(node.ledger.lacks_disk(VOLUME, &shared));
+    assert!(
+        node.ledger
+            .lacks_disk(VOLUME, &place(None, Some("replacement")))
+    );
     assert!(!node.is_hidden(Some(&shared)));
 }
 
 #[test]
 fn removed_volume_leaves_no_outdated_place() {
-    let old = place(None, false);
+    let old = place(None, None);
     let mut node = Node::with_volume_at(&old);
     node.lose();
-    node.restore_at(&place(Some("7"), false));
+    node.restore_at(&place(Some("7"), None));
 
     node.ledger.forget(&volume());
     assert!(!node.is_hidden(Some(&old)));
@@ -110,4 +118,21 @@ fn why_names_the_volume_for_which_a_service_waits() {
         let error = why_target(&cluster.state, target).unwrap_err();
         assert!(error.message.contains("is missing on"), "{error}");
     }
+}
+
+#[test]
+fn node_with_the_last_copy_is_removed_only_by_force() {
+    let (mut cluster, node, standby) = with_standby();
+    let remove = Command::NodeRemove {
+        node: standby,
+        force: false,
+        is_compromised: false,
+    };
+    let caller = Caller::local(node.clone(), 0, "root".to_owned());
+    let check = |cluster: &Cluster| precheck::check(&cluster.state, &caller, &remove);
+    check(&cluster).unwrap();
+
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    let error = check(&cluster).unwrap_err();
+    assert!(error.details["volumes"].contains("standby copy"), "{error}");
 }

@@ -9,6 +9,7 @@ mod archives;
 mod attached;
 mod convert;
 mod copies;
+mod disks;
 mod engine;
 mod error;
 mod exec;

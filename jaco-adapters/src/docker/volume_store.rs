@@ -32,7 +32,7 @@ use super::archives::outgoing;
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::{DockerFailure, ignore_not_found};
 use super::tar_end::TarEnd;
-use super::{DockerRuntime, images, volumes};
+use super::{DockerRuntime, disks, images, volumes};
 
 /// Name and tag of the empty image for helper containers.
 pub(super) const IMAGE: (&str, &str) = ("jaco-volume", "1");
@@ -42,8 +42,10 @@ pub(super) const LABEL: &str = "jaco.volume";
 pub(super) const SCRATCH_LABEL: &str = "jaco.scratch";
 /// Path at which helper containers mount the volume.
 const MOUNT_POINT: &str = "/volume";
-/// Number of archive bytes that cover the volume's root directory and the next entry.
-const FIRST_ENTRIES_BYTES: usize = 4096;
+/// Number of archive bytes that cover the volume's root directory and the next two entries.
+const FIRST_ENTRIES_BYTES: usize = 8192;
+/// The only entry of a new ext4 file system.
+const LOST_AND_FOUND: &[u8] = b"volume/lost+found/";
 
 /// Maximum time to wait for a container's exec commands to finish before pausing it.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(2);
@@ -143,14 +145,16 @@ impl Mounted {
     }
 }
 
-/// Returns the time of an archive's first entry, the volume's root, if it is the only one.
+/// Returns the time of an archive's first entry, the volume's root, if the volume has no data.
 fn time_of_empty_root(start: &[u8]) -> io::Result<Option<Timestamp>> {
     let mut archive = tar::Archive::new(start);
     let mut entries = archive.entries()?;
 
     let root = entries.next().ok_or(io::ErrorKind::UnexpectedEof)??;
     let modified = Timestamp(root.header().mtime()?.saturating_mul(1_000));
-    Ok(entries.next().is_none().then_some(modified))
+
+    let is_empty = entries.all(|entry| entry.is_ok_and(|it| *it.path_bytes() == *LOST_AND_FOUND));
+    Ok(is_empty.then_some(modified))
 }
 
 /// Returns a mount that does not copy the image's files into the volume.
@@ -258,11 +262,13 @@ impl VolumeStore for DockerRuntime {
         Ok(volume.map(|volume| volume.labels.into_iter().collect()))
     }
 
-    async fn has_own_disk(&self, name: &str) -> Result<bool, RuntimeError> {
-        match volumes::find(self.engine(), name).await? {
-            Some(volume) => volumes::has_own_disk(&volume),
-            None => Ok(false),
-        }
+    async fn own_disk(&self, name: &str) -> Result<Option<String>, RuntimeError> {
+        let Some(volume) = volumes::find(self.engine(), name).await? else {
+            return Ok(None);
+        };
+
+        disks::own_disk(&volume)
+            .map_err(|error| RuntimeError::Refused(format!("cannot read the mount table: {error}")))
     }
 
     async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError> {

@@ -17,8 +17,6 @@ use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
 use super::error::DockerFailure;
 use super::observe;
 
-const MOUNTS: &str = "/proc/self/mounts";
-
 /// Creates a volume if it is missing, and checks that the deployment may use it.
 pub(super) async fn ensure(
     engine: &DockerEngine,
@@ -55,22 +53,6 @@ pub(super) async fn find(
         Err(failure) if failure.is_not_found() => Ok(None),
         Err(failure) => Err(failure.into()),
     }
-}
-
-/// Returns true if a volume's directory is a mount point that Docker does not manage. The daemon
-/// may not enter Docker's directory, but sees the mounts in it.
-pub(super) fn has_own_disk(volume: &Volume) -> Result<bool, RuntimeError> {
-    if volume.driver != "local" || !volume.options.is_empty() {
-        return Ok(false);
-    }
-
-    let mounts = std::fs::read(MOUNTS)
-        .map_err(|error| RuntimeError::Refused(format!("cannot read {MOUNTS}: {error}")))?;
-    let mounts = String::from_utf8_lossy(&mounts);
-    let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-
-    let escaped = volume.mountpoint.replace(' ', "\\040");
-    Ok(mount_points.any(|path| path == escaped))
 }
 
 /// Lists the anonymous volumes of containers that have no [`VOLUMES_LABEL`].

@@ -15,7 +15,7 @@ use super::state::ClusterState;
 use super::volumes::VolumeId;
 use crate::access::{Author, Caller, Rights, Role};
 use crate::error::{Error, ErrorCode};
-use crate::id::NodeName;
+use crate::id::{DeploymentName, NodeName};
 pub use deployments::{MAX_CLUSTER_PORTS, check_revision, may_publish_ports};
 pub(crate) use host::check_shared_network;
 
@@ -126,7 +126,8 @@ fn check_login_share(state: &ClusterState) -> Result<(), Error> {
     Err(Error::new(ErrorCode::ValidationFailed, message))
 }
 
-/// Protects the data of deleted or scaled-down services. `apply` only checks existing replicas.
+/// Protects the data of deleted or scaled-down services, and the standby copies of lost volumes.
+/// `apply` only checks existing replicas.
 fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
     let all = state.volumes.iter();
     let all = all.flat_map(|(deployment, volumes)| volumes.iter().map(move |it| (deployment, it)));
@@ -142,11 +143,22 @@ fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
         };
         latest.is_some_and(|(holder, _)| holder == node) && !nodes.keys().any(is_used)
     });
-    let names = latest_here.map(|(deployment, (engine_name, _))| {
+    let target = |deployment: &DeploymentName, engine_name: &str| {
         let name = engine_name.strip_prefix(&format!("jaco_{deployment}_"));
         format!("{deployment}/{}", name.unwrap_or(engine_name))
-    });
-    let names: Vec<String> = names.collect();
+    };
+    let names = latest_here.map(|(deployment, (volume, _))| target(deployment, volume));
+    let mut names: Vec<String> = names.collect();
+
+    for (deployment, records) in &state.volume_copies.records {
+        for (volume, record) in records {
+            let copy = record.standby.as_ref().filter(|copy| copy.node == *node);
+            if copy.is_some_and(|copy| record.lost_with.is_some() || state.is_lost(&copy.from)) {
+                names.push(format!("{} (its standby copy)", target(deployment, volume)));
+            }
+        }
+    }
+
     if names.is_empty() {
         return Ok(());
     }

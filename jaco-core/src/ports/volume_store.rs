@@ -29,9 +29,9 @@ pub trait VolumeStore: Send + Sync + 'static {
         Err(RuntimeError::Refused(reason.to_owned()))
     }
 
-    /// Returns true if a volume exists, and its directory is a mount point.
-    async fn has_own_disk(&self, _name: &str) -> Result<bool, RuntimeError> {
-        Ok(false)
+    /// Returns a lasting name for the disk that is mounted at a volume's directory, if one is.
+    async fn own_disk(&self, _name: &str) -> Result<Option<String>, RuntimeError> {
+        Ok(None)
     }
 
     /// Returns the contents of a volume as an archive, which ends with an error if it is

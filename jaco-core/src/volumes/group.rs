@@ -167,9 +167,11 @@ impl<'a> VolumeGroup<'a> {
             return Some(format!("{}: {why}", node.name));
         }
         self.is_on(state, &node.name).then(|| {
+            let (deployment, node) = (&self.spec.name, &node.name);
+            let key = self.volumes.keys().next().copied().unwrap_or_default();
             format!(
-                "{0} has a volume of the same name; remove it with `jaco volume remove --node {0}`",
-                node.name
+                "{node} has a volume of the same name; save what you need from it, then remove it \
+                 with `jaco volume remove {deployment}/{key} --node {node}`"
             )
         })
     }

@@ -30,18 +30,18 @@ pub fn mark_filled(volume: &mut VolumeSpec, index: u64) {
 pub struct VolumePlace {
     /// The transfer or archive for which the volume was created. It changes with Docker's disk.
     origin: Option<String>,
-    /// True if the volume's directory is a mount point.
-    has_own_disk: bool,
+    /// The disk that is mounted at the volume's directory.
+    own_disk: Option<String>,
 }
 
 impl VolumePlace {
     /// Returns the place of a volume with these labels.
-    pub fn of(labels: &BTreeMap<String, String>, has_own_disk: bool) -> Self {
+    pub fn of(labels: &BTreeMap<String, String>, own_disk: Option<String>) -> Self {
         let origin = labels.get(TRANSFER_LABEL).or(labels.get(FILLED_LABEL));
 
         Self {
             origin: origin.cloned(),
-            has_own_disk,
+            own_disk,
         }
     }
 }
@@ -57,9 +57,9 @@ pub(super) struct PlaceHistory {
 }
 
 impl PlaceHistory {
-    /// Returns true if the volume had its own disk, and has none at `place`.
+    /// Returns true if the volume had a disk of its own, which is not at `place`.
     pub(super) fn lacks_disk(&self, place: &VolumePlace) -> bool {
-        self.current.has_own_disk && !place.has_own_disk
+        self.current.own_disk.is_some() && self.current.own_disk != place.own_disk
     }
 
     /// Records where a volume is, if it exists. Returns true if that place has outdated data.

@@ -102,7 +102,7 @@ impl VolumeLedger {
         history.is_outdated(place, is_missing(state, deployment, volume))
     }
 
-    /// Returns true if a volume had a disk of its own, and has none at `place`.
+    /// Returns true if a volume had a disk of its own, which is not at `place`.
     pub fn lacks_disk(&self, volume: &str, place: &VolumePlace) -> bool {
         let history = self.places.get(volume);
         history.is_some_and(|history| history.lacks_disk(place))

@@ -247,7 +247,7 @@ impl VolumePresence {
             return Ok((Presence::Absent, None));
         };
 
-        let place = VolumePlace::of(&labels, self.store.has_own_disk(&id.1).await?);
+        let place = VolumePlace::of(&labels, self.store.own_disk(&id.1).await?);
         if self.is_empty_mount_point(id, &place).await? {
             return Ok((Presence::Absent, None));
         }

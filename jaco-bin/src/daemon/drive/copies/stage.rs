@@ -310,7 +310,7 @@ fn ids(snapshots: TakenSnapshots) -> SnapshotIds {
 fn with_advice(error: CopyError, transfer: &Transfer) -> CopyError {
     let advice = match (&error, transfer.kind) {
         (CopyError::NoRoom(_), _) if transfer.is_in_place() => {
-            "free some space, or pass --overwrite to delete the current data first"
+            "pass --overwrite to delete the current data first, or free some space on a full disk"
         }
         (CopyError::Damaged(_), TransferKind::Restore) => {
             "choose another snapshot from `jaco volume snapshots`"
