@@ -301,6 +301,17 @@ fn removed_member_is_rejected_immediately() {
     let bed = bed("removed", 3);
     bed.form_cluster().unwrap();
     let host = bed.host(1);
+
+    let project = Project::new("removed").unwrap();
+    let compose = format!(
+        "x-agent: &agent {{image: '{}', init: true, deploy: {{mode: global}}}}\n\
+         services: {{a: *agent, b: *agent}}\n",
+        bed.image("sleep:1")
+    );
+    project.write("compose.yaml", &compose).unwrap();
+    project.write("jaco.yaml", "deployment: agents\n").unwrap();
+    apply(host, &project);
+
     // The node is frozen during its removal, and resumes with its connections still open.
     bed.host(3).daemon().pause().unwrap();
     poll_until(SOON * 3, "it is unreachable", || {
@@ -332,4 +343,8 @@ fn removed_member_is_rejected_immediately() {
         status.is_ok_and(|status| status["initialized"] == false)
     })
     .unwrap();
+
+    // Its own state still had the replicas, which must not be started again.
+    let left = bed.host(3).docker_text(&["ps", "--all", "--quiet"]);
+    assert_eq!(left.unwrap(), "");
 }

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
+use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::id::NodeName;
+use jaco_core::node::containers;
 use jaco_core::node::dns::zones;
 use jaco_core::node::engine_watch::EngineWatch;
 use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 
 use crate::support::copies::stop_docker;
-use crate::support::shop::{converge, lose, only, replicas, running};
+use crate::support::shop::{apply, converge, lose, observe, only, replicas, running};
 
 const GLOBAL: &str = "services: {web: {image: w, deploy: {mode: global}}}\n";
 const PINNED: &str =
@@ -101,4 +103,54 @@ fn names_avoid_a_silent_node_while_another_serves() {
     stop_docker(&mut cluster, &silent.node);
     cluster.schedule();
     assert_eq!(mentions(&cluster), 1);
+}
+
+#[test]
+fn global_service_is_pending_without_any_node() {
+    let mut cluster = running("", &PINNED.replace("deploy: {", "deploy: {mode: global, "));
+    stop_docker(&mut cluster, &"n1".into());
+    cluster.schedule();
+
+    let status = status(&cluster.state, Some(&"shop".into()), None).unwrap();
+    assert_ne!(wait_outcome(&status), WaitOutcome::Steady);
+    assert!(status.deployments[0].status_details["web"].contains("waiting for the node"));
+}
+
+#[test]
+fn replica_on_a_lost_node_meets_no_dependency() {
+    let mut cluster = running("", PINNED);
+    stop_docker(&mut cluster, &"n1".into());
+
+    let client = "services: {client: {image: c, depends_on: [web]}, ";
+    apply(&mut cluster, "", &PINNED.replace("services: {", client)).unwrap();
+    cluster.schedule();
+
+    let node = only(&cluster, "client").node;
+    let starts = |cluster: &Cluster| {
+        containers::diff(&containers::desired(&cluster.state, &node), &[]).len()
+    };
+    assert_eq!(starts(&cluster), 0);
+
+    bring_back(&mut cluster, &"n1".into());
+    assert_eq!(starts(&cluster), 1);
+}
+
+#[test]
+fn update_continues_when_a_node_returns_without_its_container() {
+    let compose = "services: {web: {image: one, deploy: \
+        {replicas: 3, placement: {max_replicas_per_node: 1}}}}\n";
+    let mut cluster = running("", compose);
+    let stranded = replicas(&cluster, "web").remove(0);
+
+    stop_docker(&mut cluster, &stranded.node);
+    apply(&mut cluster, "", &compose.replace("one", "two")).unwrap();
+    cluster.now = cluster.now + Duration::from_secs(30);
+    cluster.schedule();
+
+    bring_back(&mut cluster, &stranded.node);
+    observe(&mut cluster, &stranded, ReplicaState::Failed);
+    converge(&mut cluster, |_| {});
+
+    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
+    assert!(replicas(&cluster, "web").iter().all(|it| it.revision == 2));
 }

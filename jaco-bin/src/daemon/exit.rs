@@ -14,6 +14,7 @@ use super::member::LocalMember;
 use super::services::bridges::BridgeService;
 use super::services::keys::KeyService;
 use super::services::repositories::NodeRepositories;
+use super::supervisor::Supervisor;
 use super::wiring::{is_managed, manager};
 
 /// Interval at which a node without a leader asks its peers whether it is still a member.
@@ -23,6 +24,7 @@ const CRASH_EXIT_CODE: i32 = 70;
 
 /// The parts of a node that are cleaned up when it is removed.
 pub(super) struct Teardown {
+    pub(super) supervisor: Arc<Supervisor>,
     pub(super) runtime: Arc<dyn ContainerRuntime>,
     pub(super) bridges: Arc<BridgeService>,
     pub(super) firewall: Arc<dyn Firewall>,
@@ -62,17 +64,18 @@ pub(super) async fn when_removed(
         subsystem = "cluster",
         "removed from the cluster; cleaning up"
     );
+
     // The leader removes this node from the raft group once it acknowledges this entry, so allow
     // time for that.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for container in node
-        .runtime
-        .observe(&member.cluster)
-        .await
-        .unwrap_or_default()
-    {
-        let _ = node.runtime.remove(&container.id).await;
-    }
+
+    // After a removal during a partition, the local state still has replicas for this node.
+    node.supervisor.halt();
+
+    let containers = node.runtime.observe(&member.cluster).await;
+    let containers = containers.unwrap_or_default();
+    join_all(containers.iter().map(|it| node.runtime.remove(&it.id))).await;
+
     node.bridges.remove_all().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), member.consensus.shutdown()).await;
     node.repositories.leave(before.as_deref()).await;
@@ -82,8 +85,7 @@ pub(super) async fn when_removed(
     if let Err(error) = node.keys.leave() {
         tracing::error!(subsystem = "cluster", %error, "failed to delete membership files");
     }
-    // Flush the table last, because the driver would restore it. The leader of the next cluster
-    // that this node joins must be able to reach its control plane.
+    // The leader of the next cluster that this node joins must be able to reach its control plane.
     if let Err(error) = node.firewall.replace(&Ruleset::default()).await {
         tracing::warn!(subsystem = "firewall", %error, "failed to flush the nftables table");
     }

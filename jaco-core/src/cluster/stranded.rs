@@ -4,9 +4,12 @@
 //! serving all the while. A replica therefore keeps its record until another takes its place. If
 //! the node returns first, the replica continues in the same container.
 
+use std::sync::Arc;
+
 use super::deployment::{Deployment, Phase, Replica};
 use super::kept_data::keeps_data;
 use super::state::ClusterState;
+use crate::id::NodeName;
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
 
 /// Returns true for a replica of a stateless service that had a container when its node was lost.
@@ -32,4 +35,21 @@ pub(crate) fn is_avoided(state: &ClusterState, deployment: &Deployment, replica:
 
     is_stranded(state, deployment, replica)
         && peers.any(|peer| peer.is_serving() && !state.is_lost(&peer.node))
+}
+
+/// Returns a deployment as the replicas on `node` must see it. A stranded replica on another node
+/// meets no dependency, since its container may be gone.
+pub(crate) fn without_stranded(
+    state: &ClusterState,
+    deployment: &Arc<Deployment>,
+    node: &NodeName,
+) -> Arc<Deployment> {
+    let mut visible = Arc::clone(deployment);
+
+    for replica in deployment.replicas.values() {
+        if replica.node != *node && is_stranded(state, deployment, replica) {
+            Arc::make_mut(&mut visible).replicas.remove(&replica.id);
+        }
+    }
+    visible
 }

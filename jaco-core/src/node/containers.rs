@@ -18,6 +18,7 @@ pub use super::labels::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
 use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::without_stranded;
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::extras::EXTRAS_LABEL;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
@@ -81,14 +82,14 @@ impl ContainerAction {
 pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, DesiredReplica> {
     let mut desired = BTreeMap::new();
     for deployment in state.deployments.values() {
-        for replica in deployment
-            .replicas
-            .values()
-            .filter(|replica| replica.node == *node)
-        {
+        let mut visible = None;
+        let replicas = deployment.replicas.values();
+
+        for replica in replicas.filter(|replica| replica.node == *node) {
+            let visible = visible.get_or_insert_with(|| without_stranded(state, deployment, node));
             let entry = DesiredReplica {
                 replica: Arc::clone(replica),
-                deployment: Arc::clone(deployment),
+                deployment: Arc::clone(visible),
             };
             desired.insert(replica.id.clone(), entry);
         }

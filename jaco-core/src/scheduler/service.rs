@@ -119,8 +119,15 @@ fn place_next_to_outdated<'a>(
 /// Falls back to stop-first by retiring one outdated replica, since no node has room for both it
 /// and its replacement.
 fn make_room(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) {
-    let ready =
-        |node| plan.state.nodes.get(node).map(|node| node.status()) == Some(NodeStatus::Ready);
+    let status = |node| plan.state.nodes.get(node).map(|node| node.status());
+    let ready = |node| status(node) == Some(NodeStatus::Ready);
+
+    // A node that has just returned has yet to report whether its replica still serves.
+    let mut active = view.all_active();
+    if active.any(|replica| status(&replica.node) == Some(NodeStatus::Joining)) {
+        return;
+    }
+
     let replaced = view.outdated().into_iter();
     let mut replaced =
         replaced.filter(|replica| view.update.replaces(replica) && view.may_stop(replica));

@@ -429,12 +429,11 @@ fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
         }
         NodeStatus::DockerUnreachable => {
             let advice = node_loss::engine_advice(state, name);
-            report_problem(
-                ProblemKind::DockerDown,
-                "",
-                "Docker is not responding",
-                &advice,
-            );
+            let problem = match node_loss::services_down(state, name) {
+                Some(services) => format!("Docker is not responding; services down: {services}"),
+                None => "Docker is not responding".to_owned(),
+            };
+            report_problem(ProblemKind::DockerDown, "", &problem, &advice);
         }
         NodeStatus::DrainTimeout => {
             let advice = format!(

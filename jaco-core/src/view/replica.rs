@@ -13,6 +13,7 @@ use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data::keeps_data;
 use crate::cluster::node::NodeCondition;
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::{is_stranded, without_stranded};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
@@ -198,9 +199,8 @@ pub fn row(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> 
         let waits = waits_for_node(state, deployment, replica);
         row.message = Some(waits.unwrap_or_else(|| {
             let loss_reason = loss_reason(state, &replica.node);
-            let service = deployment.service_of(replica);
-            if service.is_some_and(|service| service.placement == Placement::Global) {
-                format!("{loss_reason}; waiting for the node")
+            if is_stranded(state, deployment, replica) {
+                format!("{loss_reason}; waiting for the node, since no other can take the replica")
             } else {
                 format!("{loss_reason}; will start on another node with capacity")
             }
@@ -281,10 +281,16 @@ fn with_reason(
     deployment: &Deployment,
     name: &ServiceName,
 ) -> Error {
-    match explain::pending(state, deployment, name, &deployment.spec().services[name]) {
-        Some(cause) => Error::new(error.code, format!("{}: {}", error.message, cause.message)),
-        None => error,
-    }
+    let service = &deployment.spec().services[name];
+    let reason = match explain::pending(state, deployment, name, service) {
+        Some(cause) => cause.message,
+        None if service.replicas == 0 && service.placement != Placement::Global => {
+            "it is scaled to zero".to_owned()
+        }
+        None => return error,
+    };
+
+    Error::new(error.code, format!("{}: {reason}", error.message))
 }
 
 /// Returns the details of one replica.
@@ -294,9 +300,9 @@ fn with_reason(
 /// `replica_not_found`.
 pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Error> {
     let replica = state.replica(id)?;
-    let deployment: &Deployment = state.deployment(&replica.deployment)?;
+    let deployment = state.deployment(&replica.deployment)?;
     let service = deployment.service_of(replica);
-    let gates = gates::gates(deployment, replica)
+    let gates = gates::gates(&without_stranded(state, deployment, &replica.node), replica)
         .into_iter()
         .map(|gate| GateRow {
             service: gate.service,

@@ -268,6 +268,9 @@ fn condition(
         } else if let Some(reason) = waiting(state, deployment, &progress.service) {
             pending = true;
             details.insert(progress.service.to_string(), reason);
+        } else if let Some(reason) = stranded(state, deployment, &progress) {
+            pending = true;
+            details.insert(progress.service.to_string(), reason);
         } else if progress.failed > 0 {
             // Keep the reason for a rollback, which is more useful than the old revision failing
             // too.
@@ -321,6 +324,22 @@ fn waiting(state: &ClusterState, deployment: &Deployment, service: &ServiceName)
         let reason = replica::waits_for_node(state, deployment, replica)?;
         Some(format!("{}: {reason}", replica.id))
     })
+}
+
+/// Returns a message for a global service whose replicas are all on lost nodes.
+fn stranded(
+    state: &ClusterState,
+    deployment: &Deployment,
+    progress: &ServiceProgress,
+) -> Option<String> {
+    let is_global = deployment.spec().services[&progress.service].placement == Placement::Global;
+    if !is_global || progress.current + progress.leaving > 0 {
+        return None;
+    }
+
+    let first = deployment.replicas_of(&progress.service).next()?;
+    let message = replica::row(state, deployment, first).message?;
+    Some(format!("{}: {message}", first.id))
 }
 
 /// Describes how many replicas of a service failed, with the reason for the first.
@@ -392,8 +411,14 @@ pub fn progress(state: &ClusterState, deployment: &Deployment) -> Vec<ServicePro
             failed: 0,
             data_per_replica: spec.has_data_per_replica(service),
         };
-        let replicas = deployment.replicas_of(name);
-        for replica in replicas.filter(|replica| !is_stranded(state, deployment, replica)) {
+        for replica in deployment.replicas_of(name) {
+            if is_stranded(state, deployment, replica) {
+                // A global service wants no replica on a lost node, but is down without any.
+                if service.placement == Placement::Global {
+                    progress.wanted = progress.wanted.max(1);
+                }
+                continue;
+            }
             if replica.phase != Phase::Active || replica.spec_hash != service.spec_hash {
                 progress.leaving += 1;
                 continue;

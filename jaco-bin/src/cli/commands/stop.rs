@@ -213,6 +213,9 @@ async fn scale(
     }
 
     if !refusals.is_empty() {
+        if !services.is_empty() {
+            refusals.push("the other services were scaled".to_owned());
+        }
         return Err(Error::new(ErrorCode::ValidationFailed, refusals.join("; ")).into());
     }
     let scaled = ScaledServices {

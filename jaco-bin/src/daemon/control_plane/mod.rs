@@ -102,6 +102,7 @@ impl Daemon {
         drive::start(supervisor, &node, &storage);
         supervisor.spawn_forever("raft", exit::when_log_fails(storage.log()));
         let teardown = exit::Teardown {
+            supervisor: Arc::clone(supervisor),
             runtime: Arc::clone(&node.runtime),
             bridges: Arc::clone(&node.bridges),
             firewall: Arc::clone(&node.firewall),

@@ -25,6 +25,8 @@ pub(super) struct MembershipLoop {
 impl Reconciler for MembershipLoop {
     const SPEC: LoopSpec = LoopSpec {
         wake: Wake::Timer,
+        // A removed leader still has to leave the raft group.
+        is_halted_at_removal: false,
         ..LoopSpec::new("membership", "cluster")
     };
     type Error = Infallible;

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use jaco_core::node::supervision::{Crash, PassId, Supervision, TICK};
 use jaco_core::ports::Clock;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::faults::{InjectedFault, InjectedFaults};
 use crate::secret_file;
@@ -31,6 +31,7 @@ pub(crate) struct Supervisor {
     clock: Arc<dyn Clock>,
     crashes_file: PathBuf,
     crashed: Notify,
+    is_halted: watch::Sender<bool>,
     pub(super) faults: InjectedFaults,
 }
 
@@ -45,6 +46,7 @@ impl Supervisor {
             clock,
             crashes_file,
             crashed: Notify::new(),
+            is_halted: watch::Sender::new(false),
             faults: InjectedFaults::new(data_dir),
         })
     }
@@ -81,6 +83,23 @@ impl Supervisor {
             let result = this.catch_panic(name, work).await;
             this.crash(name, Crash::Ended, &format!("{result:?}"));
         });
+    }
+
+    /// Cancels all loops and tasks, so that none undoes the cleanup of a removed node.
+    pub(crate) fn halt(&self) {
+        self.is_halted.send_replace(true);
+    }
+
+    /// Runs `work` until [`Self::halt`], and never returns after that.
+    pub(super) async fn unless_halted<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut is_halted = self.is_halted.subscribe();
+
+        tokio::select! {
+            biased;
+            _ = is_halted.wait_for(|is_halted| *is_halted) => {}
+            output = work => return output,
+        }
+        future::pending().await
     }
 
     /// Runs `work` and records a panic as a crash. Never returns after a panic, so that callers

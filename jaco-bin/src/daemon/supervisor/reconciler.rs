@@ -49,6 +49,8 @@ pub(crate) struct LoopSpec {
     pub(crate) retry_after: Duration,
     /// The maximum time that a pass may run without progress.
     pub(crate) deadline: Duration,
+    /// False if the loop must run until a removed node restarts.
+    pub(crate) is_halted_at_removal: bool,
 }
 
 /// The events that start a pass, in addition to [`Reconciler::woken`].
@@ -80,6 +82,7 @@ impl LoopSpec {
             min_interval: Duration::ZERO,
             retry_after: Duration::from_secs(1),
             deadline: IO_DEADLINE,
+            is_halted_at_removal: true,
         }
     }
 }
@@ -87,10 +90,16 @@ impl LoopSpec {
 impl Supervisor {
     /// Runs a reconciler until the process ends.
     pub(crate) fn spawn_loop<R: Reconciler>(self: &Arc<Self>, member: &LocalMember, reconciler: R) {
-        self.spawn_forever(
-            R::SPEC.name,
-            Arc::clone(self).run(member.clone(), reconciler),
-        );
+        let this = Arc::clone(self);
+        let work = Box::pin(Arc::clone(self).run(member.clone(), reconciler));
+
+        self.spawn_forever(R::SPEC.name, async move {
+            if R::SPEC.is_halted_at_removal {
+                this.unless_halted(work).await;
+            } else {
+                work.await;
+            }
+        });
     }
 
     async fn run<R: Reconciler>(self: Arc<Self>, member: LocalMember, mut reconciler: R) {

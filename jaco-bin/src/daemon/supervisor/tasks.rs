@@ -28,8 +28,8 @@ impl Supervisor {
         subject: String,
         work: BoxFuture<'static, ()>,
     ) {
-        self.catch_panic(name, self.with_deadline(name, subject, TASK_DEADLINE, work))
-            .await;
+        let work = self.with_deadline(name, subject, TASK_DEADLINE, work);
+        self.catch_panic(name, self.unless_halted(work)).await;
         self.record(name, None);
     }
 }
