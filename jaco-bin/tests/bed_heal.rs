@@ -95,14 +95,26 @@ fn plan_lose_predicts_the_outcome() {
     expected
         .retain(|id, host| waiting.contains(id) || *host != lost.name() && !removed.contains(id));
     expected.extend(placed);
+
+    // A replica that nothing replaces keeps its record, but does not wait for any data.
+    let is_unreplaced = |id: &String| {
+        let mut services = short.keys().map(String::as_str).chain(["agent"]);
+        !waiting.contains(id) && services.any(|name| id.starts_with(&format!("all-{name}-")))
+    };
+    let placement = || {
+        let mut places = places(witness);
+        places.retain(|id, host| *host != lost.name() || !is_unreplaced(id));
+        places
+    };
+
     let came = poll_until(SOON, "the placement matches the plan", || {
-        places(witness) == expected
+        placement() == expected
     });
-    assert!(came.is_ok(), "{:#?} and not {expected:#?}", places(witness));
+    assert!(came.is_ok(), "{:#?} and not {expected:#?}", placement());
     let alive = expected.values().filter(|host| **host != lost.name());
     let alive = alive.count();
     poll_until(SOON, "the remaining replicas run", || {
-        replicas(witness, "all", "running") >= alive && places(witness) == expected
+        replicas(witness, "all", "running") >= alive && placement() == expected
     })
     .unwrap();
     let status = witness.jaco_json(&["status", "all"]).unwrap();

@@ -263,7 +263,7 @@ fn disk_that_returns_after_a_restore_is_not_used() {
     reboot_with("umount $DATA; cp -a $DATA $DISK.2; mount --bind $DISK.2 $DATA");
     assert_eq!(run("cat /data/age"), "new");
 
-    // A newly formatted disk does not stand in for it.
+    // A newly formatted disk counts as a loss.
     reboot_with("umount $DATA; mkdir -p $DISK.3/lost+found; mount --bind $DISK.3 $DATA");
     wait_until_missing(host);
 }

@@ -29,7 +29,10 @@ pub(super) fn own_disk(volume: &Volume) -> io::Result<Option<String>> {
     let table = String::from_utf8_lossy(&table);
     let mount = mounted_at(&table, Path::new(&volume.mountpoint));
 
-    Ok(mount.map(|mount| format!("{}:{}", file_system(mount.source), mount.root)))
+    Ok(mount.map(|mount| {
+        let file_system = file_system(mount.source, Path::new(DISKS_BY_UUID));
+        format!("{file_system}:{}", mount.root)
+    }))
 }
 
 /// Returns the mount at `path`, unless a later mount of a parent directory hides it.
@@ -65,13 +68,13 @@ fn parse(line: &str) -> Option<MountEntry<'_>> {
 
 /// Returns the UUID of a device, whose name can change at a reboot, or else the mount's source.
 /// Devices without a known UUID all get the empty name.
-fn file_system(source: &str) -> String {
+fn file_system(source: &str, by_uuid: &Path) -> String {
     if !source.starts_with("/dev/") {
         return source.to_owned();
     }
 
     let device = fs::canonicalize(source).ok();
-    let mut links = fs::read_dir(DISKS_BY_UUID).into_iter().flatten().flatten();
+    let mut links = fs::read_dir(by_uuid).into_iter().flatten().flatten();
     let link = links.find(|link| device.is_some() && fs::canonicalize(link.path()).ok() == device);
 
     link.map(|link| link.file_name().to_string_lossy().into_owned())
@@ -102,5 +105,15 @@ mod tests {
 
         let over_parent = "31 20 8:32 / /my\\040docker rw - ext4 /dev/sdc rw\n";
         assert_eq!(source(over_parent, data), None);
+    }
+
+    #[test]
+    fn device_is_named_by_its_uuid() {
+        let by_uuid = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("/dev/null", by_uuid.path().join("5d1c")).unwrap();
+
+        assert_eq!(file_system("/dev/null", by_uuid.path()), "5d1c");
+        assert_eq!(file_system("/dev/zero", by_uuid.path()), "");
+        assert_eq!(file_system("pool/v", by_uuid.path()), "pool/v");
     }
 }

@@ -25,7 +25,7 @@ pub fn mark_filled(volume: &mut VolumeSpec, index: u64) {
         .insert(FILLED_LABEL.to_owned(), index.to_string());
 }
 
-/// What distinguishes the directories that can have one volume's name on a node.
+/// The identity of a directory that has a volume's name on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePlace {
     /// The transfer or archive for which the volume was created. It changes with Docker's disk.
