@@ -241,6 +241,10 @@ bench-failover: deps release ## Loss of the leader and of a host, compared with 
 	@JACO_BENCH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) failover
 
+.PHONY: bench-slow-links
+bench-slow-links: deps release ## Applies, false alarms and elections between distant hosts (8 min)
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) slow-links
+
 .PHONY: soak-busy
 soak-busy: deps release ## Count elections and lost nodes while no CPU time is left (ROUNDS=10)
 	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \

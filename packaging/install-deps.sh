@@ -15,6 +15,7 @@ bench="wrk nghttp2-client jq nginx-light libnginx-mod-stream libnginx-mod-http-b
 parity="docker-compose"
 browser="chromium"
 machine="debootstrap systemd-container openssh-client rpm"
+wires="vdeplug vde-wirefilter"
 arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static"
 
 packages=""
@@ -25,6 +26,7 @@ for argument in "$@"; do
         parity) packages="$packages $parity" ;;
         browser) packages="$packages $browser" ;;
         machine) packages="$packages $machine" ;;
+        wires) packages="$packages $wires" ;;
         arm64) packages="$packages $arm64" ;;
         *) packages="$packages $argument" ;;
     esac

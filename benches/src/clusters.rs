@@ -151,3 +151,17 @@ pub fn running(host: &Host, label: &str) -> Result<usize> {
     let list: Value = serde_json::from_str(body).context("the engine's response is not JSON")?;
     Ok(list.as_array().map_or(0, Vec::len))
 }
+
+/// Counts the elections and the nodes that became unreachable, from the logs of all daemons.
+///
+/// # Errors
+///
+/// Fails if a log cannot be read.
+pub fn alarms(bed: &Bed) -> Result<[usize; 2]> {
+    let mut logs = String::new();
+    for host in bed.hosts() {
+        logs += &std::fs::read_to_string(host.daemon().log())?;
+    }
+    let events = ["became leader", r#""condition":"Unreachable""#];
+    Ok(events.map(|event| logs.matches(event).count()))
+}

@@ -227,6 +227,7 @@ fn invalid_values_and_unknown_keys_are_named() {
         ("ingress: {proxies: []}", "proxies"),
         ("hostname: 'a b'", "hostname"),
         ("log_level: loud", "log_level"),
+        ("node_labels: {jaco.voter: never}", "node_labels"),
     ];
     for (text, key) in cases {
         let report = parse(text, &environment()).unwrap_err();

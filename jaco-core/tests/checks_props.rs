@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 use jaco_core::cluster::ClusterState;
 use jaco_core::id::NodeName;
 use jaco_core::node::bridges::{self, ObservedBridge};
 use jaco_core::node::checks::{self, Check, CheckOutcome, SMALL_PROBE_BYTES, Tables};
 use jaco_core::node::dns::{DnsAnswer, QueryKind, Question, zones};
-use jaco_core::node::{firewall, mesh};
+use jaco_core::node::{firewall, mesh, round_trip};
+use jaco_core::view::check::NetworkCheck;
+use jaco_core::view::doctor;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use proptest::prelude::*;
 
@@ -130,4 +133,32 @@ proptest! {
             prop_assert!(!reported.is_empty());
         }
     }
+}
+
+#[test]
+fn doctor_reports_each_slow_pair_of_nodes_once() {
+    let state = Cluster::of(3).state;
+    let timed = |from: &str, to: &str, millis: u64| {
+        let check = Check::Echo {
+            to: NodeName::new(to),
+            address: Ipv4Addr::new(10, 245, 0, 9),
+            size: SMALL_PROBE_BYTES,
+        };
+        let mut row = checks::row(&NodeName::new(from), &check, &CheckOutcome::Fine);
+        round_trip::add_to(&mut row, Duration::from_millis(millis));
+        row
+    };
+    let checked = NetworkCheck::of(vec![
+        // The first node was busy while it measured.
+        timed("n1", "n2", 900),
+        timed("n2", "n1", 1),
+        timed("n1", "n3", 260),
+        timed("n3", "n1", 250),
+    ]);
+    assert!(checked.ok);
+    assert!(checked.checks[3].detail.ends_with("round trip 250.0 ms"));
+
+    let findings = doctor::of_network(&state, &checked);
+    assert_eq!(findings.len(), 1, "{findings:?}");
+    assert!(findings[0].problem.contains("to n3 takes 250 ms"));
 }

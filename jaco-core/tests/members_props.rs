@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jaco_core::access::Caller;
 use jaco_core::cluster::members::{CaughtUp, MembershipAction, plan};
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::cluster::{ClusterState, Command, precheck};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower};
 use jaco_core::time::Timestamp;
@@ -91,7 +92,43 @@ fn remove(cluster: &mut Cluster, name: &str) {
     });
 }
 
+fn set_voter(name: &str, value: &str) -> Command {
+    Command::NodeLabel {
+        node: NodeName::new(name),
+        set: BTreeMap::from([("jaco.voter".to_owned(), value.to_owned())]),
+        remove: BTreeSet::new(),
+    }
+}
+
 proptest! {
+    #[test]
+    fn labelled_nodes_end_up_without_a_vote(
+        nodes in 2..10u64,
+        excluded in prop::collection::btree_set(2..10u64, 0..8),
+    ) {
+        let mut cluster = Cluster::of(usize::try_from(nodes).unwrap());
+        let mut group = Group::of(&[1], &Vec::from_iter(2..=nodes));
+        let mut settle = |state: &ClusterState| {
+            for _ in 0..8 {
+                for action in group.plan(state) {
+                    group.execute(&action);
+                }
+            }
+            assert_eq!(group.plan(state), []);
+            group.status.voters.clone()
+        };
+        settle(&cluster.state);
+
+        for id in excluded.range(..=nodes) {
+            cluster.must(set_voter(&format!("n{id}"), "false"));
+        }
+        let voters = settle(&cluster.state);
+
+        let allowed = (1..=nodes).filter(|id| !excluded.contains(id)).count();
+        prop_assert!(voters.is_disjoint(&excluded));
+        prop_assert_eq!(voters.len(), jaco_core::cluster::voters::target(allowed));
+    }
+
     #[test]
     fn group_changes_one_step_at_a_time_without_two_voters(
         nodes in 1..10usize,
@@ -198,4 +235,55 @@ fn leader_transfers_to_responsive_voter_with_least_lag() {
     check([(5, 0), (3, 999), (0, 0)], Some(3));
     check([(5, 0), (3, 1_000), (0, 0)], Some(2));
     check([(5, 1_000), (3, 60_000), (0, 0)], None);
+}
+
+#[test]
+fn labelled_leader_keeps_its_vote_until_another_is_ready() {
+    let mut cluster = Cluster::of(2);
+    cluster.must(set_voter("n1", "false"));
+    let mut group = Group::of(&[1], &[2]);
+
+    group.status.followers.get_mut(&2).unwrap().lag = 1_000;
+    group.look(Timestamp(0));
+    assert_eq!(group.plan(&cluster.state), []);
+
+    group.status.followers.get_mut(&2).unwrap().lag = 0;
+    group.look(Timestamp(0));
+    group.execute(&group.plan(&cluster.state)[0]);
+    assert_eq!(group.status.voters, BTreeSet::from([2]));
+
+    // The change is repeated for as long as the demoted member leads.
+    assert_eq!(group.plan(&cluster.state).len(), 1);
+}
+
+#[test]
+fn labelled_node_votes_once_no_other_is_left() {
+    let mut cluster = Cluster::of(2);
+    cluster.must(set_voter("n2", "false"));
+    remove(&mut cluster, "n1");
+
+    let mut group = Group::of(&[1], &[2]);
+    group.execute(&group.plan(&cluster.state)[0]);
+    assert_eq!(group.status.voters, BTreeSet::from([2]));
+}
+
+#[test]
+fn voter_label_is_checked_before_it_is_written() {
+    let mut cluster = Cluster::of(2);
+    let caller = Caller::local("n1".into(), 0, "root".to_owned());
+    let refusal = |cluster: &Cluster, name: &str, value: &str| {
+        let checked = precheck::check(&cluster.state, &caller, &set_voter(name, value));
+        checked.err().map(|error| error.message).unwrap_or_default()
+    };
+    for name in ["n1", "n2"] {
+        cluster.report_version(name, "0.2.0");
+    }
+    assert!(refusal(&cluster, "n2", "no").contains("must be true or false"));
+    assert_eq!(refusal(&cluster, "n2", "false"), "");
+
+    cluster.must(set_voter("n2", "false"));
+    assert!(refusal(&cluster, "n1", "false").contains("last node that may vote"));
+
+    cluster.report_version("n1", "0.1.0");
+    assert!(refusal(&cluster, "n2", "false").contains("n1 runs 0.1.0"));
 }

@@ -327,6 +327,21 @@ pub struct RaftConsensus {
 }
 
 impl RaftConsensus {
+    /// Transfers leadership if this member is the leader and another voter responds.
+    async fn hand_over(&self) {
+        let status = self.status();
+        let Some(successor) = status.successor().filter(|_| status.is_leader()) else {
+            return;
+        };
+        let _ = self.shared.raft.trigger().transfer_leader(successor).await;
+
+        let me = self.shared.me;
+        let has_new_leader =
+            |metrics: &RaftMetrics<Types>| metrics.current_leader.is_some_and(|id| id != me);
+        let wait = self.shared.raft.wait(Some(Duration::from_secs(1)));
+        let _ = wait.metrics(has_new_leader, "leadership handed over").await;
+    }
+
     /// Initializes a raft group with this member as its only member.
     ///
     /// # Errors
@@ -441,6 +456,13 @@ impl Consensus for RaftConsensus {
             let change = ChangeMembers::ReplaceAllVoters(voters);
             raft.change_membership(change, true).await.map_err(failed)?;
         }
+
+        // openraft lets a demoted leader continue to lead, unless it leaves the group.
+        let me = self.shared.me;
+        if !self.status().voters.contains(&me) && !removed.contains(&me) {
+            self.hand_over().await;
+        }
+
         let removed = &removed & &self.status().learners;
         if !removed.is_empty() {
             let change = ChangeMembers::RemoveNodes(removed);
@@ -454,19 +476,7 @@ impl Consensus for RaftConsensus {
     }
 
     async fn shutdown(&self) {
-        let status = self.status();
-        if status.is_leader()
-            && let Some(successor) = status.successor()
-        {
-            let _ = self.shared.raft.trigger().transfer_leader(successor).await;
-            let handed_over = self.shared.raft.wait(Some(Duration::from_secs(1)));
-            let me = self.shared.me;
-            let has_new_leader =
-                |m: &RaftMetrics<Types>| m.current_leader.is_some_and(|id| id != me);
-            let _ = handed_over
-                .metrics(has_new_leader, "leadership handed over")
-                .await;
-        }
+        self.hand_over().await;
         let _ = self.shared.raft.shutdown().await;
     }
 }

@@ -49,6 +49,9 @@ use inquiries::Inquiry;
 use log_store::open_database;
 
 const HEARTBEAT: Duration = Duration::from_millis(100);
+/// Time for which the leader waits for the answer to a heartbeat. openraft requires it to be less
+/// than [`ELECTION_MIN`].
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(290);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
 /// openraft also uses this as the lease, which precedes the election timeout.
 const ELECTION_MAX: Duration = LEADER_LEASE;
@@ -106,8 +109,24 @@ pub async fn open(
     });
     tokio::spawn(Arc::clone(&shared).follow_leader());
     tokio::spawn(save_new_formats(shared.raft.clone(), shared.state.clone()));
+    tokio::spawn(send_heartbeats(shared.raft.clone()));
     tokio::spawn(election::watch_leader(Arc::clone(&shared)));
     Ok(RaftConsensus { shared, disk })
+}
+
+/// Sends the leader's heartbeats until raft stops.
+///
+/// openraft has one setting for their interval and their timeout. With its own timer, a member
+/// whose round trip is longer than the interval would never be heard.
+async fn send_heartbeats(raft: openraft::Raft<Types, StateMachine>) {
+    loop {
+        tokio::time::sleep(HEARTBEAT).await;
+
+        // This has no effect on a follower.
+        if raft.trigger().heartbeat().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Takes a snapshot whenever the format of the state changes. An older version then refuses to
@@ -137,7 +156,8 @@ fn millis(duration: Duration) -> u64 {
 fn config() -> Result<Config, openraft::ConfigError> {
     Config {
         cluster_name: "jaco".to_owned(),
-        heartbeat_interval: millis(HEARTBEAT),
+        heartbeat_interval: millis(HEARTBEAT_TIMEOUT),
+        enable_heartbeat: false,
         election_timeout_min: millis(ELECTION_MIN),
         election_timeout_max: millis(ELECTION_MAX),
         enable_pre_vote: Some(true),

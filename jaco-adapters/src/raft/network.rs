@@ -27,6 +27,10 @@ use crate::transport::{MAX_MESSAGE, connect};
 
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
+/// Time for a follower to receive entries and sync them to disk. openraft would allow only that of
+/// a heartbeat, and send the same entries again and again over a slow link or to a slow disk.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Channels to the other members by address, shared by all member-to-member calls.
 #[derive(Clone)]
 pub struct Peers {
@@ -143,7 +147,10 @@ impl Link {
                 Call::TransferLeader => client.transfer_leader(frame).await,
             }
         };
-        let limit = option.hard_ttl();
+        let limit = match call {
+            Call::Append => APPEND_TIMEOUT,
+            Call::Vote | Call::PreVote | Call::TransferLeader => option.hard_ttl(),
+        };
         let answer = tokio::time::timeout(limit, answer)
             .await
             .map_err(|_| RPCError::Timeout(self.timed_out(limit)))?

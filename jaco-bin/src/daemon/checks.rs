@@ -1,19 +1,21 @@
 //! Network self-test: runs the checks that `jaco_core` defines for this node.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::node::checks::{self, Check, CheckOutcome, Tables};
 use jaco_core::node::firewall::LocalFirewallInputs;
+use jaco_core::node::round_trip;
 use jaco_core::node::{bridges, mesh};
 use jaco_core::ports::{
     BridgeNetworks, Firewall, HostError, HostNetwork, Mesh, Probe, RuntimeError, SelfCheck,
 };
-use jaco_core::view::check::CheckRow;
+use jaco_core::view::check::{CheckKind, CheckRow};
 
 use super::member::LocalMember;
 use super::services::hosts::Hosts;
@@ -23,6 +25,9 @@ use super::wiring;
 /// Number of times that the host's tables are compared before a difference is reported.
 const TABLE_CHECKS: u32 = 10;
 const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Number of echo requests that measure the round trip to a node.
+const ROUND_TRIPS: usize = 3;
 
 /// The reason why the host's tables could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -57,13 +62,32 @@ impl SelfCheck for MemberChecks {
         let bridges = &bridges::interfaces(&state);
         let rows = wanted.iter().map(|check| async move {
             let seen = self.seen(check, bridges).await;
-            checks::row(node, check, &seen)
+            let mut row = checks::row(node, check, &seen);
+
+            if let Check::Echo { address, .. } = check
+                && row.check == CheckKind::Mesh
+                && row.ok
+                && let Some(measured) = self.round_trip(*address).await
+            {
+                round_trip::add_to(&mut row, measured);
+            }
+            row
         });
         join_all(rows).await
     }
 }
 
 impl MemberChecks {
+    /// Returns the shortest of a few round trips, since a lost packet or a busy host prolongs one.
+    async fn round_trip(&self, to: Ipv4Addr) -> Option<Duration> {
+        let timed = (0..ROUND_TRIPS).map(|_| async {
+            let sent_at = Instant::now();
+            let echoed = self.probe.echo(to, checks::SMALL_PROBE_BYTES).await;
+            echoed.ok().map(|()| sent_at.elapsed())
+        });
+        join_all(timed).await.into_iter().flatten().min()
+    }
+
     async fn seen(&self, check: &Check, bridges: &BTreeMap<Scope, String>) -> CheckOutcome {
         let failed = |error: HostError| CheckOutcome::Failed(error.to_string());
         match check {

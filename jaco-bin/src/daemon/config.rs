@@ -13,6 +13,7 @@ use jaco_core::certs;
 use jaco_core::certs::dns::{ChallengeZone, DEFAULT_WAIT};
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::cluster::mesh_pool::MeshPool;
+use jaco_core::cluster::voter_label;
 use jaco_core::error::{Error, ErrorCode, Report, Span, Violation};
 use jaco_core::images::pruning;
 use jaco_core::manifest::settings::{self, Setting};
@@ -206,6 +207,9 @@ fn check(file: File, environment: &HostEnvironment, errors: &mut Vec<Error>) -> 
     if !["debug", "info", "warn", "error"].contains(&log_level.as_str()) {
         let message = format!("\"{log_level}\" is not one of debug, info, warn, error");
         record(invalid("log_level", message));
+    }
+    if let Err(error) = voter_label::check_value(&file.node_labels) {
+        record(invalid("node_labels", error.message));
     }
     let collector = environment.collector.clone();
     let is_web = |url: &String| url.starts_with("http://") || url.starts_with("https://");

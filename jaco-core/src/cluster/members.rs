@@ -1,7 +1,8 @@
 //! Reconciles the raft group with the members in the state. Runs on the leader only.
 //!
 //! Invariants (`tests/members_props.rs`): at most one membership change runs at a time; a removed
-//! node leaves the group only after it has had a chance to learn of its removal.
+//! node leaves the group only after it has had a chance to learn of its removal; a node is
+//! kept from voting only when a majority of the new voters is ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use super::node::{Node, NodeCondition};
 use super::state::ClusterState;
+use super::voter_label::may_vote;
 use super::voters::{self, MemberStanding};
 use crate::id::{MemberId, NodeName};
 use crate::ports::consensus::ConsensusStatus;
@@ -85,15 +87,58 @@ pub fn plan(
         });
         return actions;
     }
+
     let members = members(state, status, caught_up, unreachable_after, now);
-    actions.extend(removal(status, &members, unreachable_after));
-    if !actions
-        .iter()
-        .any(|action| matches!(action, MembershipAction::ChangeVoters { .. }))
-    {
-        actions.extend(voter_change(status, &members));
-    }
+    let electable = electable(state, &members);
+    let change = removal(status, &members, &electable, unreachable_after)
+        .or_else(|| exclusion(state, status, &members))
+        .or_else(|| voter_change(status, &electable));
+    actions.extend(change);
     actions
+}
+
+fn is_excluded(state: &ClusterState, member: &MemberStanding) -> bool {
+    state.member(member.id).is_some_and(|node| !may_vote(node))
+}
+
+/// Returns the members that the voter policy chooses from: the voters, and the others that may
+/// vote. A cluster needs a voter, so labels are ignored if they leave none.
+fn electable(state: &ClusterState, members: &[MemberStanding]) -> Vec<MemberStanding> {
+    let mut electable = members.to_vec();
+    electable.retain(|member| member.voter || !is_excluded(state, member));
+
+    if electable.is_empty() {
+        return members.to_vec();
+    }
+    electable
+}
+
+/// Demotes the voters, and replaces the leader, whose label keeps them from voting.
+fn exclusion(
+    state: &ClusterState,
+    status: &ConsensusStatus,
+    members: &[MemberStanding],
+) -> Option<MembershipAction> {
+    let (excluded, allowed): (Vec<MemberStanding>, Vec<MemberStanding>) = members
+        .iter()
+        .cloned()
+        .partition(|member| is_excluded(state, member));
+    let is_leader = |member: &MemberStanding| member.id == status.me;
+    if !excluded
+        .iter()
+        .any(|member| member.voter || is_leader(member))
+    {
+        return None;
+    }
+
+    // A change to voters that cannot form a majority would stop all writes.
+    let voters = voters::after_removal(status.me, &allowed);
+    let is_ready = |member: &&MemberStanding| {
+        is_leader(member) || (member.reachable && member.caught_up_for >= voters::PROMOTE_AFTER)
+    };
+    let ready = allowed.iter().filter(is_ready);
+    let ready = ready.filter(|member| voters.contains(&member.id)).count();
+    (ready * 2 > voters.len()).then(|| change_to(voters, &allowed))
 }
 
 fn is_silent(status: &ConsensusStatus, id: MemberId, limit: Duration) -> bool {
@@ -137,6 +182,7 @@ fn conditions(
 fn removal(
     status: &ConsensusStatus,
     members: &[MemberStanding],
+    electable: &[MemberStanding],
     limit: Duration,
 ) -> Option<MembershipAction> {
     let known: BTreeSet<MemberId> = members.iter().map(|member| member.id).collect();
@@ -153,7 +199,7 @@ fn removal(
     if gone.is_empty() || !gone.iter().all(informed) {
         return None;
     }
-    let voters = voters::after_removal(status.me, members);
+    let voters = voters::after_removal(status.me, electable);
     Some(MembershipAction::ChangeVoters {
         voters,
         promoted: Vec::new(),
@@ -164,16 +210,20 @@ fn removal(
 /// Returns a voter change if the voter policy prefers a different set.
 fn voter_change(status: &ConsensusStatus, members: &[MemberStanding]) -> Option<MembershipAction> {
     let voters = voters::next_voters(status.me, members)?;
+    Some(change_to(voters, members))
+}
+
+fn change_to(voters: BTreeSet<MemberId>, members: &[MemberStanding]) -> MembershipAction {
     let promoted = members
         .iter()
         .filter(|member| voters.contains(&member.id) && !member.voter)
         .map(|member| member.name.clone())
         .collect();
-    Some(MembershipAction::ChangeVoters {
+    MembershipAction::ChangeVoters {
         voters,
         promoted,
         removed: BTreeSet::new(),
-    })
+    }
 }
 
 /// Returns the members of the state as input for the voter policy.

@@ -39,6 +39,7 @@ pub mod usage;
 pub mod version_skew;
 pub mod volume_copies;
 pub mod volumes;
+pub mod voter_label;
 pub mod voters;
 pub mod vouching;
 

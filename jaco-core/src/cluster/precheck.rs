@@ -13,6 +13,7 @@ use super::audit::EventType;
 use super::command::Command;
 use super::state::ClusterState;
 use super::volumes::VolumeId;
+use super::voter_label;
 use crate::access::{Author, Caller, Rights, Role};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
@@ -52,6 +53,7 @@ pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result
             force: false,
             is_compromised: false,
         } => check_volumes(state, node),
+        Command::NodeLabel { node, set, .. } => voter_label::check_change(state, node, set),
         // A repeated logout is harmless, but a logout that silently misses the login is not.
         Command::RegistryLogout { registry } if !state.registries.contains_key(registry) => {
             let logins = state.registries.keys();

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::command::Command;
 use super::format::FORMAT_2_SINCE;
 use super::state::ClusterState;
+use super::voter_label::VOTER_LABEL;
 use crate::access::{Author, entry};
 use crate::error::{Error, ErrorCode};
 use crate::manifest::spec::ServiceKind;
@@ -59,6 +60,7 @@ fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static
             let is_job = spec.services.get(service)?.kind == ServiceKind::Job;
             is_job.then_some("restarting a job")?
         }
+        Command::NodeLabel { set, .. } if set.contains_key(VOTER_LABEL) => "the label `jaco.voter`",
         _ => return None,
     };
     Some((feature, FORMAT_2_SINCE))

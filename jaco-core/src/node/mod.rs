@@ -35,6 +35,7 @@ pub mod pulls;
 pub mod replacement;
 pub mod report;
 pub mod resolv_conf;
+pub mod round_trip;
 pub mod stop_timing;
 pub mod supervision;
 pub mod trust;

@@ -51,7 +51,8 @@ pub trait Consensus: Send + Sync + 'static {
     ) -> Result<(), ConsensusError>;
 
     /// Sets the voters in one joint change, demoting former voters to learners, and then drops the
-    /// `removed` members from the raft group. Leader only, and idempotent.
+    /// `removed` members from the raft group. A demoted leader hands over to a voter. Leader only,
+    /// and idempotent.
     async fn change_members(
         &self,
         voters: BTreeSet<MemberId>,

@@ -14,9 +14,10 @@ use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
+use crate::cluster::voter_label::may_vote;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
-use crate::node::host;
+use crate::node::{host, round_trip};
 use crate::ports::consensus::ConsensusStatus;
 use crate::time::format_duration;
 
@@ -78,8 +79,8 @@ pub fn examine(state: &ClusterState, consensus: &ConsensusStatus) -> Diagnosis {
     }
 }
 
-/// Returns the failed network checks between reachable nodes. Unreachable nodes already have a
-/// finding.
+/// Returns the failed network checks and the slow links between reachable nodes. Unreachable nodes
+/// already have a finding.
 pub fn of_network(state: &ClusterState, checked: &NetworkCheck) -> Vec<Finding> {
     // A target can also be a network, which always counts as up.
     let is_up = |name: &str| {
@@ -88,7 +89,19 @@ pub fn of_network(state: &ClusterState, checked: &NetworkCheck) -> Vec<Finding> 
     };
     let rows = checked.checks.iter();
     let rows = rows.filter(|row| row.check != CheckKind::Answer);
-    failures(rows.filter(|row| is_up(row.node.as_str()) && is_up(&row.target)))
+    let mut findings = failures(rows.filter(|row| is_up(row.node.as_str()) && is_up(&row.target)));
+
+    for ([node, other], measured) in round_trip::too_long(&checked.checks) {
+        let problem = format!(
+            "the round trip to {other} takes {} ms, and the limit is {} ms",
+            measured.as_millis(),
+            round_trip::MAX_ROUND_TRIP.as_millis()
+        );
+        let advice = "move the nodes closer together; until then, keep the distant one from \
+                      voting with `jaco node label <node> jaco.voter=false`";
+        findings.push(Finding::on(node, problem, advice));
+    }
+    findings
 }
 
 /// Converts failed checks to findings. If any mesh check failed, only those are returned, since the
@@ -187,7 +200,9 @@ fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
         [one] => format!("losing {} would make the cluster read-only", one.name),
         _ => "losing one more node would make the cluster read-only".to_owned(),
     };
-    let advice = if down.is_empty() {
+    let advice = if down.is_empty() && state.nodes.values().any(|node| !may_vote(node)) {
+        "add nodes, or remove the label `jaco.voter=false`, until three may vote".to_owned()
+    } else if down.is_empty() {
         "add nodes until there are three".to_owned()
     } else {
         format!(

@@ -41,6 +41,7 @@ mod namespace;
 mod poll;
 mod process;
 mod registry;
+mod slow_links;
 mod state;
 mod watch;
 

@@ -13,6 +13,7 @@ mod parity;
 mod pause;
 mod rollout;
 mod scale;
+mod slow_links;
 mod soak_busy;
 mod soak_hostile_clients;
 mod soak_ingress;
@@ -63,6 +64,12 @@ enum Action {
     Rollout,
     /// Commands, memory and a restart with a thousand replicas.
     Scale,
+    /// Applies, false alarms and elections between distant hosts.
+    SlowLinks {
+        /// The round trips to measure, in milliseconds.
+        #[arg(default_values_t = [0, 40, 150, 200])]
+        round_trips: Vec<u64>,
+    },
     /// False alarms of failure detection at full CPU load.
     SoakBusy,
     /// The ingress under changes, with long-lived and hostile clients.
@@ -100,6 +107,7 @@ fn main() -> Result<()> {
         Action::Pause => pause::main(),
         Action::Rollout => rollout::main(),
         Action::Scale => scale::main(),
+        Action::SlowLinks { round_trips } => slow_links::main(&round_trips),
         Action::SoakBusy => soak_busy::main(),
         Action::SoakIngress => soak_ingress::main(),
         Action::SoakRollout => soak_rollout::main(),

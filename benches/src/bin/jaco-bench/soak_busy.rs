@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use jaco_benches::clusters::{jaco_leader, others, wait_for_jaco};
+use jaco_benches::clusters::{alarms, jaco_leader, others, wait_for_jaco};
 use jaco_benches::peer::setting;
 use jaco_testkit::bed::{Bed, Host};
 use jaco_testkit::project::Project;
@@ -67,14 +67,4 @@ fn stall(host: &Host, time: Duration) -> Result<()> {
     host.daemon().pause()?;
     thread::sleep(time);
     host.daemon().resume()
-}
-
-/// Counts the elections and the nodes that became unreachable, from the logs of all daemons.
-fn alarms(bed: &Bed) -> Result<[usize; 2]> {
-    let mut logs = String::new();
-    for host in bed.hosts() {
-        logs += &std::fs::read_to_string(host.daemon().log())?;
-    }
-    let events = ["became leader", r#""condition":"Unreachable""#];
-    Ok(events.map(|event| logs.matches(event).count()))
 }
