@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jaco_core::cluster::attempts::BURST;
-use jaco_testkit::bed::{Bed, SOON, cluster_status, poll_until};
+use jaco_testkit::bed::{Bed, SOON, cluster_status, poll_ok, poll_until};
 use jaco_testkit::project::Project;
 use jaco_testkit::soak;
 use serde_json::Value;
@@ -177,4 +177,23 @@ fn failed_joins_are_throttled_per_address() {
     assert_eq!(error["code"], "join_token_invalid", "{error}");
     assert!(error["details"]["next_try_at"].is_string(), "{error}");
     bed.host(3).jaco_text(&right).unwrap();
+}
+
+#[test]
+fn cluster_survives_the_removal_of_its_only_voter() {
+    let bed = bed("onlyvoter", 2);
+    bed.form_cluster().unwrap();
+    let (first, second) = (bed.host(1), bed.host(2));
+
+    poll_ok(SOON, "the node is removed", || {
+        second.jaco_text(&["node", "remove", &first.name()])
+    })
+    .unwrap();
+
+    poll_ok(SOON, "the other node accepts a write", || {
+        second.jaco_text(&["node", "label", &second.name(), "alone=yes"])
+    })
+    .unwrap();
+    let status = cluster_status(second).unwrap();
+    assert_eq!(status["nodes"].as_array().unwrap().len(), 1, "{status}");
 }

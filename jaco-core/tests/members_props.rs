@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jaco_core::access::Caller;
-use jaco_core::cluster::members::{CaughtUp, MembershipAction, plan};
+use jaco_core::cluster::members::{CaughtUp, MembershipAction, plan, successor_before};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::{ClusterState, Command, precheck};
 use jaco_core::id::{MemberId, NodeName};
@@ -286,4 +286,53 @@ fn voter_label_is_checked_before_it_is_written() {
 
     cluster.report_version("n1", "0.1.0");
     assert!(refusal(&cluster, "n2", "false").contains("n1 runs 0.1.0"));
+}
+
+#[test]
+fn voter_that_has_just_failed_does_not_remain_the_only_one() {
+    let mut labelled = Cluster::of(3);
+    labelled.must(set_voter("n1", "false"));
+    let mut removed = Cluster::of(3);
+    remove(&mut removed, "n1");
+
+    for cluster in [labelled, removed] {
+        // It has missed only the entry with that command.
+        let mut group = Group::of(&[1, 2, 3], &[]);
+        group.status.followers.get_mut(&2).unwrap().lag = 1;
+
+        group.execute(&group.plan(&cluster.state)[0]);
+        assert_eq!(group.status.voters, BTreeSet::from([3]));
+    }
+}
+
+#[test]
+fn leader_hands_over_before_its_removal_if_needed() {
+    let state = Cluster::of(3).state;
+    let successor = |group: &Group, name: &str| {
+        let command = Command::NodeRemove {
+            node: NodeName::new(name),
+            force: true,
+            is_compromised: false,
+        };
+        successor_before(&state, &group.status, &command).map_err(|error| error.message)
+    };
+    let silence = |group: &mut Group, id: MemberId| {
+        group.status.followers.get_mut(&id).unwrap().silent_for = Duration::from_secs(2);
+    };
+
+    let mut three = Group::of(&[1, 2, 3], &[]);
+    assert_eq!(successor(&three, "n1"), Ok(None));
+    silence(&mut three, 2);
+    assert_eq!(successor(&three, "n1"), Ok(Some(3)));
+
+    let mut one = Group::of(&[1], &[2, 3]);
+    assert_eq!(successor(&one, "n2"), Ok(None));
+    assert_eq!(successor(&one, "n1"), Ok(Some(2)));
+    silence(&mut one, 2);
+    silence(&mut one, 3);
+    assert!(
+        successor(&one, "n1")
+            .unwrap_err()
+            .contains("no other node is ready")
+    );
 }

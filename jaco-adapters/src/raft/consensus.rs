@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, entry};
-use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, precheck, version_skew};
+use jaco_core::cluster::{
+    Applied, ClusterState, Command, Proposal, members, precheck, version_skew,
+};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::{ConsensusStatus, Follower, MAX_ENTRY, MemberProbe};
 use jaco_core::ports::{Clock, Consensus, ConsensusError, Measured, Meter};
@@ -81,6 +83,49 @@ impl RaftShared {
         self.raft.metrics().borrow_watched().clone()
     }
 
+    fn status(&self) -> ConsensusStatus {
+        let metrics = self.metrics();
+        let membership = &metrics.membership_config;
+        ConsensusStatus {
+            me: self.me,
+            leader: self.current_leader(&metrics),
+            term: metrics.current_term,
+            applied: metrics.last_applied.map_or(0, |id| id.index()),
+            voters: membership.voter_ids().collect(),
+            learners: membership.membership().learner_ids().collect(),
+            followers: followers(&metrics, self.me, self.term_age(&metrics)),
+        }
+    }
+
+    /// Transfers leadership if this member is the leader and another voter responds.
+    async fn hand_over(&self) {
+        let status = self.status();
+        let Some(successor) = status.successor().filter(|_| status.is_leader()) else {
+            return;
+        };
+        let _ = self.raft.trigger().transfer_leader(successor).await;
+
+        let me = self.me;
+        let has_new_leader =
+            |metrics: &RaftMetrics<Types>| metrics.current_leader.is_some_and(|id| id != me);
+        let wait = self.raft.wait(Some(Duration::from_secs(1)));
+        let _ = wait.metrics(has_new_leader, "leadership handed over").await;
+    }
+
+    /// Leaves `successor` as the only voter and hands over to it. The caller retries with whichever
+    /// member then leads, so a failure needs no handling here.
+    async fn step_aside(&self, successor: MemberId) {
+        let change = ChangeMembers::ReplaceAllVoters(BTreeSet::from([successor]));
+        let changed = self.raft.change_membership(change, true);
+
+        if matches!(
+            tokio::time::timeout(WRITE_TIMEOUT, changed).await,
+            Ok(Ok(_))
+        ) {
+            self.hand_over().await;
+        }
+    }
+
     /// Returns the time since this member first observed the current term.
     fn term_age(&self, metrics: &RaftMetrics<Types>) -> Duration {
         let mut began = self.term_began.lock();
@@ -105,7 +150,20 @@ impl RaftShared {
         if let Err(refused) = precheck::check_on_leader(&state, author, &command) {
             return Ok(Err(refused));
         }
+
+        let status = self.status();
+        if status.is_leader() {
+            match members::successor_before(&state, &status, &command) {
+                Ok(None) => {}
+                Ok(Some(successor)) => {
+                    self.step_aside(successor).await;
+                    return Err(LeaderRefusal::NotLeader);
+                }
+                Err(refused) => return Ok(Err(refused)),
+            }
+        }
         drop(state);
+
         let proposal = Proposal {
             at: self.clock.now(),
             identity: author.identity(&self.state.borrow()),
@@ -327,21 +385,6 @@ pub struct RaftConsensus {
 }
 
 impl RaftConsensus {
-    /// Transfers leadership if this member is the leader and another voter responds.
-    async fn hand_over(&self) {
-        let status = self.status();
-        let Some(successor) = status.successor().filter(|_| status.is_leader()) else {
-            return;
-        };
-        let _ = self.shared.raft.trigger().transfer_leader(successor).await;
-
-        let me = self.shared.me;
-        let has_new_leader =
-            |metrics: &RaftMetrics<Types>| metrics.current_leader.is_some_and(|id| id != me);
-        let wait = self.shared.raft.wait(Some(Duration::from_secs(1)));
-        let _ = wait.metrics(has_new_leader, "leadership handed over").await;
-    }
-
     /// Initializes a raft group with this member as its only member.
     ///
     /// # Errors
@@ -419,17 +462,7 @@ impl Consensus for RaftConsensus {
     }
 
     fn status(&self) -> ConsensusStatus {
-        let metrics = self.shared.metrics();
-        let membership = &metrics.membership_config;
-        ConsensusStatus {
-            me: self.shared.me,
-            leader: self.shared.current_leader(&metrics),
-            term: metrics.current_term,
-            applied: metrics.last_applied.map_or(0, |id| id.index()),
-            voters: membership.voter_ids().collect(),
-            learners: membership.membership().learner_ids().collect(),
-            followers: followers(&metrics, self.shared.me, self.shared.term_age(&metrics)),
-        }
+        self.shared.status()
     }
 
     async fn add_learner(
@@ -460,7 +493,7 @@ impl Consensus for RaftConsensus {
         // openraft lets a demoted leader continue to lead, unless it leaves the group.
         let me = self.shared.me;
         if !self.status().voters.contains(&me) && !removed.contains(&me) {
-            self.hand_over().await;
+            self.shared.hand_over().await;
         }
 
         let removed = &removed & &self.status().learners;
@@ -476,7 +509,7 @@ impl Consensus for RaftConsensus {
     }
 
     async fn shutdown(&self) {
-        self.hand_over().await;
+        self.shared.hand_over().await;
         let _ = self.shared.raft.shutdown().await;
     }
 }

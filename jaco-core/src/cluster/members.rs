@@ -8,16 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::command::Command;
 use super::node::{Node, NodeCondition};
 use super::state::ClusterState;
 use super::voter_label::may_vote;
 use super::voters::{self, MemberStanding};
+use crate::error::{Error, ErrorCode};
 use crate::id::{MemberId, NodeName};
 use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
 
 /// Maximum lag, in log entries, at which a follower counts as caught up.
 const CAUGHT_UP_LAG: u64 = 16;
+
+/// Silence after which a follower is not relied on for a smaller set of voters.
+const RESPONSIVE_WITHIN: Duration = Duration::from_secs(1);
 
 /// A membership action for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +102,74 @@ pub fn plan(
     actions
 }
 
+/// Returns the member that must become the only voter and the leader before a command is written.
+///
+/// Members reject a removed node at once. A leader that removes itself can therefore not change
+/// the voters any more, and the others must be able to elect a leader without it.
+///
+/// # Errors
+///
+/// `validation_failed` if such a member is needed, and none responds.
+pub fn successor_before(
+    state: &ClusterState,
+    status: &ConsensusStatus,
+    command: &Command,
+) -> Result<Option<MemberId>, Error> {
+    let Command::NodeRemove { node: name, .. } = command.plain() else {
+        return Ok(None);
+    };
+    let (leaving, others): (Vec<&Arc<Node>>, Vec<&Arc<Node>>) =
+        state.nodes.values().partition(|node| node.name == *name);
+    let is_leader = leaving.iter().any(|node| node.member == status.me);
+
+    let is_voter = |node: &Node| status.voters.contains(&node.member);
+    let responsive = || {
+        others
+            .iter()
+            .filter(|node| has_recent_answer(status, node.member))
+    };
+    let votes = responsive().filter(|node| is_voter(node)).count();
+    if !is_leader || others.is_empty() || votes * 2 > status.voters.len() {
+        return Ok(None);
+    }
+
+    let successor = responsive().min_by_key(|node| (!may_vote(node), !is_voter(node)));
+    let successor = successor.ok_or_else(|| {
+        let message = format!(
+            "{name} leads the cluster, and no other node is ready to take over; start one first"
+        );
+        Error::new(ErrorCode::ValidationFailed, message).with("node", name)
+    })?;
+    Ok(Some(successor.member))
+}
+
+fn has_recent_answer(status: &ConsensusStatus, id: MemberId) -> bool {
+    let follower = status.followers.get(&id);
+    follower.is_some_and(|follower| {
+        follower.lag <= CAUGHT_UP_LAG && follower.silent_for < RESPONSIVE_WITHIN
+    })
+}
+
+/// Returns the members, in which a voter counts as reachable only if it has the whole log. It has
+/// then answered after the command that shrinks the set of voters, while any timeout would miss a
+/// voter that failed just before.
+fn with_confirmed_voters(
+    status: &ConsensusStatus,
+    members: &[MemberStanding],
+) -> Vec<MemberStanding> {
+    let mut members = members.to_vec();
+    for member in members.iter_mut().filter(|member| member.voter) {
+        member.reachable &= has_whole_log(status, member.id);
+    }
+    members
+}
+
+fn has_whole_log(status: &ConsensusStatus, id: MemberId) -> bool {
+    let follower = status.followers.get(&id);
+    id == status.me
+        || (has_recent_answer(status, id) && follower.is_some_and(|follower| follower.lag == 0))
+}
+
 fn is_excluded(state: &ClusterState, member: &MemberStanding) -> bool {
     state.member(member.id).is_some_and(|node| !may_vote(node))
 }
@@ -132,10 +205,8 @@ fn exclusion(
     }
 
     // A change to voters that cannot form a majority would stop all writes.
-    let voters = voters::after_removal(status.me, &allowed);
-    let is_ready = |member: &&MemberStanding| {
-        is_leader(member) || (member.reachable && member.caught_up_for >= voters::PROMOTE_AFTER)
-    };
+    let voters = voters::after_removal(status.me, &with_confirmed_voters(status, &allowed));
+    let is_ready = |member: &&MemberStanding| has_whole_log(status, member.id);
     let ready = allowed.iter().filter(is_ready);
     let ready = ready.filter(|member| voters.contains(&member.id)).count();
     (ready * 2 > voters.len()).then(|| change_to(voters, &allowed))
@@ -199,7 +270,7 @@ fn removal(
     if gone.is_empty() || !gone.iter().all(informed) {
         return None;
     }
-    let voters = voters::after_removal(status.me, electable);
+    let voters = voters::after_removal(status.me, &with_confirmed_voters(status, electable));
     Some(MembershipAction::ChangeVoters {
         voters,
         promoted: Vec::new(),
