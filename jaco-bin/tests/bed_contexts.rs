@@ -200,3 +200,33 @@ fn context_fails_over_without_lost_or_duplicate_writes() {
     let message = events(bed.host(2), "node_label");
     assert_eq!(message.len(), written + 1, "{message:?}");
 }
+
+#[test]
+fn context_skips_a_host_that_is_no_longer_a_member() {
+    let bed = bed("formernode", 2);
+    bed.form_cluster_of(1).unwrap();
+    bed.host(2).start_daemon().unwrap();
+
+    // This stands in for `ssh <options> ssh://node-N jaco dial-stdio`.
+    let laptop = Laptop::new(&bed);
+    let [first, second] = [1, 2].map(|index| bed.host(index).daemon().socket());
+    let ssh = format!(
+        "#!/bin/sh\ncase $* in *node-1*) socket={};; *) socket={};; esac\n\
+         JACO_SOCKET=$socket exec jaco dial-stdio\n",
+        first.display(),
+        second.display()
+    );
+    laptop.home.write("bin/ssh", &ssh).unwrap();
+    fs::set_permissions(
+        laptop.home.path("bin/ssh"),
+        PermissionsExt::from_mode(0o755),
+    )
+    .unwrap();
+
+    let hosts = "ssh://node-2,ssh://node-1";
+    let (code, _, message) = laptop.jaco(&["context", "add", hosts, "--name", "shop"], "");
+    assert_eq!(code, 0, "{message}");
+
+    let status = laptop.json(&["cluster", "status"], "");
+    assert_eq!(status["leader"], "node-1", "{status}");
+}

@@ -14,6 +14,7 @@ use jaco_core::ports::container_exec::ExecInputs;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
 use jaco_core::trace::TraceParent;
+use jaco_core::view::cluster::ClusterStatus;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::volume::VolumeRow;
 use prost::Message;
@@ -334,6 +335,26 @@ impl Client {
             chain: answer.certificate,
             state_key: answer.state_key,
         })
+    }
+
+    /// Returns the cluster's status from the first daemon that is a member, or else from the last.
+    /// A removed node answers that call without an error, so it causes no failover by itself.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a daemon is unreachable or rejects the call.
+    pub async fn status_of_member(
+        &self,
+        request: proto::ReadRequest,
+    ) -> Result<ClusterStatus, CallError> {
+        for _ in 1..self.channels.len() {
+            let status = self.cluster_status(request).await?;
+            if status.initialized {
+                return Ok(status);
+            }
+            self.next.fetch_add(1, Ordering::Relaxed);
+        }
+        self.cluster_status(request).await
     }
 
     /// Checks that the daemon responds. Does not parse the response, which may come from a newer

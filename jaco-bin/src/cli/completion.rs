@@ -183,7 +183,7 @@ async fn listed(names: CompletionKind, global: &Global) -> Result<Vec<String>, F
             names_of(rows, |row| row.domain)
         }
         CompletionKind::Nodes => {
-            let rows = client(global)?.cluster_status(read).await?.nodes;
+            let rows = client(global)?.status_of_member(read).await?.nodes;
             names_of(rows, |row| row.hostname)
         }
         CompletionKind::Networks => {

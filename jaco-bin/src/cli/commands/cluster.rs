@@ -65,7 +65,7 @@ async fn status(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
     let status: ClusterStatus =
-        with_retries(|| client.cluster_status(messages::ReadRequest { consistent })).await?;
+        with_retries(|| client.status_of_member(messages::ReadRequest { consistent })).await?;
     context.printer.document(&status, render)
 }
 

@@ -60,7 +60,7 @@ pub(in crate::cli) async fn run(context: &Context, command: ContextCommand) -> R
 async fn export(context: &Context, args: IssueToken) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let read = messages::ReadRequest { consistent: true };
-    let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+    let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
     let answer = token::issue(&client, args).await?;
     let remote = exported(&status, answer.token)?;
     let line = remote.line();
@@ -90,7 +90,7 @@ async fn add(
     let remote = Remote::parse(&String::from_utf8_lossy(&line))?;
     let client = connect(&remote)?;
     let read = messages::ReadRequest { consistent: false };
-    let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+    let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
     let name = name.or(status.name.clone());
     let name = name.unwrap_or_else(|| UNNAMED.to_owned());
     contexts.add(&name, &renewed(remote, &status)?)?;

@@ -104,7 +104,7 @@ pub(super) fn prompt_domain(starter: &Starter, otherwise: &str) -> Result<Option
 pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Failure> {
     let client = client(&context.global)?;
     let read = messages::ReadRequest { consistent: false };
-    let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+    let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
     let hosts = addresses(&status).into_iter();
     let hosts = hosts.filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
     let known = hosts.filter_map(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());

@@ -81,7 +81,7 @@ async fn issue(
     let answer = with_retries(|| client.issue_join_token(request.clone())).await?;
     let ca = if show_ca {
         let read = messages::ReadRequest { consistent: false };
-        let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+        let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
         status.ca_cert.unwrap_or_default()
     } else {
         String::new()

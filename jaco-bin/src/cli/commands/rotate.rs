@@ -24,7 +24,7 @@ pub(in crate::cli) async fn run(context: &Context, key: RotatedKey) -> Result<()
     let started = Instant::now();
     let left = loop {
         let request = messages::ReadRequest { consistent: true };
-        let status: ClusterStatus = with_retries(|| client.cluster_status(request)).await?;
+        let status: ClusterStatus = with_retries(|| client.status_of_member(request)).await?;
         let left = status.rotations.into_iter().find(|it| it.key == key);
         if left.is_none() || started.elapsed() > ROTATION_TIMEOUT {
             break left;

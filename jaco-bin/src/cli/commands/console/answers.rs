@@ -24,7 +24,7 @@ impl Console {
         let client = &self.client;
         let now = messages::ReadRequest { consistent: false };
         match *what {
-            ["cluster"] => sorted(&poll(|| client.cluster_status(now)).await?),
+            ["cluster"] => sorted(&poll(|| client.status_of_member(now)).await?),
             ["doctor"] => sorted(&poll(|| client.diagnose(now)).await?),
             ["rights"] => sorted(&poll(|| client.own_rights(messages::Empty {})).await?),
             ["status"] => {

@@ -88,7 +88,7 @@ impl TargetCluster {
             let known = async {
                 let client = client(&context.global)?;
                 let read = messages::ReadRequest { consistent: false };
-                let status: ClusterStatus = with_retries(|| client.cluster_status(read)).await?;
+                let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
                 Ok::<_, Failure>((client, status))
             };
             let (client, status) = known.await.inspect_err(|_| {
@@ -301,6 +301,6 @@ async fn is_default(context: &Context, status: &ClusterStatus) -> bool {
         return false;
     };
     let read = messages::ReadRequest { consistent: false };
-    let reported: Result<ClusterStatus, _> = client.cluster_status(read).await;
+    let reported: Result<ClusterStatus, _> = client.status_of_member(read).await;
     reported.is_ok_and(|reported| reported.cluster_id == status.cluster_id)
 }
