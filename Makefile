@@ -94,6 +94,7 @@ test: deps ## Run every check, and all but the long tests
 test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
 	@$(MAKE) test-compat test-apps test-behaviour test-engines test-benches test-cli test-arm64
+	@$(MAKE) test-machines
 
 .PHONY: test-compat
 test-compat: deps ## Check the API, the data and an upgrade of the last release
@@ -114,6 +115,11 @@ test-behaviour: deps $(JACO_COMPOSE) ## Compare how small projects run with dock
 $(JACO_COMPOSE):
 	@micromamba create --quiet --yes --prefix $(CURDIR)/target/compose \
 		--channel conda-forge docker-compose=5
+
+.PHONY: test-machines
+test-machines: deps release ## Run the package on emulated machines with Debian's kernel (JACO_KVM=1 is faster)
+	JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(CARGO) test --workspace --test integration \
+		bed_machines::package -- --ignored --nocapture
 
 .PHONY: test-cli
 test-cli: ## Check that the command line compiles for macOS and Windows

@@ -42,6 +42,7 @@ put 644 "$files/jaco.service" /lib/systemd/system/jaco.service
 put 644 "$files/jaco.socket" /lib/systemd/system/jaco.socket
 put 644 "$files/jaco.tmpfiles" /usr/lib/tmpfiles.d/jaco.conf
 put 644 "$files/jaco.sysctl" /usr/lib/sysctl.d/10-jaco.conf
+put 644 "$files/jaco.network" /usr/lib/systemd/network/05-jaco.network
 put 644 "$files/jacod.yaml" /etc/jaco/jacod.yaml
 put 755 "$files/setup.sh" /usr/lib/jaco/setup.sh
 put 644 "$root/LICENSE" /usr/share/doc/jaco/copyright

@@ -16,6 +16,7 @@ parity="docker-compose"
 browser="chromium"
 machine="debootstrap systemd-container openssh-client rpm"
 wires="vdeplug vde-wirefilter"
+emulator="debootstrap qemu-system-x86 qemu-utils e2fsprogs openssh-client dnsmasq-base"
 arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static"
 
 packages=""
@@ -27,6 +28,7 @@ for argument in "$@"; do
         browser) packages="$packages $browser" ;;
         machine) packages="$packages $machine" ;;
         wires) packages="$packages $wires" ;;
+        emulator) packages="$packages $emulator" ;;
         arm64) packages="$packages $arm64" ;;
         *) packages="$packages $argument" ;;
     esac

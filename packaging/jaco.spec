@@ -21,8 +21,8 @@ JACO makes one cluster out of Docker hosts and runs compose files on it.
 %install
 cp -a %{jaco_tree}/. %{buildroot}
 # These distributions use /usr/lib; `/lib` is a link there.
-mv %{buildroot}/lib/systemd %{buildroot}/usr/lib/systemd
-rmdir %{buildroot}/lib
+mv %{buildroot}/lib/systemd/system %{buildroot}/usr/lib/systemd/
+rmdir %{buildroot}/lib/systemd %{buildroot}/lib
 mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site-functions
 sed -i 's,^lib/,usr/lib/,; s,vendor-completions,site-functions,' %{buildroot}/usr/lib/jaco/files
 
@@ -33,6 +33,7 @@ sed -i 's,^lib/,usr/lib/,; s,vendor-completions,site-functions,' %{buildroot}/us
 /usr/bin/jacod
 /usr/lib/jaco
 /usr/lib/sysctl.d/10-jaco.conf
+/usr/lib/systemd/network/05-jaco.network
 /usr/lib/systemd/system/jaco.*
 /usr/lib/tmpfiles.d/jaco.conf
 /usr/share/bash-completion/completions/jaco

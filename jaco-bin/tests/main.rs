@@ -32,6 +32,7 @@ mod bed_json;
 mod bed_keys;
 mod bed_leader;
 mod bed_logs;
+mod bed_machines;
 mod bed_mesh;
 mod bed_network;
 mod bed_notify;

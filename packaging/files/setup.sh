@@ -41,6 +41,8 @@ install() {
     systemd-tmpfiles --create jaco.conf
     # This fails in a container, whose host has the setting.
     /lib/systemd/systemd-sysctl --prefix=/fs/inotify 2>/dev/null || true
+    # networkd must read 05-jaco.network before the daemon creates its interfaces.
+    if systemctl is-active --quiet systemd-networkd; then networkctl reload || true; fi
     systemctl daemon-reload
     systemctl enable --quiet --now jaco.socket
     if [ -e $was_enabled ]; then

@@ -21,14 +21,7 @@ pub fn authorize(laptop: &Laptop, machines: &[Machine]) {
     assert!(make.status().unwrap().success());
     let config = format!("{SSH}IdentityFile {key}\n");
     laptop.home.write("ssh_config", &config).unwrap();
-    // The real `ssh` would read its files from root's home directory.
-    let program = format!(
-        "#!/bin/sh\nexec /usr/bin/ssh -F {} \"$@\"\n",
-        laptop.home.path("ssh_config")
-    );
-    laptop.home.write("bin/ssh", &program).unwrap();
-    let mode = PermissionsExt::from_mode(0o755);
-    fs::set_permissions(laptop.home.path("bin/ssh"), mode).unwrap();
+    use_config(laptop, Path::new(&laptop.home.path("ssh_config")));
     let users = "for user in ops guest; do useradd --create-home --shell /bin/sh $user; done
                  echo 'ops ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/ops
                  for home in /root /home/ops /home/guest; do
@@ -43,4 +36,14 @@ pub fn authorize(laptop: &Laptop, machines: &[Machine]) {
         let no_manager = "sed -i /pam_systemd/d /etc/pam.d/common-session";
         machine.shell(no_manager).unwrap();
     }
+}
+
+/// Sets the file that the laptop's `ssh` reads. The real one would read root's home directory.
+pub fn use_config(laptop: &Laptop, config: &Path) {
+    let config = config.display();
+    let program = format!("#!/bin/sh\nexec /usr/bin/ssh -F {config} \"$@\"\n");
+    laptop.home.write("bin/ssh", &program).unwrap();
+
+    let mode = PermissionsExt::from_mode(0o755);
+    fs::set_permissions(laptop.home.path("bin/ssh"), mode).unwrap();
 }

@@ -43,6 +43,7 @@ mod process;
 mod registry;
 mod slow_links;
 mod state;
+mod virtual_machine;
 mod watch;
 
 use std::env;
@@ -68,6 +69,7 @@ pub use poll::{SOON, poll_ok, poll_until};
 pub use process::memory_of;
 pub use registry::{Registry, USER};
 pub use state::State;
+pub use virtual_machine::VirtualMachine;
 pub use watch::StatusWatch;
 
 use faults::Blocked;

@@ -1,0 +1,312 @@
+//! The package on virtual machines with Debian's own kernel: WireGuard, the journal, AppArmor and
+//! cgroup v2. `make test-machines` runs this.
+//!
+//! A boot takes minutes under emulation, so one test goes through all steps on the same machines.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use jaco_adapters::wireguard::WireGuardMesh;
+use jaco_core::cluster::node::MeshBackend;
+use jaco_core::ports::Mesh;
+use jaco_testkit::bed::{Bed, VirtualMachine, poll_ok};
+use jaco_testkit::contract::host_network;
+use jaco_testkit::project::Project;
+
+use crate::support::builder;
+use crate::support::laptop::Laptop;
+use crate::support::packages::package;
+use crate::support::ssh::use_config;
+
+/// The deadline of every wait. One container takes most of a minute to start under emulation.
+const EVENTUALLY: Duration = Duration::from_secs(600);
+
+/// Two virtual machines, and a third host that runs WireGuard in user space.
+struct Site<'a> {
+    bed: &'a Bed,
+    machines: Vec<VirtualMachine<'a>>,
+    laptop: Laptop,
+    package: PathBuf,
+}
+
+type MachineStep = fn(&Site<'_>) -> Result<()>;
+
+const STEPS: &[(&str, MachineStep)] = &[
+    ("contract of the mesh", mesh_contract),
+    ("new cluster", new_cluster_has_no_finding),
+    ("journal", journal_shows_fields),
+    ("second node", second_node_joins),
+    ("MTU", mtu_survives_a_restart),
+    ("user-space peer", user_space_node_joins),
+    ("removal", removed_node_is_added_again),
+    ("out of memory", why_reports_an_oom_kill),
+    ("restore", volume_is_restored),
+    ("power cut", data_survives_a_power_cut),
+    ("reboot", reboot_is_no_crash),
+    ("networkd", networkd_leaves_interfaces_alone),
+];
+
+#[test]
+#[ignore = "boots virtual machines; run `make test-machines`"]
+fn package_works_on_debians_kernel() {
+    let bed = builder("machines", 3).build().unwrap();
+    let laptop = Laptop::new(&bed);
+    use_config(&laptop, &bed.ssh_config());
+
+    // The machines run `kernel_mesh_satisfies_contract` from a copy of this program.
+    let files = Project::new("machines-files").unwrap();
+    let mut strip = Command::new("strip");
+    strip.args(["-o", &files.path("tests")]);
+    assert!(
+        strip
+            .arg(std::env::current_exe().unwrap())
+            .status()
+            .unwrap()
+            .success()
+    );
+
+    let started_at = Instant::now();
+    let site = Site {
+        package: package(&bed).0,
+        machines: bed.boot_virtual_machines(2, files.dir()).unwrap(),
+        bed: &bed,
+        laptop,
+    };
+    println!("boot: {:.0?}", started_at.elapsed());
+
+    for (name, step) in STEPS {
+        let started_at = Instant::now();
+        if let Err(error) = step(&site) {
+            let journal = site.first().shell("journalctl --unit jaco --lines 60");
+            panic!("{name}: {error:#}\n{}", journal.unwrap_or_default());
+        }
+        println!("{name}: {:.0?}", started_at.elapsed());
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a kernel with WireGuard; runs in a virtual machine of `make test-machines`"]
+async fn kernel_mesh_satisfies_contract() {
+    let mesh = WireGuardMesh::new([5; 32], 51820);
+    host_network::mesh(&mesh).await;
+
+    let end = mesh.ensure(Ipv4Addr::new(10, 245, 0, 1)).await.unwrap();
+    assert_eq!(end.backend, MeshBackend::Kernel);
+}
+
+impl Site<'_> {
+    fn first(&self) -> &VirtualMachine<'_> {
+        &self.machines[0]
+    }
+
+    fn second(&self) -> &VirtualMachine<'_> {
+        &self.machines[1]
+    }
+
+    /// Runs `jaco` on the laptop, which reaches the cluster through SSH.
+    fn jaco(&self, words: &[&str]) -> Result<String> {
+        let (code, output, errors) = self.laptop.jaco(words, "");
+        ensure!(code == 0, "jaco {words:?}: {output}{errors}");
+        Ok(output)
+    }
+
+    /// Repeats a command until its output contains `expected`.
+    fn wait_for(&self, words: &[&str], expected: &str) -> Result<()> {
+        poll_ok(EVENTUALLY, &format!("{words:?} shows {expected:?}"), || {
+            let (_, output, errors) = self.laptop.jaco(words, "");
+            let printed = output + &errors;
+            ensure!(printed.contains(expected), "{printed}");
+            Ok(())
+        })
+    }
+
+    fn add(&self, machine: &VirtualMachine<'_>) -> Result<()> {
+        let host = format!("root@{}", machine.name());
+        let package = self.package.to_string_lossy();
+        self.jaco(&["up", &host, "--yes", "--package", &package])
+            .map(drop)
+    }
+
+    fn wait_for_network(&self) -> Result<String> {
+        poll_ok(EVENTUALLY, "all network checks pass", || {
+            self.jaco(&["net", "check"])
+        })
+    }
+
+    /// Applies a deployment whose service `app` has these compose keys and runs on `node`.
+    fn apply(&self, name: &str, node: &str, keys: &str) -> Result<()> {
+        let compose = format!(
+            "services: {{app: {{image: '{}', {keys}}}}}\nvolumes: {{data: {{}}}}\n",
+            self.bed.image("sleep:1")
+        );
+        let settings = format!(
+            "deployment: {name}\nbackup: '0 0 1 1 *'\n\
+             services: [{{name: app, placement: hosts, hosts: [{node}]}}]\n"
+        );
+
+        let project = Project::new(&format!("machines-{name}"))?;
+        project
+            .write("compose.yaml", &compose)?
+            .write("jaco.yaml", &settings)?;
+        self.jaco(&["apply", &project.path("jaco.yaml"), "--no-wait"])
+            .map(drop)
+    }
+
+    /// Waits until the service that [`volume_is_restored`] has deployed runs on this data.
+    fn wait_for_data(&self, expected: &str) -> Result<()> {
+        self.wait_for(&["exec", "store/app", "--", "cat", "/data/file"], expected)
+    }
+
+    fn write_data(&self, text: &str) -> Result<()> {
+        let script = format!("echo {text} >/data/file && sync");
+        self.jaco(&["exec", "store/app", "--", "sh", "-c", &script])
+            .map(drop)
+    }
+}
+
+/// Repeats a script until it succeeds.
+fn wait_on(machine: &VirtualMachine<'_>, script: &str) -> Result<()> {
+    poll_ok(EVENTUALLY, script, || machine.shell(script)).map(drop)
+}
+
+fn mesh_contract(site: &Site<'_>) -> Result<()> {
+    let printed = site.second().shell(
+        "mount -o ro /dev/vdb /mnt
+         unshare --net /mnt/tests --ignored kernel_mesh_satisfies_contract",
+    )?;
+    ensure!(printed.contains("1 passed"), "{printed}");
+    Ok(())
+}
+
+fn new_cluster_has_no_finding(site: &Site<'_>) -> Result<()> {
+    site.add(site.first())?;
+    poll_ok(EVENTUALLY, "doctor finds nothing", || {
+        site.jaco(&["doctor"])
+    })
+    .map(drop)
+}
+
+fn journal_shows_fields(site: &Site<'_>) -> Result<()> {
+    let journal = site.first().shell("journalctl --unit jaco")?;
+    ensure!(journal.contains("became leader term=1"), "{journal}");
+    Ok(())
+}
+
+fn second_node_joins(site: &Site<'_>) -> Result<()> {
+    site.add(site.second())?;
+    site.wait_for_network()?;
+
+    let nodes = site.jaco(&["node", "list"])?;
+    ensure!(nodes.matches("KERNEL").count() == 2, "{nodes}");
+    Ok(())
+}
+
+fn mtu_survives_a_restart(site: &Site<'_>) -> Result<()> {
+    let machine = site.second();
+    let set_mtu = |mtu: u16| format!("ip link set $(cd /sys/class/net; echo en*) mtu {mtu}");
+    let has_mtu = |mtu: u16| format!("grep -x {mtu} /sys/class/net/jaco-wg/mtu");
+
+    machine.shell(&set_mtu(1450))?;
+    wait_on(machine, &has_mtu(1376))?;
+
+    // The daemon passes its own checks only after it has set up the mesh.
+    machine.shell("systemctl restart jaco")?;
+    site.wait_for(&["net", "check"], "1376 bytes")?;
+    machine.shell(&has_mtu(1376))?;
+
+    machine.shell(&set_mtu(1500)).map(drop)
+}
+
+fn user_space_node_joins(site: &Site<'_>) -> Result<()> {
+    // With a third voter, elections would depend on the speed of emulation.
+    let host = site.bed.host(3);
+    host.write_config(&[("node_labels", serde_json::json!({"jaco.voter": "false"}))])?;
+    host.start_daemon()?;
+
+    let line = site.jaco(&["node", "issue-join-token"])?;
+    let words: Vec<&str> = line.split_whitespace().skip(1).collect();
+    host.jaco_text(&words)?;
+
+    site.wait_for(&["node", "list"], "USERSPACE")?;
+    site.wait_for_network()?;
+    site.jaco(&["node", "remove", &host.name()])?;
+    host.stop_daemon()
+}
+
+fn removed_node_is_added_again(site: &Site<'_>) -> Result<()> {
+    let machine = site.second();
+    site.jaco(&["node", "remove", &machine.name()])?;
+    wait_on(machine, "test ! -e /sys/class/net/jaco-wg")?;
+    wait_on(machine, "jaco cluster status 2>&1 | grep 'not initialized'")?;
+
+    second_node_joins(site)
+}
+
+fn why_reports_an_oom_kill(site: &Site<'_>) -> Result<()> {
+    let keys = "entrypoint: [sh, -c, 'exec dd if=/dev/zero of=/dev/null bs=64M'], \
+                mem_limit: 16m, restart: 'no'";
+    site.apply("hungry", "node-2", keys)?;
+    site.wait_for(&["why", "hungry/app"], "ran out of memory")
+}
+
+fn volume_is_restored(site: &Site<'_>) -> Result<()> {
+    // The machines share no folder, so the store must be on the node with the volume.
+    site.first().shell("jaco volume store /var/backups/jaco")?;
+    site.apply("store", "node-1", "volumes: ['data:/data']")?;
+    let profile = ["exec", "store/app", "--", "cat", "/proc/self/attr/current"];
+    site.wait_for(&profile, "docker-default (enforce)")?;
+
+    site.write_data("saved")?;
+    site.jaco(&["volume", "snapshot", "store"])?;
+    site.write_data("later")?;
+
+    site.jaco(&[
+        "volume",
+        "restore",
+        "store/data",
+        "--snapshot",
+        "latest",
+        "--yes",
+    ])?;
+    site.wait_for_data("saved")
+}
+
+fn data_survives_a_power_cut(site: &Site<'_>) -> Result<()> {
+    site.write_data("synced")?;
+    site.jaco(&["node", "label", "node-1", "written=last"])?;
+    site.first().cut_power()?;
+
+    wait_on(site.first(), "jaco node list | grep written=last")?;
+    site.wait_for_data("synced")
+}
+
+fn reboot_is_no_crash(site: &Site<'_>) -> Result<()> {
+    let crashes = || -> Result<usize> {
+        let events = site.jaco(&["audit"])?;
+        Ok(events.matches("replica_crashed").count())
+    };
+    let before = crashes()?;
+
+    site.first().reboot()?;
+    site.wait_for_data("synced")?;
+
+    ensure!(crashes()? == before, "the reboot was audited as a crash");
+    site.wait_for_network().map(drop)
+}
+
+fn networkd_leaves_interfaces_alone(site: &Site<'_>) -> Result<()> {
+    let machine = site.first();
+    machine.shell(
+        "printf '[Match]\\nName=*\\n[Network]\\nDHCP=ipv4\\n' >/etc/systemd/network/90-all.network
+         networkctl reload",
+    )?;
+    wait_on(machine, "networkctl status docker0 | grep 90-all.network")?;
+
+    let links = machine.shell("networkctl list --no-legend 'jaco-*' 'veth*'")?;
+    let is_unmanaged = |link: &str| link.ends_with("unmanaged");
+    ensure!(links.lines().all(is_unmanaged), "{links}");
+    site.wait_for_network().map(drop)
+}
