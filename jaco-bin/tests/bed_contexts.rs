@@ -207,7 +207,7 @@ fn context_skips_a_host_that_is_no_longer_a_member() {
     bed.form_cluster_of(1).unwrap();
     bed.host(2).start_daemon().unwrap();
 
-    // This stands in for `ssh <options> ssh://node-N jaco dial-stdio`.
+    // This script replaces `ssh <options> ssh://node-N jaco dial-stdio`.
     let laptop = Laptop::new(&bed);
     let [first, second] = [1, 2].map(|index| bed.host(index).daemon().socket());
     let ssh = format!(

@@ -253,24 +253,19 @@ fn why_reports_an_oom_kill(site: &Site<'_>) -> Result<()> {
 }
 
 fn volume_is_restored(site: &Site<'_>) -> Result<()> {
-    // The machines share no folder, so the store must be on the node with the volume.
-    site.first().shell("jaco volume store /var/backups/jaco")?;
+    // The machines share no folder, so whatever uses the store runs on the node with the volume.
+    let machine = site.first();
+    machine.shell("jaco volume store /var/backups/jaco")?;
+
     site.apply("store", "node-1", "volumes: ['data:/data']")?;
     let profile = ["exec", "store/app", "--", "cat", "/proc/self/attr/current"];
     site.wait_for(&profile, "docker-default (enforce)")?;
 
     site.write_data("saved")?;
-    site.jaco(&["volume", "snapshot", "store"])?;
+    machine.shell("jaco volume snapshot store")?;
     site.write_data("later")?;
 
-    site.jaco(&[
-        "volume",
-        "restore",
-        "store/data",
-        "--snapshot",
-        "latest",
-        "--yes",
-    ])?;
+    machine.shell("jaco volume restore store/data --snapshot latest --yes")?;
     site.wait_for_data("saved")
 }
 
