@@ -23,6 +23,9 @@ fn server() -> String {
                 "/circle" => format!("{moved}/circle\r\n\r\n"),
                 _ => "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".to_owned(),
             };
+
+            // Without this header, the client could reuse a connection that is about to close.
+            let answer = answer.replacen("\r\n", "\r\nConnection: close\r\n", 1);
             let _ = stream.write_all(answer.as_bytes());
         }
     });
