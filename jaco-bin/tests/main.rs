@@ -48,6 +48,7 @@ mod bed_runs;
 mod bed_second_day;
 mod bed_security;
 mod bed_shared;
+mod bed_slow_engine;
 mod bed_slow_links;
 mod bed_smoke;
 mod bed_staging;

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
-use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::node::{NodeCondition, NodeReport};
 use jaco_core::id::NodeName;
-use jaco_core::node::containers;
 use jaco_core::node::dns::zones;
 use jaco_core::node::engine_watch::EngineWatch;
+use jaco_core::node::{containers, ingress};
 use jaco_core::view::status::{WaitOutcome, status, wait_outcome};
 use jaco_testkit::builders::{Cluster, capacity, node_report};
 
-use crate::support::copies::stop_docker;
+use crate::support::copies::{stop_docker, wait};
 use crate::support::shop::{apply, converge, lose, observe, only, replicas, running};
 
 const GLOBAL: &str = "services: {web: {image: w, deploy: {mode: global}}}\n";
@@ -29,6 +29,86 @@ fn bring_back(cluster: &mut Cluster, node: &NodeName) {
         node: node.clone(),
         report: Box::new(node_report(node.as_str(), capacity())),
     });
+}
+
+const ROUTE: &str = "routes: [{domain: a.test, service: web, port: 80}]\n";
+
+/// Reports an engine that has timed out for `seconds`.
+fn slow_down(cluster: &mut Cluster, node: &NodeName, seconds: u64) {
+    let mut report = node_report(node.as_str(), capacity());
+    let mut watch = EngineWatch::new(Duration::ZERO);
+    let engine = watch.observe(None, Duration::from_secs(seconds), report.engine.as_ref());
+    report.host.extend(watch.problem());
+
+    cluster.must(Command::NodeReport {
+        node: node.clone(),
+        report: Box::new(NodeReport { engine, ..report }),
+    });
+}
+
+/// Returns the replicas that get the requests for `a.test` on `node`.
+fn routed(cluster: &Cluster, node: &NodeName) -> Vec<String> {
+    let table = ingress::table(&cluster.state, node);
+    let upstreams = table.find("a.test", "/").unwrap().upstreams.iter();
+    upstreams
+        .map(|upstream| upstream.replica.to_string())
+        .collect()
+}
+
+#[test]
+fn replica_behind_a_slow_engine_serves_until_another_does() {
+    let mut cluster = running(ROUTE, "services: {web: {image: w}}\n");
+    let old = only(&cluster, "web");
+
+    slow_down(&mut cluster, &old.node, 70);
+    cluster.schedule();
+    assert_eq!(replicas(&cluster, "web").len(), 2);
+    assert_eq!(routed(&cluster, &old.node), [old.id.to_string()]);
+
+    let mut returned = cluster.clone();
+    bring_back(&mut returned, &old.node);
+    converge(&mut returned, |_| {});
+    assert_eq!(only(&returned, "web").id, old.id);
+
+    converge(&mut cluster, |_| {});
+    assert_ne!(only(&cluster, "web").node, old.node);
+}
+
+#[test]
+fn retired_replica_serves_while_a_slow_engine_cannot_stop_it() {
+    let stop_first = PINNED.replace("deploy: {", "deploy: {update_config: {order: stop-first}, ");
+    let mut cluster = running(ROUTE, &stop_first);
+    let old = only(&cluster, "web");
+
+    apply(
+        &mut cluster,
+        ROUTE,
+        &stop_first.replace("image: w", "image: w, user: other"),
+    )
+    .unwrap();
+    wait(&mut cluster, 35);
+
+    let mut warned = cluster.clone();
+    slow_down(&mut warned, &old.node, 10);
+    warned.schedule();
+    assert!(only(&warned, "web").is_serving());
+
+    cluster.schedule();
+    assert!(routed(&cluster, &old.node).is_empty());
+
+    for seconds in [10, 70] {
+        slow_down(&mut cluster, &old.node, seconds);
+        cluster.schedule();
+        assert_eq!(
+            routed(&cluster, &old.node),
+            [old.id.to_string()],
+            "{seconds} s"
+        );
+    }
+
+    bring_back(&mut cluster, &old.node);
+    converge(&mut cluster, |_| {});
+    assert_eq!(only(&cluster, "web").revision, 2);
 }
 
 fn outcome(cluster: &Cluster) -> WaitOutcome {

@@ -19,6 +19,10 @@ use super::wiring::{is_managed, manager};
 
 /// Interval at which a node without a leader asks its peers whether it is still a member.
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The number of attempts to remove the containers of a removed node. They take half a minute if
+/// the engine is stopped, and ten minutes if each times out.
+const REMOVAL_ATTEMPTS: u32 = 60;
+const REMOVAL_RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The exit code after a loop has crashed: `EX_SOFTWARE` of sysexits.h.
 const CRASH_EXIT_CODE: i32 = 70;
 
@@ -72,9 +76,7 @@ pub(super) async fn when_removed(
     // After a removal during a partition, the local state still has replicas for this node.
     node.supervisor.halt();
 
-    let containers = node.runtime.observe(&member.cluster).await;
-    let containers = containers.unwrap_or_default();
-    join_all(containers.iter().map(|it| node.runtime.remove(&it.id))).await;
+    remove_containers(&member, &*node.runtime).await;
 
     node.bridges.remove_all().await;
     let _ = tokio::time::timeout(Duration::from_secs(2), member.consensus.shutdown()).await;
@@ -90,6 +92,34 @@ pub(super) async fn when_removed(
         tracing::warn!(subsystem = "firewall", %error, "failed to flush the nftables table");
     }
     restart();
+}
+
+/// Removes the cluster's containers, and waits for a slow engine. Otherwise they would keep running
+/// next to their replacements, and without isolation.
+async fn remove_containers(member: &LocalMember, runtime: &dyn ContainerRuntime) {
+    for attempt in 1..=REMOVAL_ATTEMPTS {
+        let removed = async {
+            let containers = runtime.observe(&member.cluster).await?;
+            let removals = containers
+                .iter()
+                .map(|container| runtime.remove(&container.id));
+            join_all(removals)
+                .await
+                .into_iter()
+                .collect::<Result<(), _>>()
+        };
+        let Err(error) = removed.await else {
+            return;
+        };
+
+        tracing::warn!(subsystem = "runtime", attempt, %error, "failed to remove containers");
+        tokio::time::sleep(REMOVAL_RETRY_AFTER).await;
+    }
+
+    tracing::error!(
+        subsystem = "runtime",
+        "leaving containers behind; find them with `docker ps --all --filter label=jaco.service`"
+    );
 }
 
 /// Returns true if the other members removed this node while it was partitioned. In that case it

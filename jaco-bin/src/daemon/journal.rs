@@ -2,11 +2,18 @@
 //!
 //! `journalctl` prints only the field `MESSAGE`, so that repeats the event's other fields as text.
 //! The crate `tracing-journald` has no way to do this.
+//!
+//! A slow journal must not stop the daemon. Entries that it does not take at once wait in a bounded
+//! queue for another thread. Beyond that, they are dropped and counted.
 
 use std::fmt::{self, Write};
 use std::io;
 use std::os::unix::net::UnixDatagram;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
 
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -16,19 +23,99 @@ use tracing_subscriber::layer::Context;
 pub(super) const SOCKET: &str = "/run/systemd/journal/socket";
 /// Maximum length of a value in bytes, so that an entry fits in a datagram.
 const MAX_VALUE_BYTES: usize = 32 << 10;
+/// Maximum size of the entries that wait for the journal, in bytes.
+const MAX_QUEUED_BYTES: usize = 8 << 20;
 
 pub(super) struct Journal {
+    /// A socket whose sends never block.
     socket: UnixDatagram,
     path: PathBuf,
+    queue: Sender<Vec<u8>>,
+    backlog: Arc<JournalBacklog>,
+}
+
+#[derive(Default)]
+struct JournalBacklog {
+    bytes: AtomicUsize,
+    dropped: AtomicUsize,
 }
 
 impl Journal {
-    /// Fails if no journal listens at `path`. The socket stays unconnected, so that it outlasts a
+    /// Fails if no journal listens at `path`. The sockets stay unconnected, so that they outlast a
     /// restart of the journal.
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
-        socket.send_to(&[], &path)?;
-        Ok(Self { socket, path })
+        socket.set_nonblocking(true)?;
+        match socket.send_to(&[], &path) {
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            _ => {}
+        }
+
+        let (queue, queued) = mpsc::channel();
+        let journal = Self {
+            socket,
+            path: path.clone(),
+            queue,
+            backlog: Arc::default(),
+        };
+
+        let (patient, backlog) = (UnixDatagram::unbound()?, Arc::clone(&journal.backlog));
+        let send = move || send_queued(&patient, &path, &queued, &backlog);
+        thread::Builder::new()
+            .name("journal".to_owned())
+            .spawn(send)?;
+        Ok(journal)
+    }
+
+    /// Sends an entry without waiting. Sending directly keeps the last ones before an exit.
+    fn send(&self, datagram: Vec<u8>, is_request: bool) {
+        let queued = self.backlog.bytes.load(Ordering::Relaxed);
+        if queued == 0 {
+            match self.socket.send_to(&datagram, &self.path) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                // A failure to log cannot be logged.
+                _ => return,
+            }
+        }
+
+        // Any client can cause lines of the access log, so they leave room for the others.
+        let limit = if is_request {
+            MAX_QUEUED_BYTES / 2
+        } else {
+            MAX_QUEUED_BYTES
+        };
+        if queued >= limit {
+            self.backlog.dropped.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.backlog
+                .bytes
+                .fetch_add(datagram.len(), Ordering::Relaxed);
+            let _ = self.queue.send(datagram);
+        }
+    }
+}
+
+/// Sends the queued entries as the journal takes them, and reports how many were dropped.
+fn send_queued(
+    socket: &UnixDatagram,
+    path: &Path,
+    queued: &Receiver<Vec<u8>>,
+    backlog: &JournalBacklog,
+) {
+    for datagram in queued {
+        let _ = socket.send_to(&datagram, path);
+        let is_last = backlog.bytes.fetch_sub(datagram.len(), Ordering::Relaxed) == datagram.len();
+
+        if is_last && let dropped @ 1.. = backlog.dropped.swap(0, Ordering::Relaxed) {
+            let mut entry = JournalEntry::default();
+            entry.put(
+                "MESSAGE",
+                &format!("journal is too slow; dropped {dropped} entries"),
+            );
+            entry.put("PRIORITY", priority(Level::WARN));
+            entry.put("SYSLOG_IDENTIFIER", "jacod");
+            let _ = socket.send_to(&entry.datagram, path);
+        }
     }
 }
 
@@ -47,8 +134,7 @@ impl<S: Subscriber> Layer<S> for Journal {
             entry.put("CODE_LINE", &line.to_string());
         }
 
-        // A failure to log cannot be logged.
-        let _ = self.socket.send_to(&entry.datagram, &self.path);
+        self.send(entry.datagram, entry.message == "request");
     }
 }
 
@@ -151,6 +237,34 @@ mod tests {
         assert_eq!(fields["SUBSYSTEM"], "runtime");
         assert_eq!(fields["LOOP"], "images");
         assert_eq!(fields["PRIORITY"], "4");
+    }
+
+    #[test]
+    fn stalled_journal_blocks_no_thread_and_keeps_warnings() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
+        let listener = UnixDatagram::bind(&path).unwrap();
+        let subscriber = tracing_subscriber::registry().with(Journal::open(path).unwrap());
+
+        tracing::subscriber::with_default(subscriber, || {
+            for _ in 0..1_000 {
+                tracing::info!(path = "x".repeat(10_000), "request");
+            }
+            tracing::warn!("became leader");
+        });
+
+        let mut buffer = vec![0; 1 << 20];
+        let mut entries = std::iter::from_fn(|| {
+            let length = listener.recv(&mut buffer).ok()?;
+            Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
+        });
+        assert!(entries.any(|entry| entry.contains("became leader")));
+        assert!(
+            entries
+                .next()
+                .unwrap()
+                .contains("journal is too slow; dropped")
+        );
     }
 
     #[test]

@@ -3,14 +3,50 @@
 //! A node counts as lost while its daemon or its engine is silent, and its containers may be
 //! serving all the while. A replica therefore keeps its record until another takes its place. If
 //! the node returns first, the replica continues in the same container.
+//!
+//! If only the engine is slow, the daemon knows that the containers were not stopped. They then
+//! keep their traffic until a replacement serves.
 
 use std::sync::Arc;
 
-use super::deployment::{Deployment, Phase, Replica};
+use super::deployment::{Deployment, Phase, Replica, ReplicaState};
 use super::kept_data::keeps_data;
+use super::node::NodeCondition;
 use super::state::ClusterState;
 use crate::id::NodeName;
 use crate::manifest::spec::{ServiceKind, ServiceSpec};
+
+/// The name of the host problem that a node reports while its engine times out.
+pub(crate) const SLOW_ENGINE: &str = "slow_engine";
+
+/// Returns true if a node's daemon responds, and reports that its engine times out.
+pub(crate) fn has_slow_engine(state: &ClusterState, node: &NodeName) -> bool {
+    let node = state.nodes.get(node);
+    let reachable = node.filter(|node| node.condition == NodeCondition::Reachable);
+    let report = reachable.and_then(|node| node.report.as_ref());
+    report.is_some_and(|report| report.host.contains_key(SLOW_ENGINE))
+}
+
+/// Returns true for a retired replica that a slow engine has not stopped, while its service is
+/// still wanted and has no other replica that serves.
+pub(crate) fn is_last_resort(
+    state: &ClusterState,
+    deployment: &Deployment,
+    replica: &Replica,
+) -> bool {
+    let is_wanted = |service: &ServiceSpec| service.replicas > 0;
+    let mut peers = deployment.replicas_of(&replica.service);
+
+    replica.phase != Phase::Active
+        && replica.observed.state == ReplicaState::Running
+        && has_slow_engine(state, &replica.node)
+        && deployment
+            .spec()
+            .services
+            .get(&replica.service)
+            .is_some_and(is_wanted)
+        && !peers.any(|peer| peer.is_serving())
+}
 
 /// Returns true for a replica of a stateless service that had a container when its node was lost.
 pub(crate) fn is_stranded(

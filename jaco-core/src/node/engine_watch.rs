@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use crate::cluster::node::Engine;
+use crate::cluster::stranded::SLOW_ENGINE;
 
 /// The duration from which a failed call has timed out, instead of being refused.
 const SLOW_CALL: Duration = Duration::from_secs(5);
@@ -18,6 +19,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(60);
 pub struct EngineWatch {
     limit: Duration,
     silence: Duration,
+    has_timed_out: bool,
 }
 
 impl EngineWatch {
@@ -26,6 +28,7 @@ impl EngineWatch {
         Self {
             limit: unreachable_after.max(MAX_SILENCE),
             silence: Duration::ZERO,
+            has_timed_out: false,
         }
     }
 
@@ -37,13 +40,22 @@ impl EngineWatch {
         took: Duration,
         reported: Option<&Engine>,
     ) -> Option<Engine> {
+        self.has_timed_out = answer.is_none() && took >= SLOW_CALL;
         if answer.is_some() {
             self.silence = Duration::ZERO;
             return answer;
         }
 
         self.silence += took;
-        let is_slow = took >= SLOW_CALL && self.silence < self.limit;
+        let is_slow = self.has_timed_out && self.silence < self.limit;
         reported.filter(|_| is_slow).cloned()
+    }
+
+    /// Returns the entry of the node's host problems while its engine times out.
+    pub fn problem(&self) -> Option<(String, String)> {
+        let text = "Docker is slow to respond, and its containers may still be serving; check the \
+                    load, the memory and the disk of the host before you restart Docker";
+        self.has_timed_out
+            .then(|| (SLOW_ENGINE.to_owned(), text.to_owned()))
     }
 }

@@ -9,7 +9,7 @@ use super::placement::{place, place_at};
 use super::{barrier, relocate, restart};
 use crate::cluster::deployment::Replica;
 use crate::cluster::node::NodeStatus;
-use crate::cluster::stranded::is_stranded;
+use crate::cluster::stranded::{has_slow_engine, is_last_resort, is_stranded};
 use crate::manifest::spec::Placement;
 
 pub(super) use view::ServiceView;
@@ -71,9 +71,7 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     // A global replica has no other node, so nothing ever takes its place.
     if view.spec.placement != Placement::Global {
         let unfilled = view.missing(have).saturating_sub(returning + placed);
-        for replica in stranded.into_iter().skip(unfilled) {
-            plan.forget(replica);
-        }
+        drop_replaced(view, stranded, unfilled, plan);
     }
 
     let stuck = placed == 0 && view.substitutes(have) > 0 && outgoing.is_empty();
@@ -179,6 +177,26 @@ fn drop_lost_replicas<'a>(
     (waiting, stranded)
 }
 
+/// Drops the stranded replicas that have a replacement. Behind a slow engine, that must be one that
+/// already serves.
+fn drop_replaced(
+    view: &ServiceView<'_>,
+    stranded: Vec<&Arc<Replica>>,
+    unfilled: usize,
+    plan: &mut DeploymentPlan<'_, '_>,
+) {
+    let serving = view.all_active().filter(|replica| replica.is_serving());
+    let unserved = view.wanted.saturating_sub(serving.count());
+
+    for (index, replica) in stranded.into_iter().enumerate() {
+        let still_serves = replica.is_serving() && has_slow_engine(plan.state, &replica.node);
+        let needed = if still_serves { unserved } else { unfilled };
+        if index >= needed {
+            plan.forget(replica);
+        }
+    }
+}
+
 /// Drops stopped replicas, and returns the number of missing slots that are accounted for.
 ///
 /// A stop-first replacement is placed in the same entry on the same node, which has its image. A
@@ -190,6 +208,10 @@ fn drop_removed_replicas<'a>(
 ) -> usize {
     let mut returning = 0;
     for replica in &view.gone {
+        if !view.keeps_data && is_last_resort(plan.state, plan.deployment, replica) {
+            continue;
+        }
+
         let is_member = plan.state.nodes.contains_key(&replica.node);
         let returns = view.keeps_data || view.is_replaced_in_place();
         if !returns || !is_member || returning == missing {

@@ -14,6 +14,7 @@ use crate::cluster::lost_volumes;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
@@ -445,6 +446,9 @@ fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
         NodeStatus::DockerUnreachable => {
             let advice = node_loss::engine_advice(state, name);
             let problem = match node_loss::services_down(state, name) {
+                Some(services) if has_slow_engine(state, name) => {
+                    format!("Docker is not responding; services that depend on it: {services}")
+                }
                 Some(services) => format!("Docker is not responding; services down: {services}"),
                 None => "Docker is not responding".to_owned(),
             };

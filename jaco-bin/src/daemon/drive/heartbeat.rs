@@ -81,6 +81,7 @@ impl Reconciler for HeartbeatLoop {
             .status()
             .problems(engine.is_some(), member.clock.now());
         problems.extend(self.host.problems.clone());
+        problems.extend(self.engine.problem());
         let network = self.network.borrow_and_update().clone();
         let report = NodeReport {
             engine,

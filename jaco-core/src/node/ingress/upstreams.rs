@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
-use crate::cluster::stranded::is_avoided;
+use crate::cluster::stranded::{is_avoided, is_last_resort};
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
 use crate::node::mesh;
@@ -115,7 +115,7 @@ impl<'a> DeploymentUpstreams<'a> {
         (service, port): ServicePort<'_>,
     ) {
         let reached = |replica: &&Arc<Replica>| {
-            replica.is_serving()
+            (replica.is_serving() || is_last_resort(self.state, self.deployment, replica))
                 && mesh::reaches(self.state, self.node, &replica.node)
                 && !is_avoided(self.state, self.deployment, replica)
         };

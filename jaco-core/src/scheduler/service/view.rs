@@ -8,6 +8,8 @@ use std::sync::Arc;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data;
 use crate::cluster::lost_volumes::has_lost_output;
+use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::has_slow_engine;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
 use crate::scheduler::converged;
@@ -18,6 +20,7 @@ use crate::scheduler::turns::awaited_service;
 
 /// The replicas of one service, classified for planning.
 pub(in crate::scheduler) struct ServiceView<'a> {
+    state: &'a ClusterState,
     pub(super) name: &'a ServiceName,
     pub(super) spec: &'a ServiceSpec,
     /// The rules for replacing replicas.
@@ -57,6 +60,7 @@ impl<'a> ServiceView<'a> {
             && awaited_service(plan.state, plan.deployment, name, plan.now).is_some();
         let update = Update::of(plan.deployment, name, spec, plan.now).awaiting_turn(awaits_turn);
         let mut view = Self {
+            state: plan.state,
             name,
             spec,
             update: update.with_data(keeps_data || is_unknown),
@@ -338,9 +342,10 @@ impl<'a> ServiceView<'a> {
     }
 
     /// Returns true if an outdated replica can stop before its replacement starts. A replica that
-    /// is not serving can always stop.
+    /// is not serving can always stop. A slow engine could not start the replacement.
     pub(super) fn may_stop(&self, replica: &Replica) -> bool {
-        !self.counts_toward_target(replica) || self.update.may_stop(replica)
+        !self.counts_toward_target(replica)
+            || self.update.may_stop(replica) && !has_slow_engine(self.state, &replica.node)
     }
 
     /// Returns true for a serving replica, and for a finished job, which would run again if

@@ -1,6 +1,7 @@
 //! `jaco node remove`, including advice for a compromised node.
 
 use jaco_core::cluster::node::NodeStatus;
+use jaco_core::error::ErrorCode;
 use jaco_core::view::keys::NodeExposure;
 
 use super::drain;
@@ -43,7 +44,9 @@ pub(super) async fn run(
         removed = work => removed,
         _ = tokio::signal::ctrl_c() => Err(Failure::Silent(INTERRUPTED)),
     };
-    if removed.is_err() && was_ready {
+    let is_denied =
+        matches!(&removed, Err(Failure::Error(error)) if error.code == ErrorCode::PermissionDenied);
+    if removed.is_err() && was_ready && !is_denied {
         // Undo the drain after any failure.
         let undrained = tokio::select! {
             undrained = drain::set(context, &hostname, false) => undrained.is_ok(),
