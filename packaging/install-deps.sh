@@ -74,5 +74,12 @@ fi
 export DEBIAN_FRONTEND=noninteractive
 echo "installing$missing" >&2
 apt-get update >"$log" 2>&1 9>&-
-# shellcheck disable=SC2086
-apt-get install -y --no-install-recommends $missing >"$log" 2>&1 9>&-
+
+# Installing one package can remove another that was present in a conflicting version.
+for _ in first second; do
+    # shellcheck disable=SC2086
+    apt-get install -y --no-install-recommends $missing >"$log" 2>&1 9>&-
+    find_missing
+done
+echo "install-deps.sh: cannot install$missing next to the other packages" >&2
+exit 1

@@ -353,8 +353,10 @@ fn data_survives_a_power_cut(site: &Site<'_>) -> Result<()> {
 
 fn reboot_is_no_crash(site: &Site<'_>) -> Result<()> {
     let crashes = || -> Result<usize> {
+        // The other machine has a container that runs out of memory.
         let events = site.jaco(&["audit"])?;
-        Ok(events.matches("replica_crashed").count())
+        let crashes = events.lines().filter(|it| it.contains("replica_crashed"));
+        Ok(crashes.filter(|it| !it.contains("hungry")).count())
     };
     let before = crashes()?;
 
