@@ -79,7 +79,8 @@ fn guide_commands_work() {
     // `init` has already started the list that the guide extends.
     let file = reader.folder.join("jaco.yaml");
     let begun = std::fs::read_to_string(&file).unwrap();
-    let schedules = &blocks("jobs.md", "yaml")[0];
+    let examples = blocks("jobs.md", "yaml");
+    let schedules = examples.iter().find(|it| it.contains("schedule:")).unwrap();
     let schedules = schedules.strip_prefix("services:\n").unwrap();
     std::fs::write(&file, format!("{begun}{schedules}")).unwrap();
     reader.types(host, "jaco apply jaco.yaml").unwrap();
