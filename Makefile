@@ -95,7 +95,7 @@ test: deps ## Run every check, and all but the long tests
 test-all: ## Also run the long tests, and all other test-* targets
 	@JACO_SIM_SEEDS=300 $(MAKE) test PROFILE=all
 	@$(MAKE) test-compat test-apps test-behaviour test-engines test-benches test-cli test-arm64
-	@$(MAKE) test-machines
+	@$(MAKE) test-clients test-machines
 
 .PHONY: test-compat
 test-compat: deps ## Check the API, the data and an upgrade of the last release
@@ -116,6 +116,13 @@ test-behaviour: deps $(JACO_COMPOSE) ## Compare how small projects run with dock
 $(JACO_COMPOSE):
 	@micromamba create --quiet --yes --prefix $(CURDIR)/target/compose \
 		--channel conda-forge docker-compose=5
+
+.PHONY: test-clients
+test-clients: deps ## Use WebDAV and a browser behind oauth2-proxy (needs micromamba)
+	@[ -d target/clients ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/clients \
+		--channel conda-forge oauth2-proxy rclone
+	JACO_CLIENTS=$(CURDIR)/target/clients/bin $(CARGO) test --workspace --test integration \
+		bed_clients:: -- --ignored --nocapture
 
 .PHONY: test-machines
 test-machines: deps release $(RELEASED_PACKAGE) ## Run the package on emulated machines with Debian's kernel (JACO_KVM=1 is faster)
@@ -333,7 +340,7 @@ parity: parity-config deps build ## Also compare containers with those of docker
 parity-traefik: deps ## Compare Traefik with the routes that init writes (JACO_TRAEFIK=<path>, or micromamba)
 	@[ -x $(JACO_TRAEFIK) ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/traefik \
 		--channel conda-forge traefik=3
-	@JACO_TRAEFIK=$(JACO_TRAEFIK) $(CARGO) test --quiet -p jaco-bin --test integration \
+	@JACO_TRAEFIK=$(JACO_TRAEFIK) $(CARGO) test --quiet --workspace --test integration \
 		bed_traefik -- --ignored --nocapture
 
 .PHONY: soak-sim

@@ -23,7 +23,7 @@ jobs:
       # Test clusters create namespaces and run Docker Engines, whose storage cannot be an overlay.
       options: --privileged --init --cgroupns host --volume /var/lib/jaco-bed
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The compatibility check reads the commit of the last release.
           fetch-depth: 0
@@ -48,11 +48,11 @@ jobs:
           - {goal: dist-arm64, targets: aarch64-unknown-linux-gnu}
           - {goal: dist-cli, targets: aarch64-apple-darwin x86_64-pc-windows-gnu}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup target add ${{ matrix.targets }} && packaging/install-deps.sh rpm
       - run: make ${{ matrix.goal }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.goal }}
           path: dist/
@@ -65,11 +65,11 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           ref: ${{ github.ref }}
           fetch-depth: 0
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: built
       - run: mkdir dist && for goal in built/*; do cp "$goal"/* dist; done

@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use jaco_adapters::acme::read_certificate;
+use jaco_adapters::transport::pki::missing_issuer;
 use jaco_core::certs::import::{ImportError, MAX_PEM_BYTES};
 use jaco_testkit::certificates::{EC, RSA, self_signed};
 
@@ -69,4 +70,38 @@ fn unusable_files_are_rejected_with_their_reason() {
     ] {
         assert_eq!(read_certificate(chain, key), Err(expected));
     }
+}
+
+#[test]
+fn files_without_a_final_newline_can_be_joined() {
+    let [chain, key, _] = files(EC, "-traditional");
+    let [intermediate, ..] = files(EC, "-traditional");
+    let joined = format!("{}{}{key}", chain.trim_end(), intermediate.trim_end());
+
+    let (stored, _) = read_certificate(&joined, &joined).unwrap();
+    assert_eq!(stored, format!("{chain}{intermediate}"));
+
+    let damaged = format!("{chain} x{intermediate}");
+    assert_eq!(
+        read_certificate(&damaged, &key),
+        Err(ImportError::ChainNotPem)
+    );
+}
+
+#[test]
+fn missing_issuer_is_named() {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut authority = rcgen::CertificateParams::default();
+    authority
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "Shop CA");
+    let root = authority.self_signed(&key).unwrap().pem();
+    let issuer = rcgen::Issuer::new(authority, &key);
+    let leaf = rcgen::CertificateParams::default()
+        .signed_by(&key, &issuer)
+        .unwrap()
+        .pem();
+
+    assert_eq!(missing_issuer(&leaf).unwrap(), "CN=Shop CA");
+    assert_eq!(missing_issuer(&(leaf + &root)), None);
 }

@@ -456,6 +456,67 @@ fn wildcards_are_issued_and_renewed_by_dns() {
     .unwrap();
 }
 
+/// A hook that fails its first call and any call during another. It publishes a record only five
+/// seconds after it has returned.
+const SLOW_HOOK: &str = r#"set -e
+mkdir "$1.busy" || { touch "$1.overlap"; exit 1; }
+sleep 0.2
+rmdir "$1.busy"
+[ -e "$1.called" ] || { touch "$1.called"; exit 1; }
+[ "$2" = present ] || exit 0
+script='k="/usr/sbin/knotc --config $0"; $k zone-begin slow.test
+$k -- zone-set slow.test $1 60 TXT "\"$2\""; $k zone-commit slow.test'
+(sleep 5; flock "$1" sh -c "$script" "$1" "$3" "$4") >/dev/null 2>&1 &
+"#;
+
+#[test]
+fn orders_survive_a_slow_provider_and_follow_a_cname() {
+    let bed = bed("slowdns", 1);
+    let knot = bed
+        .acme()
+        .start_name_server(&["slow.test"], "c2VjcmV0")
+        .unwrap();
+    let knot = knot.display().to_string();
+    let alias = "zone-set slow.test _acme-challenge.c 60 CNAME delegated.slow.test.";
+    for command in ["zone-begin slow.test", alias, "zone-commit slow.test"] {
+        let words = ["--config", &knot].into_iter().chain(command.split(' '));
+        assert_eq!(run("/usr/sbin/knotc", &Vec::from_iter(words), b""), "OK\n");
+    }
+
+    let hook = json!({"command": ["/bin/sh", "-c", SLOW_HOOK, "hook", knot]});
+    let zones = json!([{"zone": "slow.test", "wait": "1s", "provider": hook}]);
+    let bed = form(bed, &[], &zones);
+    let (host, project) = (bed.host(1), Project::new("slowdns").unwrap());
+    let domains = ["a", "b", "c"].map(|name| format!("*.{name}.slow.test"));
+    write(&bed, &project, &domains);
+    apply(host, &project);
+
+    for domain in &domains {
+        wait_for(host, domain, "issued");
+    }
+    assert_eq!(events(host, "certificate_failed"), [] as [Value; 0]);
+    assert!(!std::fs::exists(format!("{knot}.overlap")).unwrap());
+}
+
+#[test]
+fn address_gets_a_certificate_after_a_brief_outage_of_the_ca() {
+    let bed = form(bed("ipcert", 1), &[], &json!([]));
+    let (host, project) = (bed.host(1), Project::new("ipcert").unwrap());
+    let address = host.address().to_string();
+    bed.acme().stop().unwrap();
+    write(&bed, &project, std::slice::from_ref(&address));
+    host.jaco_text(&["apply", &project.path("jaco.yaml")])
+        .unwrap();
+
+    std::thread::sleep(Duration::from_secs(2));
+    bed.acme().start(&[]).unwrap();
+
+    wait_for(host, &address, "issued");
+    assert_eq!(events(host, "certificate_failed"), [] as [Value; 0]);
+    let is_served = || fetched(&bed, host, host.address(), &address) == "2 200";
+    poll_until(SOON, "the address is served over TLS", is_served).unwrap();
+}
+
 /// Approves the hosts that start with `shop`.
 const APPROVER: &str = r#"#!/bin/sh
 case "$QUERY_STRING" in domain=shop*) ;; *) printf 'Status: 404 Not Found\r\n' ;; esac

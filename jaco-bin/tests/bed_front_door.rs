@@ -95,7 +95,7 @@ fn domains_and_pages(bed: &Bed) {
     on_every_node(bed, "the error page is served compressed", |host| {
         let url = "http://shop.test/missing";
         let page = curl(host, &["-i", "--compressed", "-HAccept: text/html", url]);
-        page.contains("content-encoding: ") && page.ends_with(&"<p>Lost".repeat(200))
+        page.contains("Content-Encoding: ") && page.ends_with(&"<p>Lost".repeat(200))
     });
 }
 

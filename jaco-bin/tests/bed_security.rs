@@ -70,6 +70,38 @@ fn project(bed: &Bed, name: &str, service: &str, rest: &str) -> Project {
     project
 }
 
+/// Asserts that a token with `--domain` adds a route only for that domain.
+fn assert_domains_are_limited(bed: &Bed, web: &Project) {
+    let limits = ["--deployment", "site", "--domain", "*.site.test"];
+    let issue = [&["--name", "site"], &limits[..]].concat();
+    let holder = Holder::of(bed.host(1), web, &issue);
+
+    let site = project(bed, "site", "init: true", "");
+    let file = site.path("jaco.yaml");
+    let route = |domain: &str| {
+        let route = format!("{{domain: {domain}, service: web, port: 80, tls: off}}");
+        let text = format!("deployment: site\nroutes: [{route}]\n");
+        site.write("jaco.yaml", &text).unwrap();
+    };
+
+    route("other.test");
+    assert_eq!(holder.refused(&["apply", &file]), "permission_denied");
+    route("www.site.test");
+    holder.can(&["apply", &file]);
+}
+
+/// Asserts that an escape sequence in a message of the engine does not reach the terminal.
+fn assert_escapes_are_not_printed(bed: &Bed) {
+    let host = bed.host(1);
+    let escape = project(bed, "escape", r#"user: "a\e[31mb""#, "");
+    host.jaco_json(&["apply", &escape.path("jaco.yaml")])
+        .unwrap();
+
+    let why = || host.jaco_text(&["why", "escape/web"]).unwrap_or_default();
+    poll_until(SOON, "the reason is shown", || why().contains("[31mb")).unwrap();
+    assert!(!why().contains('\u{1b}'));
+}
+
 /// Asserts that the cluster accepts a write and that its daemons use little memory.
 fn assert_healthy(bed: &Bed, number: usize) {
     let scale = format!("web/web={}", 1 + number % 2);
@@ -173,6 +205,8 @@ fn token_rights_are_enforced() {
         "{seen}"
     );
     assert_eq!(scoped.refused(&["scale", "web/web=1"]), "permission_denied");
+    assert_domains_are_limited(&bed, &web);
+    assert_escapes_are_not_printed(&bed);
     let reader = Holder::of(
         host,
         &web,

@@ -7,9 +7,10 @@ use std::process::{Child, Command};
 
 use anyhow::ensure;
 use jaco_testkit::bed::http::{Request, Response};
-use jaco_testkit::bed::{Host, SOON, poll_ok};
+use jaco_testkit::bed::{Host, SOON, poll_ok, poll_until};
 use jaco_testkit::project::Project;
-use serde_json::Value;
+use jaco_testkit::traefik_setups::{self, TraefikSetup};
+use serde_json::{Value, json};
 
 use crate::support::{apply, bed};
 
@@ -105,9 +106,7 @@ const BACKEND_HEADERS: [&str; 12] = [
 ];
 
 /// The observations that are known to differ, each with the beginning of the URLs where it does.
-const KNOWN_DIFFERENCES: [(&str, &str); 5] = [
-    // The ingress does not send this header.
-    ("backend x-real-ip", ""),
+const KNOWN_DIFFERENCES: [(&str, &str); 4] = [
     // The ingress adds `charset="UTF-8"` (RFC 7617).
     ("www-authenticate", "shop.test/admin/"),
     // Traefik passes a forged header on to `sso`.
@@ -122,14 +121,8 @@ struct Traefik(Child);
 
 impl Traefik {
     /// Starts Traefik on `host`, where it reads the labels from the engine.
-    fn start(host: &Host, project: &Project) -> Self {
+    fn start(host: &Host, project: &Project, flags: &[String]) -> Self {
         let program = std::env::var("JACO_TRAEFIK").expect("JACO_TRAEFIK is the path of traefik");
-        let filter = "label=jaco.service=sso";
-        let id = host.docker_text(&["ps", "-q", "--filter", filter]).unwrap();
-        let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
-        let address = host.docker_text(&["inspect", "--format", format, id.trim()]);
-        let hosts = format!("{} sso\n", address.unwrap().trim());
-        project.write("hosts", &hosts).unwrap();
         // Traefik is not in a container, so it resolves `sso` through a private /etc/hosts.
         let script = r#"mount --bind hosts /etc/hosts && exec "$0" "$@""#;
         let socket = host.engine().socket();
@@ -141,10 +134,9 @@ impl Traefik {
             .args([
                 "--global.checkNewVersion=false",
                 "--global.sendAnonymousUsage=false",
-                "--providers.docker.exposedByDefault=false",
                 &format!("--providers.docker.endpoint=unix://{}", socket.display()),
-                &format!("--entryPoints.web.address=:{TRAEFIK_PORT}"),
-            ]);
+            ])
+            .args(flags);
         Self(host.enter(|| command.spawn()).unwrap().unwrap())
     }
 }
@@ -156,8 +148,9 @@ impl Drop for Traefik {
     }
 }
 
-/// Runs `jaco init` and the commands that it prints, and applies the result.
-fn deploy(host: &Host, project: &Project) {
+/// Runs `jaco init` and the commands that it prints, and applies the result. Returns the withheld
+/// routes.
+fn deploy(host: &Host, project: &Project) -> Value {
     let run = |line: &str| {
         let mut command = Command::new("sh");
         let output = host.run(command.args(["-c", line]).current_dir(project.dir()));
@@ -168,13 +161,13 @@ fn deploy(host: &Host, project: &Project) {
     let answer: Value = serde_json::from_slice(&run("jaco init -o json")).unwrap();
     let written = fs::read_to_string(project.path("jaco.yaml")).unwrap();
     println!("{written}");
-    assert_eq!(answer["withheld_routes"], Value::Array(Vec::new()));
     for secret in answer["secrets"].as_array().unwrap() {
         run(secret["command"].as_str().unwrap());
     }
     let without_tls = format!("{written}acme: off\n");
     project.write("jaco.yaml", &without_tls).unwrap();
     apply(host, project);
+    answer["withheld_routes"].clone()
 }
 
 fn send(host: &Host, port: u16, method: &str, url: &str, header: &str) -> Response {
@@ -229,8 +222,21 @@ fn converted_routes_answer_like_traefik() {
     ] {
         project.write(name, text).unwrap();
     }
-    deploy(host, &project);
-    let _traefik = Traefik::start(host, &project);
+    assert_eq!(deploy(host, &project), json!([]));
+
+    let filter = "label=jaco.service=sso";
+    let id = host.docker_text(&["ps", "-q", "--filter", filter]).unwrap();
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    let address = host.docker_text(&["inspect", "--format", format, id.trim()]);
+    project
+        .write("hosts", &format!("{} sso\n", address.unwrap().trim()))
+        .unwrap();
+    let flags = [
+        "--providers.docker.exposedByDefault=false".to_owned(),
+        format!("--entryPoints.web.address=:{TRAEFIK_PORT}"),
+    ];
+    let _traefik = Traefik::start(host, &project, &flags);
+
     for port in [TRAEFIK_PORT, 80] {
         poll_ok(SOON, "both services answer through the proxy", || {
             let request = Request::get("wiki.test", "/").header("Cookie", "session=good");
@@ -259,4 +265,99 @@ fn converted_routes_answer_like_traefik() {
         }
     }
     assert!(unexpected.is_empty(), "{unexpected:#?}");
+}
+
+/// Returns Traefik's flags, with its ports moved to those next to JACO's, on the addresses at which
+/// the compose file publishes them.
+fn published_flags(setup: &TraefikSetup) -> Vec<String> {
+    let moved = |flag: &&str| {
+        let Some((key, port)) = flag.split_once(".address=:") else {
+            return (*flag).to_owned();
+        };
+        let is_public = setup.ports.contains(&&*format!("{port}:{port}"));
+        let address = if is_public { "" } else { "127.0.0.1" };
+        format!("{key}.address={address}:8{port:0>3}")
+    };
+
+    let logging = ["--log.level=DEBUG", "--log.filePath=traefik.log"];
+    setup.flags.iter().chain(&logging).map(moved).collect()
+}
+
+/// Returns true if a request to the host's own address reaches the application. The other container
+/// answers with a redirect.
+fn reaches_app(host: &Host, scheme: &str, port: u16, url: &str) -> bool {
+    let target = format!("::{}:{port}", host.address());
+    let mut curl = Command::new("curl");
+    curl.args(["-ks", "-m", "5", "--noproxy", "*", "--connect-to", &target]);
+    curl.args(["-o", "/dev/null", "-w", "%{http_code}"]);
+
+    let output = host.run(curl.arg(format!("{scheme}://{url}"))).unwrap();
+    output.stdout == b"200"
+}
+
+#[test]
+#[ignore = "needs Traefik; run `make parity-traefik`"]
+fn no_setup_serves_what_traefik_refuses() {
+    let bed = bed("setups", 1);
+    bed.form_cluster().unwrap();
+    let (host, project) = (bed.host(1), Project::new("setups").unwrap());
+    project
+        .write("serve.sh", include_str!("traefik/serve.sh"))
+        .unwrap();
+    project.write("hosts", "").unwrap();
+    let container = |role: &str| {
+        json!({
+            "image": bed.image("sleep:1"),
+            "command": format!("nc -ll -p 80 -e sh /serve.sh {role}"),
+            "volumes": ["./serve.sh:/serve.sh:ro"],
+            "expose": [80],
+            "init": true,
+        })
+    };
+
+    for setup in traefik_setups::all() {
+        println!("== {}", setup.name);
+        for file in ["jaco.yaml", "traefik.log"] {
+            let _ = fs::remove_file(project.path(file));
+        }
+        project
+            .write(
+                "compose.yaml",
+                &setup.compose(container("app"), container("sso")),
+            )
+            .unwrap();
+        deploy(host, &project);
+
+        let _traefik = Traefik::start(host, &project, &published_flags(&setup));
+        poll_ok(SOON, "Traefik has read the labels", || {
+            let log = fs::read_to_string(project.path("traefik.log"))?;
+            let read = log
+                .split_once("providerName=docker")
+                .map(|(_, later)| later);
+            ensure!(
+                read.is_some_and(|later| later.contains("Configuration received")),
+                "{log}"
+            );
+            Ok(())
+        })
+        .unwrap();
+        // Traefik applies a configuration at most two seconds after the previous one.
+        std::thread::sleep(std::time::Duration::from_millis(2_500));
+
+        let through_jaco = |url: &str| reaches_app(host, "http", 80, url);
+        let through_traefik = |url: &str| {
+            reaches_app(host, "http", 8080, url) || reaches_app(host, "https", 8443, url)
+        };
+        for url in &setup.served {
+            poll_until(SOON, url, || through_traefik(url) && through_jaco(url)).unwrap();
+        }
+        for url in &setup.refused {
+            assert!(
+                !through_traefik(url),
+                "{}: Traefik serves {url}",
+                setup.name
+            );
+            assert!(!through_jaco(url), "{}: JACO serves {url}", setup.name);
+        }
+    }
 }

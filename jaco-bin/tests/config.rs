@@ -67,7 +67,7 @@ fn reference_lists_every_setting_with_its_default() {
 #[test]
 fn documented_dns_providers_are_valid_and_redacted() {
     let page = include_str!("../../docs/concepts/certificates.md");
-    let (_, rest) = page.split_once("```yaml\n").unwrap();
+    let rest = &page[page.find("\nacme_dns:\n").unwrap()..];
     let (example, _) = rest.split_once("```").unwrap();
     let zones = parse(example, &environment()).unwrap().acme.zones;
     assert_eq!(zones.len(), 5);

@@ -10,6 +10,7 @@ mod bed_browser;
 mod bed_build;
 mod bed_certs;
 mod bed_cli;
+mod bed_clients;
 mod bed_cluster;
 mod bed_contents;
 mod bed_contexts;

@@ -162,6 +162,11 @@ pub fn is_domain(text: &str) -> bool {
         && !labels.iter().all(is_number)
 }
 
+/// Returns true if `text` is an IPv4 address, which a route can have in place of a domain.
+pub fn is_address(text: &str) -> bool {
+    text.parse::<std::net::Ipv4Addr>().is_ok()
+}
+
 /// The domain of a route that serves every host without a more specific one.
 pub const ANY_DOMAIN: &str = "*";
 

@@ -192,3 +192,23 @@ fn scope_selects_current_or_removed_containers() {
     assert_eq!(read(removed, LogScope::All), ["shop-gone-1 10 false"]);
     assert!(select_removed(&state, "shopping-web-1").is_empty());
 }
+
+#[test]
+fn deployment_with_many_services_displaces_no_other() {
+    let mut cluster = shop(1);
+    cluster
+        .deploy(deployment("blog", [("web", service(1, "a"))]))
+        .unwrap();
+    let now = cluster.now;
+
+    let many = (0..MAX_ARCHIVE_BYTES / MIB).map(|number| segment(&format!("s{number}"), now.0));
+    let mut few: Vec<LogSegment> = (0..10).map(|age| segment("web", now.0 - age)).collect();
+    for segment in &mut few {
+        segment.origin.deployment = "blog".into();
+    }
+
+    let all: Vec<LogSegment> = many.chain(few.clone()).collect();
+    let removed = expired(&cluster.state, &all, now);
+    assert_eq!(removed.len(), few.len());
+    assert!(few.iter().all(|segment| !removed.contains(&segment.id())));
+}

@@ -99,7 +99,7 @@ fn invalid_names_and_domains_are_rejected() {
         "shop",
         "a..b",
         "-a.b",
-        "10.0.0.1",
+        "10.0.0.256",
         "*.example",
         "a.*.example",
         "a.b/c",

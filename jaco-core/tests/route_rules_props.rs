@@ -20,10 +20,10 @@ use proptest::prelude::*;
 
 use crate::support::Project;
 
-const COMPOSE: &str = "services: {web: {image: w}, auth: {image: a}}";
+pub const COMPOSE: &str = "services: {web: {image: w}, auth: {image: a}}";
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 5));
 
-fn jaco(routes: &[&str]) -> String {
+pub fn jaco(routes: &[&str]) -> String {
     let routes = routes.iter().map(|keys| format!("  - {{{keys}}}\n"));
     let routes = routes
         .collect::<String>()
@@ -31,11 +31,11 @@ fn jaco(routes: &[&str]) -> String {
     format!("deployment: shop\nroutes:\n{routes}")
 }
 
-fn spec(routes: &[&str]) -> DeploymentSpec {
+pub fn spec(routes: &[&str]) -> DeploymentSpec {
     Project::default().spec(&jaco(routes), COMPOSE)
 }
 
-fn served(routes: &[&str]) -> RouteTable {
+pub fn served(routes: &[&str]) -> RouteTable {
     let mut cluster = Cluster::of(1);
     cluster.deploy(spec(routes)).unwrap();
     for _ in 0..10 {

@@ -15,7 +15,9 @@ const OFFICE: &str = "traefik.http.middlewares.office.ipallowlist.sourcerange=19
 /// `reason`.
 #[track_caller]
 fn check(app: &str, proxy: &str, routes: &[&str], reason: &str) {
-    let compose = format!("services: {{proxy: {{image: p, {proxy}}}, app: {{image: a, {app}}}}}");
+    let image = if proxy.contains("--") { "traefik" } else { "p" };
+    let compose =
+        format!("services: {{proxy: {{image: {image}, {proxy}}}, app: {{image: a, {app}}}}}");
     let sample = Sample::new("", compose).with("x.jar", "\0");
     let written = sample
         .with_request(|it| starter(it, Some("own.test"), &sample))
@@ -37,8 +39,8 @@ pub fn labels(labels: &[&str]) -> String {
 #[test]
 fn disabled_service_gets_no_route() {
     check(&labels(&[HOST, "traefik.enable=false"]), "", &[], "");
-    let opt_in = "command: [--providers.docker.exposedByDefault=false]";
-    check(&labels(&[HOST]), opt_in, &[], "");
+    let opt_in = "ports: ['80:80'], command: [--providers.docker.exposedByDefault=false]";
+    check(&labels(&[HOST]), opt_in, &[], "it is a proxy");
     check(
         &labels(&[HOST, "traefik.enable=true"]),
         opt_in,
@@ -94,7 +96,7 @@ fn protected_router_is_withheld() {
         let setting = format!("traefik.http.routers.a.{setting}");
         check(&labels(&[HOST, &setting]), &labels(&[LOGIN]), &[], reason);
     }
-    let for_all = "command: --entrypoints.web.http.middlewares=login";
+    let for_all = "command: --providers.docker --entrypoints.http.http.middlewares=login";
     check(&labels(&[HOST, LOGIN]), for_all, &[], "digestauth");
 }
 

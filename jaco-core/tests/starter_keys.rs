@@ -14,7 +14,10 @@ const SITE: [&str; 2] = ["caddy=a.test", "caddy.reverse_proxy={{upstreams}}"];
 /// Runs `jaco init` for the service `app`, and asserts that the result is valid.
 #[track_caller]
 fn init(app: &str) -> Starter {
-    let others = "sso: {image: s}, proxy: {image: traefik, volumes: ['/srv/auth:/auth:ro']}";
+    let others = "sso: {image: s}, proxy: {image: traefik, ports: ['80:80', '443:443'], \
+                  command: '--providers.docker --entrypoints.web.address=:80 \
+                  --entrypoints.websecure.address=:443 \
+                  --entrypoints.websecure.http.tls=true', volumes: ['/srv/auth:/auth:ro']}";
     let compose = format!("name: shop\nservices: {{{others}, app: {{image: a, {app}}}}}");
     let sample = Sample::new("", compose);
     let written = sample.with_request(|it| starter(it, None, &sample));
@@ -240,6 +243,7 @@ fn redirect_ends_the_middlewares() {
 fn router_with_tls_wins_over_the_one_for_http() {
     let written = init(&labels(&[
         HOST,
+        "traefik.http.routers.a.entrypoints=web",
         "traefik.http.routers.b.rule=Host(`a.test`)",
         "traefik.http.routers.b.tls.certresolver=acme",
         "traefik.http.routers.b.middlewares=m",
@@ -263,7 +267,8 @@ fn sticky_cookie_becomes_sticky() {
     let cookie = "traefik.http.services.web.loadbalancer.sticky.cookie=true";
     assert_keys(&init(&labels(&[HOST, cookie])), json!({"sticky": true}));
     let other = "traefik.http.routers.a.service=api";
-    assert_keys(&init(&labels(&[HOST, cookie, other])), json!({}));
+    let api = "traefik.http.services.api.loadbalancer.server.port=81";
+    assert_keys(&init(&labels(&[HOST, cookie, other, api])), json!({}));
 }
 
 #[test]

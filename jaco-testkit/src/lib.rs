@@ -16,3 +16,4 @@ pub mod routes;
 pub mod sim;
 pub mod smoke;
 pub mod soak;
+pub mod traefik_setups;

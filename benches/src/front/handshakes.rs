@@ -1,5 +1,5 @@
-//! A load generator that does a full TLS handshake for each request. The usual generators resume
-//! sessions, which skips the signature.
+//! A load generator that does a TLS handshake for each request, and checks that it is of the
+//! intended kind. wrk can neither choose nor report that.
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use jaco_adapters::transport::any_issuer;
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, HandshakeKind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -26,14 +25,18 @@ use super::sample::Sample;
 /// # Errors
 ///
 /// Fails if any request fails.
-pub(super) fn run(port: u16, clients: usize, seconds: usize) -> Result<(f64, Sample)> {
+pub(super) fn run(
+    port: u16,
+    handshake: HandshakeKind,
+    clients: usize,
+    seconds: usize,
+) -> Result<(f64, Sample)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let connector = TlsConnector::from(Arc::new(insecure_client_config(&[])?));
     let begun = Instant::now();
     let end = begun + Duration::from_secs(seconds as u64);
-    let mut times = runtime.block_on(visit_all(port, clients, end, &connector))?;
+    let mut times = runtime.block_on(visit_all(port, clients, end, handshake))?;
     let elapsed = begun.elapsed().as_secs_f64();
     times.sort_unstable();
     let at = |share: f64| {
@@ -55,16 +58,21 @@ async fn visit_all(
     port: u16,
     clients: usize,
     end: Instant,
-    connector: &TlsConnector,
+    handshake: HandshakeKind,
 ) -> Result<Vec<Duration>> {
     let mut all = JoinSet::new();
     for _ in 0..clients {
-        let connector = connector.clone();
+        let connector = connector(handshake)?;
         all.spawn(async move {
             let mut times = Vec::new();
             while Instant::now() < end {
                 let begun = Instant::now();
-                visit(port, &connector).await?;
+                let was_resumed = visit(port, &connector).await?;
+                let is_expected = was_resumed == (handshake == HandshakeKind::Resumed);
+                ensure!(
+                    is_expected || times.is_empty(),
+                    "the handshake was not {handshake:?}"
+                );
                 times.push(begun.elapsed());
             }
             anyhow::Ok(times)
@@ -77,7 +85,8 @@ async fn visit_all(
     Ok(times)
 }
 
-async fn visit(port: u16, connector: &TlsConnector) -> Result<()> {
+/// Sends one request. Returns true if the session was resumed.
+async fn visit(port: u16, connector: &TlsConnector) -> Result<bool> {
     let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     stream.set_nodelay(true)?;
     let mut stream = connector
@@ -93,7 +102,7 @@ async fn visit(port: u16, connector: &TlsConnector) -> Result<()> {
     }
     let answer = String::from_utf8_lossy(&answer);
     ensure!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-    Ok(())
+    Ok(stream.get_ref().1.handshake_kind() == Some(HandshakeKind::Resumed))
 }
 
 /// Returns a client configuration that accepts any certificate, offers `protocols` and never
@@ -103,55 +112,17 @@ async fn visit(port: u16, connector: &TlsConnector) -> Result<()> {
 ///
 /// Fails if TLS cannot be configured.
 pub fn insecure_client_config(protocols: &[&[u8]]) -> Result<ClientConfig> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyIssuer(provider)))
-        .with_no_client_auth();
+    let mut config = any_issuer::client_config();
     config.resumption = Resumption::disabled();
     config.alpn_protocols = protocols.iter().map(|it| it.to_vec()).collect();
     Ok(config)
 }
 
-/// A verifier that checks signatures but not the issuer, because each proxy has a self-signed
-/// certificate.
-#[derive(Debug)]
-struct AcceptAnyIssuer(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyIssuer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
+/// Returns a connector for one client, which keeps its own session tickets.
+fn connector(handshake: HandshakeKind) -> Result<TlsConnector> {
+    let mut config = insecure_client_config(&[])?;
+    if handshake == HandshakeKind::Resumed {
+        config.resumption = Resumption::default();
     }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        crypto::verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        crypto::verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    Ok(TlsConnector::from(Arc::new(config)))
 }

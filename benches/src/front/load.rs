@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use rustls::HandshakeKind;
 
 use super::sample::Sample;
 use super::{Front, HOST, PLAIN, handshakes};
@@ -59,9 +60,10 @@ pub fn run(front: &Front, load: Load, connections: usize, seconds: usize) -> Res
     let url = load.url(front).context("this proxy has no such port")?;
     with_cpu_time(front, || match load {
         Load::Http2 => h2load(&url, connections, seconds),
-        Load::Handshakes => handshakes::run(front.https, connections, seconds),
-        // wrk reconnects with its session ticket, so neither end computes a signature.
-        Load::Resumptions => wrk(&url, Some("Connection: close"), connections, seconds),
+        Load::Handshakes => handshakes::run(front.https, HandshakeKind::Full, connections, seconds),
+        Load::Resumptions => {
+            handshakes::run(front.https, HandshakeKind::Resumed, connections, seconds)
+        }
         _ => wrk(&url, None, connections, seconds),
     })
     .with_context(|| format!("{} {}", front.name, load.name()))

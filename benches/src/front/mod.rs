@@ -3,6 +3,7 @@
 
 pub mod compression;
 mod handshakes;
+pub mod instructions;
 pub mod load;
 mod ours;
 mod peers;

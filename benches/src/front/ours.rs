@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use jaco_adapters::ingress::{HyperIngress, IngressLimits, IngressSettings};
+use jaco_adapters::ingress::{AccessLogOutput, HyperIngress, IngressLimits, IngressSettings};
 use jaco_adapters::seal::AesSealer;
 use jaco_adapters::system::use_small_pages;
 use jaco_adapters::transport::pki;
@@ -37,7 +37,7 @@ pub struct Ours {
     pub backend: u16,
     /// The number of additional hosts, each with a route and a certificate.
     pub others: usize,
-    /// Enables the access log and discards its output.
+    /// Enables the access log, which goes to standard error.
     pub logged: bool,
     /// Enables metrics per route.
     pub metered: bool,
@@ -194,7 +194,8 @@ pub fn start_with(ours: &Ours, limits: IngressLimits) -> Result<HyperIngress> {
         limits,
         ..IngressSettings::new(at(ours.http), at(ours.https), Arc::new(sealer()))
     };
-    Ok(HyperIngress::start(settings)?)
+    let log = AccessLogOutput::Json(Box::new(io::stderr()));
+    Ok(HyperIngress::start_with_log(settings, log)?)
 }
 
 /// Creates a single-threaded runtime, because each proxy has one worker.

@@ -1,4 +1,5 @@
-//! Configures nginx, HAProxy and Caddy to do the same work as JACO's ingress.
+//! Configures nginx, HAProxy and Caddy to do the same work as JACO's ingress. Like it, each writes
+//! an access log in its usual format, to `/dev/null`.
 
 use std::path::Path;
 
@@ -85,7 +86,7 @@ pub fn nginx(files: &Path, backend: u16, others: usize) -> Result<Front> {
             "server {{ listen 127.0.0.1:{http}{backlog};\n\
              listen 127.0.0.1:{https} ssl http2{backlog};\n\
              server_name {name}; ssl_certificate {chain}; ssl_certificate_key {key};\n\
-             {location} }}\n"
+             access_log /dev/null; {location} }}\n"
         );
     }
     let stream = format!(
@@ -112,10 +113,10 @@ pub fn haproxy(files: &Path, backend: u16) -> Result<Front> {
     let (chain, key) = certificate(HOST)?;
     let pem = write(files, "haproxy.pem", &(chain + &key))?;
     let config = format!(
-        "global\n  nbthread 1\n  maxconn 4096\n\
+        "global\n  nbthread 1\n  maxconn 4096\n  log stdout format raw local0\n\
          defaults\n  mode http\n  timeout connect 2s\n  timeout client 60s\n\
          \x20 timeout server 60s\n  option http-keep-alive\n  http-reuse always\n\
-         frontend in\n  bind 127.0.0.1:{http} backlog 4096\n\
+         frontend in\n  log global\n  option httplog\n  bind 127.0.0.1:{http} backlog 4096\n\
          \x20 bind 127.0.0.1:{https} ssl crt {pem} alpn h2,http/1.1 backlog 4096\n\
          \x20 unique-id-format %[uuid()]\n  unique-id-header X-Request-Id\n\
          \x20 http-request set-header X-Forwarded-For %[src]\n\
@@ -149,7 +150,7 @@ pub fn caddy(files: &Path, backend: u16) -> Result<Front> {
     let chain = write(files, "caddy.pem", &chain)?;
     let key = write(files, "caddy.key", &key)?;
     let proxy = format!(
-        "bind 127.0.0.1\n  reverse_proxy 127.0.0.1:{backend} {{\n\
+        "bind 127.0.0.1\n  log\n  reverse_proxy 127.0.0.1:{backend} {{\n\
          \x20   header_up X-Request-Id {{http.request.uuid}}\n  }}"
     );
     let config = format!(

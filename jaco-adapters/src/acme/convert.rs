@@ -1,5 +1,6 @@
 //! Converts keys, requests and certificates between the CA's formats and the types of `jaco_core`.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use instant_acme::RenewalInfo;
@@ -45,6 +46,10 @@ pub(super) fn leaf(chain: &str) -> Result<Leaf, LeafError> {
     let names = names.map(|names| names.value.general_names.as_slice());
     let name = |name: &GeneralName<'_>| match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        GeneralName::IPAddress(octets) => {
+            let octets = <[u8; 4]>::try_from(*octets).ok()?;
+            Some(Ipv4Addr::from(octets).to_string())
+        }
         _ => None,
     };
     Ok(Leaf {

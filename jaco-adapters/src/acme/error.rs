@@ -17,6 +17,11 @@ use parking_lot::Mutex;
 /// are truncated.
 const MAX_REASON_CHARS: usize = 500;
 
+/// A failure of the network, which may end soon.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct CaUnreachable(pub(super) String);
+
 /// The status and `Retry-After` header of the last response, if it was an error.
 #[derive(Clone, Default)]
 pub(super) struct LastProblem(Arc<Mutex<Option<FailedResponse>>>);
@@ -65,7 +70,10 @@ pub(super) fn refusal(stage: Stage, error: &Error, seen: &LastProblem) -> Refusa
         (Error::Json(_), Some(status)) => format!("the CA returned HTTP {status}"),
         (error, _) => chain(error),
     };
+    let is_unreachable = matches!(error, Error::Other(cause) if cause.is::<CaUnreachable>());
+    let is_temporary = is_unreachable || status.is_some_and(|status| status.is_server_error());
     let retry_at = recorded.and_then(|recorded| recorded.retry_at);
+    let retry_at = retry_at.or(is_temporary.then(SystemTime::now));
     let since_epoch = |at: SystemTime| at.duration_since(SystemTime::UNIX_EPOCH).ok();
     let retry_at = retry_at.and_then(since_epoch);
     let too_many = status == Some(http::StatusCode::TOO_MANY_REQUESTS);
@@ -141,6 +149,26 @@ mod tests {
         for nonsense in ["", "soon", "-5", "99999999999999999999999"] {
             assert_eq!(parse_retry_after(nonsense, now), None, "{nonsense}");
         }
+    }
+
+    #[test]
+    fn overloaded_or_unreachable_ca_is_retried_within_seconds() {
+        let pause = |error: &Error, status: u16| {
+            let seen = LastProblem::default();
+            let response = http::Response::builder().status(status).body(());
+            seen.record(&response.expect("a response").into_parts().0);
+            let refusal = refusal(Stage::Order, error, &seen);
+            jaco_core::certs::retries::pause_after(&refusal, 1, Timestamp(u64::MAX))
+        };
+
+        let reset = Error::Other(CaUnreachable("connection reset".to_owned()).into());
+        assert_eq!(pause(&reset, 200), Some(Duration::from_secs(1)));
+        assert_eq!(
+            pause(&Error::Str("busy"), 503),
+            Some(Duration::from_secs(1))
+        );
+        assert_eq!(pause(&Error::Str("no"), 403), None);
+        assert_eq!(pause(&Error::Str("slow down"), 429), None);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use jaco_core::ports::HostLookup;
 use rustls::RootCertStore;
 use tower::Service;
 
-use super::error::LastProblem;
+use super::error::{CaUnreachable, LastProblem};
 use crate::transport::web::{self, Schemes, WebClient};
 
 /// Maximum time to wait for the response headers.
@@ -60,7 +60,7 @@ impl HttpClient for AcmeHttpClient {
         Box::pin(async move {
             let answer = answer
                 .await
-                .map_err(|_| other("request to the CA timed out"))?;
+                .map_err(|_| other(CaUnreachable("request to the CA timed out".to_owned())))?;
             let (head, body) = answer.map_err(|error| failed(&error))?.into_parts();
             seen.record(&head);
             let body: Limited<Incoming> = Limited::new(body, MAX_RESPONSE_BYTES);
@@ -72,10 +72,27 @@ impl HttpClient for AcmeHttpClient {
 /// Converts a client error, using its innermost cause. The outer errors add no information.
 fn failed(error: &hyper_util::client::legacy::Error) -> Error {
     let cause = web::innermost(error);
-    if error.is_connect() {
-        other(format!("cannot connect to the CA: {cause}"))
+    let message = if error.is_connect() {
+        format!("cannot connect to the CA: {cause}")
     } else {
-        other(format!("no response from the CA: {cause}"))
+        format!("no response from the CA: {cause}")
+    };
+
+    if is_tls_error(cause) {
+        other(message)
+    } else {
+        other(CaUnreachable(message))
+    }
+}
+
+/// Returns true for a failure that a retry does not fix, such as an unknown issuer.
+fn is_tls_error(error: &(dyn std::error::Error + 'static)) -> bool {
+    match error
+        .downcast_ref::<io::Error>()
+        .and_then(io::Error::get_ref)
+    {
+        Some(inner) => is_tls_error(inner),
+        None => error.is::<rustls::Error>(),
     }
 }
 

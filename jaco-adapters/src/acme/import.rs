@@ -26,7 +26,8 @@ pub fn read_certificate(chain: &str, key: &str) -> Result<(String, Leaf), Import
     check_sizes(chain, key)?;
     let certificates = pki::certificates(chain).map_err(|_| ImportError::ChainNotPem)?;
     let is_malformed = |der: &CertificateDer<'_>| X509Certificate::from_der(der).is_err();
-    if certificates.iter().any(is_malformed) {
+    let is_complete = chain.matches("CERTIFICATE-----").count() == 2 * certificates.len();
+    if !is_complete || certificates.iter().any(is_malformed) {
         return Err(ImportError::ChainNotPem);
     }
     let chain: String = certificates.iter().map(to_pem).collect();

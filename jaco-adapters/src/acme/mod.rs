@@ -47,6 +47,9 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(8);
 /// instant-acme tries three nonces per request.
 const MAX_NONCE_ATTEMPTS: usize = 4;
 
+/// The only profile in which Let's Encrypt issues certificates for IP addresses.
+const ADDRESS_PROFILE: &str = "shortlived";
+
 const HTTP: &ChallengeType = &ChallengeType::Http01;
 const DNS: &ChallengeType = &ChallengeType::Dns01;
 
@@ -298,8 +301,12 @@ async fn place(
     replaced: Option<CertificateIdentifier<'static>>,
     kind: &ChallengeType,
 ) -> Result<PlacedOrder, Error> {
-    let names = [Identifier::Dns(domain.to_string())];
+    let address = domain.as_str().parse().ok();
+    let names = [address.map_or_else(|| Identifier::Dns(domain.to_string()), Identifier::Ip)];
     let mut wanted = NewOrder::new(&names);
+    if address.is_some() && account.profiles().any(|it| it.name == ADDRESS_PROFILE) {
+        wanted = wanted.profile(ADDRESS_PROFILE);
+    }
     if let Some(replaced) = replaced {
         wanted = wanted.replaces(replaced);
     }

@@ -140,7 +140,7 @@ calls! {
         /// Revokes an operator token.
         revoke_token = TokenClient::revoke(RevokeTokenRequest) -> view::receipt::TokenRevoked;
         /// Lists the operator tokens.
-        tokens = TokenClient::list(ReadRequest) -> view::cluster::TokenList;
+        tokens = TokenClient::list(ReadRequest) -> view::cluster::DetailedTokenList;
         /// Returns the caller's name and rights.
         own_rights = TokenClient::own(Empty) -> view::cluster::OwnRights;
         /// Returns the audit log.

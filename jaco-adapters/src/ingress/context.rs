@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Cache};
 use hyper::header::HeaderValue;
-use tokio::sync::watch;
+use hyper::http::Extensions;
+use tokio::sync::{OnceCell, watch};
 
 use super::limits::IngressLimits;
 use super::pacing::Pacing;
 use super::shared::SharedState;
 use super::shutdown::{ActiveRequests, ShutdownStage};
+use super::spelling;
 use super::table::Table;
 use super::telemetry::Telemetry;
 use super::upstream::h2c::H2cConnections;
@@ -42,6 +44,7 @@ pub(crate) struct WorkerContext {
     /// Scratch buffer for bytes that are forwarded within the same poll.
     pub(crate) read_buffer: RefCell<Vec<u8>>,
     random: Cell<u64>,
+    spellings: OnceCell<Extensions>,
 }
 
 impl WorkerContext {
@@ -69,6 +72,7 @@ impl WorkerContext {
             telemetry: Rc::new(telemetry),
             read_buffer: RefCell::new(vec![0; READ_BUFFER]),
             random: Cell::new(seed),
+            spellings: OnceCell::new(),
         }
     }
 
@@ -91,6 +95,12 @@ impl WorkerContext {
         x ^= x << 17;
         self.random.set(x);
         x.wrapping_mul(0x2545_f491_4f6c_dd1d)
+    }
+
+    /// Returns the extensions that give the headers of a WebSocket handshake their usual spelling.
+    pub(crate) async fn spellings(&self) -> Extensions {
+        let spellings = self.spellings.get_or_init(spelling::response_extensions);
+        spellings.await.clone()
     }
 
     /// Closes idle and obsolete upstream connections.

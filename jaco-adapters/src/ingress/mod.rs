@@ -21,10 +21,12 @@ mod l4;
 mod limits;
 mod listen;
 mod pacing;
+mod password_checks;
 mod proxy_protocol;
 mod request;
 mod shared;
 mod shutdown;
+mod spelling;
 mod table;
 mod telemetry;
 mod upstream;
@@ -60,6 +62,7 @@ use shared::SharedState;
 use shutdown::{GracefulShutdown, ShutdownStage};
 use table::Table;
 use telemetry::access_log;
+pub use telemetry::access_log::AccessLogOutput;
 use telemetry::counts::IngressCounts;
 use worker::{WorkerShared, WorkerStats};
 
@@ -136,6 +139,18 @@ impl HyperIngress {
     ///
     /// Fails if TLS cannot be configured.
     pub fn start(settings: IngressSettings) -> std::io::Result<Self> {
+        Self::start_with_log(settings, AccessLogOutput::Events)
+    }
+
+    /// Starts the ingress like [`Self::start`], with another destination for its access log.
+    ///
+    /// # Errors
+    ///
+    /// Fails if TLS cannot be configured.
+    pub fn start_with_log(
+        settings: IngressSettings,
+        log: AccessLogOutput,
+    ) -> std::io::Result<Self> {
         let table = Arc::new(ArcSwap::from_pointee(Table::default()));
         let tls = tls::config(Arc::clone(&table)).map_err(std::io::Error::other)?;
         let (stage, stages) = watch::channel(ShutdownStage::default());
@@ -170,7 +185,7 @@ impl HyperIngress {
                 Err(error) => tracing::error!(%error, number, "failed to start ingress worker"),
             }
         }
-        access_log::start(logs, Arc::clone(&shared.counts))?;
+        access_log::start(logs, Arc::clone(&shared.counts), log)?;
         let control = Arc::new(IngressControl {
             http: settings.http,
             https: settings.https,

@@ -1,29 +1,28 @@
 //! The state behind route rules that all workers share.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use jaco_core::id::DeploymentName;
 use jaco_core::manifest::route_rules::RateLimit;
+use jaco_core::node::ingress::policy::MAX_HELD_REQUESTS;
 use jaco_core::node::ingress::rate_limit::{RateLimiter, RateUsage};
 use jaco_core::node::trust::{ProxyHeaderPolicy, TrustedPeers};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 use super::demand::WaitingHandshakes;
+use super::password_checks::PasswordChecks;
 use super::table::Table;
-
-/// Maximum number of logins that are remembered. At the limit, all are forgotten.
-const MAX_LOGINS: usize = 10_000;
-/// Maximum time that a request waits for its password to be checked.
-const LOGIN_WAIT: Duration = Duration::from_secs(5);
 
 /// Trusted proxies, rate limits and logins, and what held requests and handshakes wait for.
 pub(crate) struct SharedState {
     trusted: TrustedPeers,
     pub(crate) rate_limits: RateLimits,
     pub(crate) logins: PasswordChecks,
+    pub(crate) held: HeldRequests,
     pub(crate) handshakes: WaitingHandshakes,
     /// Notified after each new table.
     pub(crate) published: Notify,
@@ -35,12 +34,9 @@ pub(crate) struct RateLimits {
     start: Instant,
 }
 
-/// Runs password checks, which are slow by design, and remembers those that succeeded.
-pub(crate) struct PasswordChecks {
-    valid: Mutex<HashSet<Box<[u8]>>>,
-    /// One check runs at a time, so that guessing cannot take more than one core.
-    running: Arc<Semaphore>,
-}
+/// The requests that are being held. Each has a clone of its deployment's [`Arc`].
+#[derive(Default)]
+pub(crate) struct HeldRequests(Mutex<BTreeMap<DeploymentName, Arc<()>>>);
 
 impl SharedState {
     pub(super) fn new(trusted: TrustedPeers) -> Self {
@@ -50,10 +46,8 @@ impl SharedState {
                 limiter: Mutex::default(),
                 start: Instant::now(),
             },
-            logins: PasswordChecks {
-                valid: Mutex::default(),
-                running: Arc::new(Semaphore::new(1)),
-            },
+            logins: PasswordChecks::default(),
+            held: HeldRequests::default(),
             handshakes: WaitingHandshakes::new(),
             published: Notify::new(),
         }
@@ -88,34 +82,29 @@ impl RateLimits {
     }
 }
 
-impl PasswordChecks {
-    /// Runs `is_valid` on another thread, unless it has succeeded before for the same `key`.
-    /// Returns `None` if too many checks are waiting.
-    pub(crate) async fn check(
-        &self,
-        key: &[u8],
-        is_valid: impl FnOnce() -> bool + Send + 'static,
-    ) -> Option<bool> {
-        let is_known = || self.valid.lock().contains(key);
-        if is_known() {
-            return Some(true);
-        }
-        let turn = tokio::time::timeout(LOGIN_WAIT, Arc::clone(&self.running).acquire_owned());
-        let turn = turn.await.ok()?.ok()?;
-        // A browser sends many requests at once, of which only the first needs a check.
-        if is_known() {
-            return Some(true);
-        }
-        // The thread holds the permit, because it keeps running if the client disconnects.
-        let checked = tokio::task::spawn_blocking(move || (is_valid(), turn));
-        let (is_valid, _turn) = checked.await.ok()?;
-        if is_valid {
-            let mut valid = self.valid.lock();
-            if valid.len() >= MAX_LOGINS {
-                valid.clear();
-            }
-            valid.insert(key.into());
-        }
-        Some(is_valid)
+impl HeldRequests {
+    /// Counts a request until the result is dropped. Returns `None` at the deployment's limit.
+    pub(crate) fn enter(&self, deployment: &DeploymentName) -> Option<Arc<()>> {
+        let mut held = self.0.lock();
+        held.retain(|_, count| Arc::strong_count(count) > 1);
+
+        let count = held.entry(deployment.clone()).or_default();
+        (Arc::strong_count(count) <= MAX_HELD_REQUESTS).then(|| Arc::clone(count))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn held_requests_are_limited_per_deployment() {
+        let (held, shop) = (HeldRequests::default(), DeploymentName::new("shop"));
+        let mut requests: Vec<_> = std::iter::from_fn(|| held.enter(&shop)).collect();
+
+        assert_eq!(requests.len(), MAX_HELD_REQUESTS);
+        assert!(held.enter(&DeploymentName::new("blog")).is_some());
+        requests.pop();
+        assert!(held.enter(&shop).is_some());
     }
 }

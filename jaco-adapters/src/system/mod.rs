@@ -5,6 +5,8 @@ mod linux;
 #[cfg(target_os = "linux")]
 pub mod manager;
 #[cfg(target_os = "linux")]
+pub(crate) mod turns;
+#[cfg(target_os = "linux")]
 mod usage;
 
 #[cfg(target_os = "linux")]

@@ -1,6 +1,8 @@
 //! Code shared by several adapters: certificates, TLS, generated messages, listeners, histograms,
 //! netlink and an HTTP client.
 
+#[doc(hidden)]
+pub mod any_issuer;
 pub mod connect;
 #[cfg(target_os = "linux")]
 pub(crate) mod connection_slots;

@@ -256,6 +256,7 @@ fn set_validity(params: &mut CertificateParams, lifetime: Duration) {
 ///
 /// Fails if a certificate cannot be parsed or there is none.
 pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
+    let pem = with_line_breaks(pem);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let found = found.map_err(failed("read certificate"))?;
     if found.is_empty() {
@@ -265,6 +266,26 @@ pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError>
         });
     }
     Ok(found)
+}
+
+/// Separates blocks that share a line, as after `cat` of a file without a final newline.
+fn with_line_breaks(pem: &str) -> String {
+    pem.replace("----------BEGIN ", "-----\n-----BEGIN ")
+}
+
+/// Returns the issuer of the first certificate of a chain, if the chain lacks its certificate.
+pub fn missing_issuer(pem: &str) -> Option<String> {
+    let chain = certificates(pem).ok()?;
+    let parsed = chain
+        .iter()
+        .filter_map(|der| X509Certificate::from_der(der).ok());
+    let parsed: Vec<X509Certificate<'_>> = parsed.map(|(_, certificate)| certificate).collect();
+
+    let issuer = parsed.first()?.issuer();
+    let is_present = parsed
+        .iter()
+        .any(|it| it.subject().as_raw() == issuer.as_raw());
+    (!is_present).then(|| issuer.to_string())
 }
 
 /// Splits a PEM text into its certificates, without parsing them.
@@ -283,6 +304,7 @@ pub fn split(pem: &str) -> Vec<String> {
 ///
 /// Fails if the key cannot be parsed.
 pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, PkiError> {
+    let pem = zeroize::Zeroizing::new(with_line_breaks(pem));
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(failed("read private key"))
 }
 

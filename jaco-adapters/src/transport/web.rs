@@ -101,7 +101,7 @@ pub(crate) async fn with_timeout<T, E: Into<BoxError>>(
 }
 
 /// Returns the innermost cause. The outer errors of hyper name only the failed step.
-pub(crate) fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+pub(crate) fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     while let Some(inner) = error.source() {
         error = inner;
     }

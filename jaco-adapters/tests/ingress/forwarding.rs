@@ -261,7 +261,7 @@ fn generated_response_to_head_has_no_body() {
 #[test]
 fn trailers_pass_in_both_directions() {
     let upstream = Upstream::answering(|request| {
-        assert_eq!(request.trailers, "x-sum: 1\n");
+        assert_eq!(request.trailers, "X-Sum: 1\n");
         Some(
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Total\r\n\r\n\
              1\r\na\r\n0\r\nX-Total: 2\r\n\r\n"
@@ -274,7 +274,7 @@ fn trailers_pass_in_both_directions() {
          Trailer: X-Sum\r\nConnection: TE\r\n\r\n1\r\na\r\n0\r\nX-Sum: 1\r\n\r\n",
     );
     assert_eq!(response.text(), "a");
-    assert_eq!(response.trailers, "x-total: 2\n");
+    assert_eq!(response.trailers, "X-Total: 2\n");
     assert_eq!(upstream.request().header("te"), ["trailers"]);
 }
 

@@ -138,7 +138,6 @@ fn untrusted_forwarding_headers_are_removed() {
     let request = upstream.request();
     for name in [
         "forwarded",
-        "x-real-ip",
         "x-forwarded-prefix",
         "x_forwarded_for",
         "x-forwarded_ssl",
@@ -146,7 +145,8 @@ fn untrusted_forwarding_headers_are_removed() {
     ] {
         assert_eq!(request.header(name), Vec::<&str>::new(), "{name}");
     }
-    assert_eq!(request.header("x-forwarded-port"), ["80"]);
+    assert_eq!(request.header("x-forwarded-port"), ["8443"]);
+    assert_eq!(request.header("x-real-ip"), ["127.0.0.1"]);
     assert_eq!(request.header("x-realm"), ["kept"]);
     assert_eq!(request.header("x_custom"), ["kept"]);
 }

@@ -120,7 +120,7 @@ fn body_of_unknown_length_and_trailers_arrive() {
     let seen = upstream.request();
     assert_eq!(seen.text(), "abcd");
     assert_eq!(seen.header("transfer-encoding"), ["chunked"]);
-    assert!(seen.trailers.contains("x-sum: 7"), "{}", seen.trailers);
+    assert!(seen.trailers.contains("X-Sum: 7"), "{}", seen.trailers);
 }
 
 #[test]

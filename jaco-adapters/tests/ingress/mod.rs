@@ -2,13 +2,16 @@
 
 mod churn;
 mod contract;
+mod differential;
 mod drains;
+mod edges;
 mod forwarding;
 mod grpc;
 mod headers;
 mod http2;
 mod limits;
 mod listeners;
+mod logins;
 mod proxy_protocol;
 mod queries;
 mod retries;

@@ -194,7 +194,7 @@ fn malformed_upstream_response_is_502() {
         "nonsense\r\n\r\n",
         "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab",
         "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n",
-        "HTTP/1.1 200 OK\r\nA: b\r\n folded\r\n\r\n",
+        "HTTP/1.1 200 OK\r\nno colon\r\n\r\n",
     ] {
         let upstream = Upstream::answering(move |_| Some(nonsense.to_owned()));
         let answer = Rig::single(&upstream).ask(&post("x"));

@@ -5,8 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use jaco_adapters::ingress::IngressSettings;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::manifest::spec::Content;
@@ -16,30 +14,28 @@ use jaco_core::node::trust::TrustedPeers;
 use jaco_core::ports::IngressProxy;
 use jaco_testkit::routes::policy;
 
-use super::support::{
-    DEADLINE, Message, Rig, Upstream, addresses, closed_address, ok, post, route, sealer,
-};
+use super::support::{DEADLINE, Message, Rig, Upstream, addresses, post, route, sealer};
 
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
-fn with_policy(upstreams: &[&Upstream], policy: RoutePolicy) -> Route {
+pub(super) fn with_policy(upstreams: &[&Upstream], policy: RoutePolicy) -> Route {
     Route {
         policy: Some(Arc::new(policy)),
         ..route("", false, &addresses(upstreams))
     }
 }
 
-fn rig(upstream: &Upstream, policy: RoutePolicy) -> Rig {
+pub(super) fn rig(upstream: &Upstream, policy: RoutePolicy) -> Rig {
     let rig = Rig::new();
     rig.add("a.test", with_policy(&[upstream], policy));
     rig
 }
 
-fn request(headers: &str) -> String {
+pub(super) fn request(headers: &str) -> String {
     format!("GET /page?x=1 HTTP/1.1\r\nHost: a.test\r\n{headers}\r\n")
 }
 
-fn blob(text: &str) -> Arc<Content> {
+pub(super) fn blob(text: &str) -> Arc<Content> {
     Arc::new(Content::of(text.as_bytes().to_vec()))
 }
 
@@ -75,77 +71,6 @@ fn forwarded_address_counts_only_from_trusted_proxies() {
     assert_eq!(status(&balanced, "203.0.113.5"), 200);
     assert_eq!(status(&balanced, "203.0.113.5, 198.51.100.1"), 403);
     assert_eq!(status(&balanced, "203.0.113.5, unknown"), 403);
-}
-
-#[test]
-fn basic_auth_accepts_every_htpasswd_format() {
-    let users = "# staff\r\n\
-        apr:$apr1$xy$94JxxwMvxqQwA3Iid6OL9.\r\n\
-        long:$apr1$abcdefgh$5MT.bUwCwhCf2blpqTwiG/\n\
-        bcrypt:$2y$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW\n\
-        sha:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n\
-        plain:secret\nunknown:$6$salt$hash\nempty:\n";
-    let upstream = Upstream::answering(|it| Some(ok(&it.header("x-forwarded-user").join(","))));
-    let mut policy = policy("basic_auth: {secret: users, realm: Shop}");
-    let unloaded = rig(&upstream, policy.clone());
-    assert_eq!(unloaded.get("/").status(), 503);
-
-    policy.blobs.insert(String::new(), blob(users));
-    let rig = rig(&upstream, policy);
-    let log_in = |credentials: &str| {
-        let encoded = STANDARD.encode(credentials);
-        let claim = "X-Forwarded-User: root\r\n";
-        rig.ask(&request(&format!(
-            "Authorization: Basic {encoded}\r\n{claim}"
-        )))
-    };
-    let challenge = rig.get("/");
-    assert_eq!(challenge.status(), 401);
-    assert!(challenge.header("www-authenticate")[0].starts_with("Basic realm=\"Shop\""));
-    for user in ["apr", "bcrypt", "sha", "plain"] {
-        assert_eq!(log_in(&format!("{user}:secret")).text(), user);
-        assert_eq!(log_in(&format!("{user}:secreT")).status(), 401, "{user}");
-        assert_eq!(log_in(&format!("{user}:")).status(), 401, "{user}");
-    }
-    assert_eq!(log_in("long:correct horse battery staple").text(), "long");
-    for wrong in ["other:secret", "unknown:$6$salt$hash", "empty:", "plain"] {
-        assert_eq!(log_in(wrong).status(), 401, "{wrong}");
-    }
-}
-
-#[test]
-fn forward_auth_decides_and_names_the_user() {
-    let server = Upstream::answering(|question| {
-        let head = match question.header("cookie")[..] {
-            ["session=1"] => "200 OK\r\nRemote-User: ada\r\nSet-Cookie: session=2",
-            _ => "302 Found\r\nLocation: https://login.test/",
-        };
-        Some(format!("HTTP/1.1 {head}\r\nContent-Length: 2\r\n\r\nhi"))
-    });
-    let upstream = Upstream::text("inside");
-    let mut policy = policy("forward_auth: 'http://auth:9091/verify?a=b'");
-    policy.authenticators = route("", false, &[server.address]).upstreams;
-    let rig = rig(&upstream, policy.clone());
-
-    let denied = rig.ask(&post("order"));
-    assert_eq!(denied.header("location"), ["https://login.test/"]);
-    assert!(upstream.requests().is_empty() && server.request().body.is_empty());
-    assert_eq!(server.request().header("x-forwarded-method"), ["POST"]);
-
-    let forged = "Remote-User: root\r\nRemote_Groups: admin\r\nX-Original-URL: /public\r\n";
-    let admitted = rig.ask(&request(&format!("Cookie: session=1\r\n{forged}")));
-    assert_eq!(admitted.text(), "inside");
-    assert_eq!(admitted.header("set-cookie"), ["session=2"]);
-    assert_eq!(upstream.request().header("remote-user"), ["ada"]);
-    assert!(upstream.request().header("remote_groups").is_empty());
-    let question = &server.requests()[1];
-    assert_eq!(question.first(), "GET /verify?a=b HTTP/1.1");
-    assert_eq!(question.header("x-forwarded-host"), ["a.test"]);
-    assert_eq!(question.header("x-forwarded-uri"), ["/page?x=1"]);
-    assert!(question.header("x-original-url").is_empty());
-
-    policy.authenticators = route("", false, &[closed_address()]).upstreams;
-    assert_eq!(self::rig(&upstream, policy).get("/").status(), 503);
 }
 
 #[test]
@@ -304,7 +229,7 @@ fn page(headers: &'static str) -> Upstream {
     })
 }
 
-fn decoder<'a>(coding: &str, bytes: &'a [u8]) -> Box<dyn Read + 'a> {
+pub(super) fn decoder<'a>(coding: &str, bytes: &'a [u8]) -> Box<dyn Read + 'a> {
     match coding {
         "zstd" => Box::new(zstd::Decoder::new(bytes).unwrap()),
         "br" => Box::new(brotli::Decompressor::new(bytes, 4_096)),
@@ -322,7 +247,7 @@ fn text_is_compressed_by_default() {
         client.send(&request(&format!("Accept-Encoding: {coding}\r\n")));
         let response = client.response();
         assert_eq!(response.header("content-encoding"), [coding]);
-        assert_eq!(response.header("etag"), ["W/\"1\""]);
+        assert_eq!(response.header("etag"), ["\"1\""]);
         assert_eq!(response.header("vary"), ["Accept-Encoding"]);
         let text = std::io::read_to_string(decoder(coding, &response.body)).unwrap();
         assert!(text == "page ".repeat(1_000) && response.body.len() < 200);

@@ -274,7 +274,7 @@ fn only_announced_and_harmless_trailers_reach_the_upstream() {
         "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\
          Trailer: X-Sum, Host\r\n\r\n0\r\nX-Sum: 1\r\nHost: b.test\r\nX-Other: 2\r\n\r\n",
     );
-    let body = received.recv_timeout(DEADLINE).unwrap();
+    let body = received.recv_timeout(DEADLINE).unwrap().to_lowercase();
     assert!(body.contains("x-sum: 1"), "{body}");
     assert!(
         !body.contains("b.test") && !body.contains("other"),

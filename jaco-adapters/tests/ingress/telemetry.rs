@@ -2,17 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
-use jaco_adapters::ingress::IngressSettings;
+use jaco_adapters::ingress::{AccessLogOutput, HyperIngress, IngressSettings};
 use jaco_adapters::metrics::Metrics;
+use jaco_core::node::ingress::RouteTable;
 use jaco_core::ports::ingress_proxy::IngressProxy;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use super::support::{Rig, Upstream, closed_address, get, ok, route, sealer, until};
+use super::support::{
+    DEADLINE, Rig, Upstream, Wire, closed_address, get, ok, route, sealer, until,
+};
 
 type Line = BTreeMap<String, String>;
 
@@ -221,4 +225,37 @@ fn response_counts_survive_table_changes() {
     rig.ingress.publish(Arc::default());
     let gone = || !metrics.page().contains("a.test");
     until("the workers have released the old table", gone);
+}
+
+#[tokio::test]
+async fn json_access_log_has_the_fields_of_the_events() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    let writer: Box<dyn Write + Send> = Box::new(writer);
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let settings = IngressSettings::new(any, any, Arc::new(sealer()));
+    Log::start();
+    let ingress = HyperIngress::start_with_log(settings, AccessLogOutput::Json(writer)).unwrap();
+    let upstream = Upstream::text("one");
+    let mut table = RouteTable::default();
+    table
+        .domains
+        .insert("a.test".into(), vec![route("", false, &[upstream.address])]);
+    ingress.publish(Arc::new(table));
+
+    let mut client = Wire::connect(ingress.http_address().unwrap());
+    client.send(&get("a.test", "/a\\b?secret"));
+    client.response();
+
+    let (sender, lines) = mpsc::channel();
+    std::thread::spawn(move || sender.send(BufReader::new(reader).lines().next()));
+    let line = lines.recv_timeout(DEADLINE).unwrap().unwrap().unwrap();
+    let line: serde_json::Value = serde_json::from_str(&line).unwrap();
+    assert_eq!(line["message"], "request");
+    assert_eq!(line["path"], "/a\\b");
+    assert_eq!(line["status"], 200);
+    assert_eq!(line["upstream"], upstream.address.to_string());
+    assert_eq!(
+        line["request_id"],
+        upstream.request().header("x-request-id")[0]
+    );
 }

@@ -298,7 +298,7 @@ pub(super) struct Init {
     /// prompt on a terminal)
     #[arg(long, value_parser = domain)]
     pub(super) domain: Option<String>,
-    /// Use a temporary domain that resolves to a node without DNS setup, over plain HTTP
+    /// Use a node's public IP address, or else a temporary domain over plain HTTP
     #[arg(long = "try", conflicts_with = "domain")]
     pub(super) is_trial: bool,
 }
@@ -580,6 +580,9 @@ pub(super) struct IssueToken {
     /// Limit the token to these deployments, comma-separated (default: all)
     #[arg(long = "deployment", value_delimiter = ',')]
     pub(super) deployments: Vec<String>,
+    /// Limit its routes to these domains, comma-separated; *.example.com covers all names below
+    #[arg(long = "domain", value_delimiter = ',', requires = "deployments")]
+    pub(super) domains: Vec<String>,
     /// Allow services that access their host: bind mounts, devices, added capabilities
     #[arg(long)]
     pub(super) allow_host: bool,

@@ -53,7 +53,7 @@ impl Printer {
         table: impl FnOnce(&T) -> String,
     ) -> Result<(), Failure> {
         match self.format {
-            Format::Table => out(&table(value)),
+            Format::Table => out(&plain(&table(value))),
             Format::Json => out(&(serde_json::to_string_pretty(&PrintedDocument(value))
                 .map_err(Error::internal)?
                 + "\n")),
@@ -70,7 +70,7 @@ impl Printer {
         line: impl FnOnce(&T) -> String,
     ) -> Result<(), Failure> {
         match self.format {
-            Format::Table => out(&line(value)),
+            Format::Table => out(&plain(&line(value))),
             Format::Json => out(&(serde_json::to_string(&PrintedDocument(value))
                 .map_err(Error::internal)?
                 + "\n")),

@@ -38,6 +38,7 @@ pub(super) use jaco_adapters::api::client::{GetQuery, messages};
 pub(super) use jaco_adapters::release::{fetch, verify};
 pub(super) use jaco_adapters::seal::archive::is_sealed;
 pub(super) use jaco_adapters::transport::otlp::Spans;
+pub(super) use jaco_adapters::transport::pki::missing_issuer;
 pub(super) use jaco_adapters::transport::spans::SPANS;
 
 /// Environment variable that is set during shell completion, when prompts are not allowed.

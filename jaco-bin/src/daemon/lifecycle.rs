@@ -103,6 +103,7 @@ fn start_logging(level: &str, spans: Option<&wiring::Spans>) {
     if std::io::IsTerminal::is_terminal(&std::io::stderr()) {
         registry.with(text.with_filter(filter)).init();
     } else {
+        wiring::use_json_access_log();
         let json = text.json().flatten_event(true);
         registry.with(json.with_filter(filter)).init();
     }

@@ -47,6 +47,10 @@ impl fmt::Display for Role {
     }
 }
 
+/// Marks an entry of [`Rights::deployments`] as a domain. No deployment has such a name, and older
+/// versions refuse to issue a token with one.
+const DOMAIN_PREFIX: &str = "domain:";
+
 /// The rights of a token or caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
@@ -81,6 +85,36 @@ impl Rights {
             role,
             ..Self::default()
         }
+    }
+
+    /// Returns the entry of [`Self::deployments`] that allows routes for a domain or a pattern.
+    pub fn domain_entry(pattern: &str) -> String {
+        format!("{DOMAIN_PREFIX}{}", pattern.to_ascii_lowercase())
+    }
+
+    /// Returns the domains and patterns that the caller's routes are limited to, if there are any.
+    pub fn domains(&self) -> impl Iterator<Item = &str> {
+        let entries = self.deployments.iter().flatten();
+        entries.filter_map(|entry| entry.as_str().strip_prefix(DOMAIN_PREFIX))
+    }
+
+    /// Returns these rights without the entries for domains.
+    #[must_use]
+    pub(crate) fn without_domains(mut self) -> Self {
+        if let Some(entries) = &mut self.deployments {
+            entries.retain(|entry| !entry.as_str().starts_with(DOMAIN_PREFIX));
+        }
+        self
+    }
+
+    /// Returns true if one of [`Self::domains`] covers a route's domain. `*.example.com` covers all
+    /// names below it, and `*` covers everything.
+    pub(crate) fn lists_domain(&self, domain: &str) -> bool {
+        self.domains()
+            .any(|pattern| match pattern.strip_prefix('*') {
+                Some(suffix) => domain.ends_with(suffix),
+                None => domain == pattern,
+            })
     }
 
     /// Returns true if these rights apply to `deployment`.

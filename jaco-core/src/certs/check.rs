@@ -12,7 +12,7 @@ pub struct Leaf {
     pub not_before: Timestamp,
     /// The end of the validity period.
     pub not_after: Timestamp,
-    /// The DNS names, in lower case.
+    /// The DNS names in lower case, and the IPv4 addresses.
     pub names: Vec<String>,
 }
 

@@ -19,6 +19,10 @@ pub const DEFAULT_WAIT: Duration = Duration::from_secs(60);
 /// The limit for [`ChallengeZone::wait`], which leaves the CA time before the order times out.
 const MAX_WAIT: Duration = Duration::from_secs(30 * 60);
 
+/// Maximum time after [`ChallengeZone::wait`] for which an order waits for the zone's name servers.
+/// With split DNS, those that a node can see never get the record.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
 /// A DNS zone in which the leader can create challenge records.
 #[derive(Clone, Debug)]
 pub struct ChallengeZone {
@@ -138,6 +142,41 @@ pub fn zone_for<'a>(zones: &'a [ChallengeZone], domain: &Domain) -> Option<&'a C
     let containing = zones.iter().filter(|zone| zone.contains(domain));
     let innermost = containing.max_by_key(|zone| zone.name.as_str().len());
     innermost.filter(|zone| zone.all_domains || is_wildcard(domain))
+}
+
+/// Returns the zone whose provider can create the record `name` for `domain`. After a CNAME, that
+/// may be another zone than the domain's. A program gets every name.
+pub fn zone_of_record<'a>(
+    zones: &'a [ChallengeZone],
+    domain: &Domain,
+    name: &str,
+) -> Option<&'a ChallengeZone> {
+    let (own, name) = (zone_for(zones, domain)?, Domain::new(name));
+    let containing = zones.iter().filter(|zone| zone.contains(&name));
+    let is_program = matches!(own.provider, DnsProviderSettings::Command(_));
+
+    let innermost = containing.max_by_key(|zone| zone.name.as_str().len());
+    innermost.or(is_program.then_some(own))
+}
+
+/// Returns a name that has no record of its own, and so shows what a wildcard next to the
+/// challenge's record points to.
+pub fn unused_name(domain: &Domain) -> String {
+    format!("_jaco{}", record_name(domain))
+}
+
+/// Returns the name at which to create the record of a challenge. `alias` is the target of a CNAME
+/// at [`record_name`], and `wildcard` that of one at [`unused_name`]. A new record overrides a
+/// wildcard, so that one is not followed.
+pub fn delegated_name(domain: &Domain, alias: Option<String>, wildcard: Option<&str>) -> String {
+    let is_name = |name: &str| is_host_name(&name.replace('_', "a"));
+    let delegated = alias.filter(|alias| wildcard != Some(alias) && is_name(alias));
+    delegated.unwrap_or_else(|| record_name(domain))
+}
+
+/// Returns true if an order keeps waiting while a name server lacks its record.
+pub fn awaits_propagation(zone: &ChallengeZone, order: &Order, now: Timestamp) -> bool {
+    now < order.at + zone.wait + PROPAGATION_TIMEOUT
 }
 
 /// Returns the name of the TXT record for `domain`. A wildcard shares it with its parent.

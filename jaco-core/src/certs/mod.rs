@@ -14,6 +14,7 @@ pub(crate) mod names;
 pub mod on_demand;
 mod preflight;
 mod renewal;
+pub mod retries;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

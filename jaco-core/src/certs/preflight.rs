@@ -18,6 +18,11 @@ use crate::time::Timestamp;
 /// within seconds.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(60 * 60));
 
+/// The number of failures after which a validation is tried only once a day. Let's Encrypt pauses
+/// a name after 1,152 in a row.
+const HOURLY_VALIDATIONS: u32 = 48;
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// The challenge path at which a node identifies its cluster.
 pub const PROBE_PATH: &str = "/.well-known/acme-challenge/jaco-probe";
 
@@ -70,6 +75,8 @@ pub(crate) fn next_attempt_at(
 
     if failure.stage == Stage::Preflight && is_routed(state, certificate) {
         Some(failure.at + BACKOFF.delay(failure.attempts))
+    } else if failure.stage == Stage::Validation && failure.attempts >= HOURLY_VALIDATIONS {
+        Some(failure.next_attempt_at.max(failure.at + DAY))
     } else {
         Some(failure.next_attempt_at)
     }

@@ -1,5 +1,6 @@
 //! Renewal times, including ACME Renewal Information (RFC 9773).
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::cluster::certs::{Issued, Renewal};
@@ -11,11 +12,14 @@ use crate::time::Timestamp;
 const RENEWAL_INFO_RETRY_AFTER: Duration = Duration::from_secs(6 * 60 * 60);
 const MIN_RENEWAL_INFO_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const MAX_RENEWAL_INFO_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+/// The lifetimes of short-lived certificates. Let's Encrypt's is 160 hours.
+const SHORT_LIFETIMES: Range<Duration> = Duration::from_hours(48)..Duration::from_hours(240);
 
 /// Returns the time at which to renew a certificate.
 ///
 /// This is a point in the CA's suggested window, derived from the serial number to spread renewals.
-/// Without a window, it is two thirds into the validity period.
+/// Without a window, it is two thirds into the validity period, or half way for a certificate that
+/// is valid for a few days, as those for IP addresses are.
 pub fn renew_at(issued: &Issued, renewal: &Renewal) -> Timestamp {
     match renewal.window {
         Some((start, end)) => {
@@ -23,7 +27,10 @@ pub fn renew_at(issued: &Issued, renewal: &Renewal) -> Timestamp {
             let offset = stable_hash(&issued.serial) % length.max(1);
             start + Duration::from_millis(offset)
         }
-        None => issued.not_before + issued.not_after.since(issued.not_before) * 2 / 3,
+        None => match issued.not_after.since(issued.not_before) {
+            lifetime if SHORT_LIFETIMES.contains(&lifetime) => issued.not_before + lifetime / 2,
+            lifetime => issued.not_before + lifetime * 2 / 3,
+        },
     }
 }
 

@@ -67,14 +67,18 @@ pub fn key(kind: FileKind, name: &str) -> String {
 
 /// Returns the cluster secrets and configs that a deployment uses, as `(kind, name)`.
 pub fn used(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str)> {
+    let logins = spec.routes.iter().flat_map(|it| &it.rules.basic_auth);
+    mounted(spec).chain(logins.map(|auth| (FileKind::Secret, auth.secret.as_str())))
+}
+
+/// Returns those of the [`used`] files that containers can read.
+pub(crate) fn mounted(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str)> {
     let services = spec.services.values();
     let trees = services.flat_map(|service| file_trees(&service.container));
-    let mounted = trees.flat_map(|tree| {
+    trees.flat_map(|tree| {
         let names = tree.files.iter().filter_map(|file| file.shared.as_deref());
         names.map(|name| (tree.kind, name))
-    });
-    let logins = spec.routes.iter().flat_map(|it| &it.rules.basic_auth);
-    mounted.chain(logins.map(|auth| (FileKind::Secret, auth.secret.as_str())))
+    })
 }
 
 /// Binds a deployment to the newest version of each cluster secret and config that it uses.

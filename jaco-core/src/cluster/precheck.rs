@@ -4,6 +4,7 @@
 //! same effect in the next.
 
 mod deployments;
+mod domains;
 mod host;
 
 use std::time::Duration;

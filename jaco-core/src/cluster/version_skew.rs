@@ -10,7 +10,8 @@ use super::state::ClusterState;
 use super::voter_label::VOTER_LABEL;
 use crate::access::{Author, entry};
 use crate::error::{Error, ErrorCode};
-use crate::manifest::spec::ServiceKind;
+use crate::id::is_address;
+use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 use crate::release::Version;
 
 /// Checks that no member, up or down, is older than the version that a command needs.
@@ -44,14 +45,8 @@ pub(crate) fn check_members(state: &ClusterState, command: &Command) -> Result<(
 /// Returns the feature of a command that earlier versions lack, and the first version that has it.
 fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static str, Version)> {
     let feature = match command.plain() {
-        Command::Apply { spec, .. } => spec.services.values().find_map(|service| {
-            let extras = service.extras();
-            let group = extras.group.map(|_| "`group`");
-            let timeout = (!extras.backup_timeouts.is_empty()).then_some("`backup.timeout`");
-            group
-                .or(extras.shares_volumes.then_some("`volumes: shared`"))
-                .or(timeout)
-        })?,
+        Command::Apply { spec, .. } => newer_key(spec)?,
+        Command::TokenIssue { rights, .. } => rights.domains().next().map(|_| "`--domain`")?,
         Command::Restart {
             deployment,
             service: Some(service),
@@ -64,6 +59,24 @@ fn required_version(state: &ClusterState, command: &Command) -> Option<(&'static
         _ => return None,
     };
     Some((feature, FORMAT_2_SINCE))
+}
+
+/// Returns the first setting of a deployment that JACO 0.1 lacks.
+fn newer_key(spec: &DeploymentSpec) -> Option<&'static str> {
+    let of_services = spec.services.values().filter_map(|service| {
+        let extras = service.extras();
+        let group = extras.group.map(|_| "`group`");
+        let timeout = (!extras.backup_timeouts.is_empty()).then_some("`backup.timeout`");
+        group
+            .or(extras.shares_volumes.then_some("`volumes: shared`"))
+            .or(timeout)
+    });
+    let of_routes = spec.routes.iter().filter_map(|route| {
+        let address = is_address(route.domain.as_str()).then_some("a route for an IP address");
+        route.rules.newer_key().or(address)
+    });
+
+    of_services.chain(of_routes).next()
 }
 
 /// Returns true if a leader must reject this author's commands unless it fully supports them.

@@ -19,7 +19,7 @@ use super::schedule::Schedule;
 use super::volume_keys::VolumeSettings;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
-use crate::id::{ANY_DOMAIN, is_dns_label, is_domain};
+use crate::id::{ANY_DOMAIN, is_address, is_dns_label, is_domain};
 
 /// A decoded `jaco.yaml`, before the rules that involve the compose file have run.
 #[derive(Default)]
@@ -224,7 +224,7 @@ fn share_on_demand(routes: &mut [RouteEntry]) {
 }
 
 /// The keys of a route that have no meaning without a service.
-const FORWARDING_KEYS: [&str; 10] = [
+const FORWARDING_KEYS: [&str; 12] = [
     "service",
     "port",
     "strip_path",
@@ -235,6 +235,8 @@ const FORWARDING_KEYS: [&str; 10] = [
     "max_body",
     "sticky",
     "canary",
+    "upstream_tls",
+    "prefix_redirects",
 ];
 
 fn reject_forwarding_keys(fields: &mut Fields<'_>) {
@@ -273,7 +275,7 @@ fn aliases(view: View<'_>, main: &str) -> Option<Vec<Located<String>>> {
     let alias = located(|view| {
         let below = format!("{}.{main}", string(view)?.to_ascii_lowercase());
         let is_label = view.node.as_text().is_some_and(|it| !it.contains('.'));
-        if is_label && is_domain(&below) {
+        if is_label && is_domain(&below) && !is_address(main) {
             Some(below)
         } else {
             domain(view)
@@ -285,11 +287,11 @@ fn aliases(view: View<'_>, main: &str) -> Option<Vec<Located<String>>> {
     }
 }
 
-/// Decodes a domain, a wildcard such as `*.example.com`, or `*`.
+/// Decodes a domain, an IPv4 address, a wildcard such as `*.example.com`, or `*`.
 fn domain_pattern(view: View<'_>) -> Option<String> {
     let text = string(view)?.to_ascii_lowercase();
     let name = text.strip_suffix('.').unwrap_or(&text);
-    if name == ANY_DOMAIN || name.strip_prefix("*.").is_some_and(is_domain) {
+    if name == ANY_DOMAIN || name.strip_prefix("*.").is_some_and(is_domain) || is_address(name) {
         return Some(name.to_owned());
     }
     domain(view)

@@ -57,7 +57,9 @@ pub use resolve::{
 };
 #[doc(hidden)]
 pub use starter::DomainChoice;
-pub use starter::{Starter, StarterSecret, deployment_name, is_private, trial_domain};
+pub use starter::{
+    Starter, StarterSecret, deployment_name, is_private, trial_address, trial_domain,
+};
 
 /// The former name of [`unredacted`].
 pub use unredacted as shown;

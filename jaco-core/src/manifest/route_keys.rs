@@ -9,10 +9,11 @@ use super::read::{
     Fields, View, boolean, bytes, duration, integer, list, non_empty, parse_duration, port, string,
 };
 use super::route_rules::{
-    BasicAuth, Canary, ForwardAuth, OnDemand, RateLimit, Redirect, RouteRules,
+    BasicAuth, Canary, Cors, ForwardAuth, OnDemand, RateLimit, Redirect, RouteRules,
 };
 use crate::id::{ServiceName, is_domain};
 use crate::node::blocks::{self, Block};
+use crate::node::ingress::spellings::has_dot_segments;
 
 /// Maximum number of entries in `allow` and in `deny`.
 const MAX_BLOCKS: usize = 1_000;
@@ -41,7 +42,7 @@ const RESERVED_HEADERS: [&str; 9] = [
 ];
 
 /// The headers in which Authelia, oauth2-proxy and authentik identify the user.
-const USER_HEADERS: [&str; 13] = [
+const USER_HEADERS: [&str; 20] = [
     "remote-user",
     "remote-groups",
     "remote-name",
@@ -55,6 +56,13 @@ const USER_HEADERS: [&str; 13] = [
     "x-authentik-email",
     "x-authentik-name",
     "x-authentik-uid",
+    "x-authentik-entitlements",
+    "x-authentik-jwt",
+    "x-authentik-meta-jwks",
+    "x-authentik-meta-outpost",
+    "x-authentik-meta-provider",
+    "x-authentik-meta-app",
+    "x-authentik-meta-version",
 ];
 
 /// Takes the rules from the keys of a route. `port` is the route's own port.
@@ -81,6 +89,11 @@ pub(super) fn rules(
         error_pages: fields.take_or_default("error_pages", |it| error_pages(it, contents)),
         canary: fields.take("canary", |it| canary(it, port)),
         on_demand: fields.take_raw("on_demand", on_demand),
+        cors: fields.take("cors", cors),
+        upstream_tls: fields.take_or_default("upstream_tls", boolean),
+        prefix_redirects: fields.take_or_default("prefix_redirects", boolean),
+        maintenance_allow: fields.take_or_default("maintenance_allow", addresses),
+        auth_owner: None,
     }
 }
 
@@ -225,6 +238,10 @@ fn forward_auth(view: View<'_>) -> Option<ForwardAuth> {
 fn auth_url(view: View<'_>) -> Option<ForwardAuth> {
     let text = string(view)?;
     let url = split_url(&text).filter(|url| !url.path.contains('#'));
+    if url.as_ref().is_some_and(|url| has_dot_segments(url.path)) {
+        return view.expected("a URL without . or .. in its path");
+    }
+
     let auth = url.and_then(|url| {
         let (host, port) = if is_domain(url.host) && url.port.is_none() {
             (url.host.to_ascii_lowercase(), None)
@@ -271,6 +288,74 @@ fn on_demand(view: View<'_>) -> Option<OnDemand> {
         limit: limit.unwrap_or(default),
         ..on_demand
     })
+}
+
+fn cors(view: View<'_>) -> Option<Cors> {
+    let method = |view: View<'_>| {
+        let method = non_empty(view)?.to_ascii_uppercase();
+        if method.len() <= 32 && method.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+            return Some(method);
+        }
+        view.expected("a method such as PUT")
+    };
+    let names = |view: View<'_>| {
+        let name = |view: View<'_>| {
+            let name = string(view)?;
+            // These are only listed, so the ingress's own headers are allowed.
+            let lower = name.to_ascii_lowercase();
+            let is_reserved = RESERVED_HEADERS.contains(&lower.as_str());
+            is_reserved
+                .then_some(lower)
+                .or_else(|| header_name(view, &name))
+        };
+        list(name)(view.at_most(MAX_ENTRIES)?)
+    };
+    let options = |fields: &mut Fields<'_>| Cors {
+        origins: Vec::new(),
+        methods: fields.take_or_default("methods", |view| list(method)(view.at_most(MAX_ENTRIES)?)),
+        headers: fields.take_or_default("headers", names),
+        expose: fields.take_or_default("expose", names),
+        credentials: fields.take_or_default("credentials", boolean),
+        max_age: fields.take("max_age", timeout),
+    };
+
+    let (origins, options) = short_or_long(view, "origins", origins, options)?;
+    if options.credentials && origins.iter().any(|origin| origin == "*") {
+        let message = "with credentials, the origin * would let every site act as the user; list \
+                       the origins";
+        return view.invalid(message.to_owned());
+    }
+    let mut names = options.headers.iter().chain(&options.expose);
+    if options.credentials && names.any(|name| name == "*") {
+        let message = "with credentials, * is no wildcard to a browser; list the headers";
+        return view.invalid(message.to_owned());
+    }
+    Some(Cors { origins, ..options })
+}
+
+fn origins(view: View<'_>) -> Option<Vec<String>> {
+    let origin = |view: View<'_>| {
+        let text = string(view)?.to_ascii_lowercase();
+        let origin = text.strip_suffix('/').unwrap_or(&text);
+        // Mobile applications have origins such as `capacitor://localhost`.
+        let authority = origin.split_once("://").map(|(_, authority)| authority);
+        let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '*', ',']);
+        for (scheme, port) in [("https://", ":443"), ("http://", ":80")] {
+            if origin.starts_with(scheme) && origin.ends_with(port) {
+                return view.expected(&format!("the origin without {port}, as browsers send it"));
+            }
+        }
+        if origin == "*" || is_url_text(origin) && authority.is_some_and(is_host) {
+            return Some(origin.to_owned());
+        }
+        view.expected(r#"an origin such as https://app.example.com, without a path, or "*""#)
+    };
+
+    match view.node.as_sequence() {
+        None => Some(vec![origin(view)?]),
+        Some([]) => view.expected("a list of at least one origin"),
+        Some(_) => list(origin)(view.at_most(MAX_ENTRIES)?),
+    }
 }
 
 fn headers(view: View<'_>) -> Option<BTreeMap<String, String>> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::ServiceName;
+use crate::id::{DeploymentName, ServiceName};
 use crate::node::blocks::Block;
 
 /// What the ingress does with a request besides forwarding it. The default is a plain route.
@@ -55,6 +55,39 @@ pub struct RouteRules {
     /// The same on all routes of a domain, which is a pattern.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_demand: Option<OnDemand>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cors: Option<Cors>,
+    /// True if the service expects TLS on the route's port.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub upstream_tls: bool,
+    /// True if the service's redirects get back the prefix that `strip_path` removes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub prefix_redirects: bool,
+    /// The clients that reach the service during maintenance.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub maintenance_allow: Vec<Block>,
+    /// The deployment that routed the domain of `forward_auth` when this route was applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auth_owner: Option<DeploymentName>,
+}
+
+/// The requests that scripts of other origins may send (cross-origin resource sharing).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Cors {
+    /// Origins such as `https://app.example.com`, or `*`.
+    pub origins: Vec<String>,
+    /// The allowed methods, or empty for all.
+    pub methods: Vec<String>,
+    /// The allowed request headers, or empty for all.
+    pub headers: Vec<String>,
+    /// The response headers that scripts may read.
+    pub expose: Vec<String>,
+    /// True if requests may carry cookies and passwords.
+    pub credentials: bool,
+    /// The time for which a browser may cache the response to a preflight.
+    pub max_age: Option<Duration>,
 }
 
 /// The target of a route that only redirects.
@@ -139,6 +172,40 @@ impl RouteRules {
     pub fn admits_same_clients(&self, other: &Self) -> bool {
         (&self.allow, &self.deny) == (&other.allow, &other.deny)
             && (&self.basic_auth, &self.forward_auth) == (&other.basic_auth, &other.forward_auth)
+    }
+
+    /// Returns true if the rules check a password or a session, which must not travel in clear
+    /// text.
+    pub fn has_login(&self) -> bool {
+        self.basic_auth.is_some() || self.forward_auth.is_some()
+    }
+
+    /// Returns true if these rules reject a request that `other` may admit.
+    pub(crate) fn is_stricter_than(&self, other: &Self) -> bool {
+        let has_own_rate = self.rate_limit.is_some() && self.rate_limit != other.rate_limit;
+        let limit = |rules: &Self| rules.max_body.unwrap_or(u64::MAX);
+
+        self.is_protected() && !self.admits_same_clients(other)
+            || has_own_rate
+            || limit(self) < limit(other)
+    }
+
+    /// Returns the first key that JACO 0.1 lacks.
+    pub(crate) fn newer_key(&self) -> Option<&'static str> {
+        let keys = [
+            (self.cors.is_some(), "`cors`"),
+            (self.upstream_tls, "`upstream_tls`"),
+            (self.prefix_redirects, "`prefix_redirects`"),
+            (!self.maintenance_allow.is_empty(), "`maintenance_allow`"),
+        ];
+        keys.into_iter()
+            .find_map(|(is_set, key)| is_set.then_some(key))
+    }
+
+    /// Returns the domain of the login server, unless that is a service of the same deployment.
+    pub(crate) fn auth_domain(&self) -> Option<&str> {
+        let auth = self.forward_auth.as_ref()?;
+        auth.port.is_none().then_some(&auth.host)
     }
 
     /// Returns the hashes of the blobs that the rules refer to.

@@ -144,3 +144,17 @@ pub fn is_idempotent(method: &str) -> bool {
         "GET" | "HEAD" | "OPTIONS" | "TRACE" | "PUT" | "DELETE"
     )
 }
+
+/// Returns true if a request may use a connection that has been idle for `idle`. `announced` is the
+/// timeout from the replica's `Keep-Alive` header.
+///
+/// A request is lost if the replica closes the connection just then, and many close it after two
+/// seconds without announcing that. So a request that cannot be repeated needs a recent one.
+pub fn may_reuse(idle: Duration, announced: Option<Duration>, is_repeatable: bool) -> bool {
+    const MARGIN: Duration = Duration::from_secs(1);
+
+    match announced {
+        Some(timeout) => idle < timeout.saturating_sub(MARGIN).max(timeout / 2),
+        None => is_repeatable || idle < MARGIN,
+    }
+}

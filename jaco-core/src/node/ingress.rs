@@ -6,12 +6,16 @@
 
 pub mod approval;
 pub mod compression;
+pub mod cors;
+pub mod error_pages;
 pub mod htpasswd;
+#[doc(hidden)]
+pub mod login_servers;
 pub mod policy;
 pub mod rate_limit;
 pub mod redirect;
 pub mod slow_requests;
-mod spellings;
+pub(crate) mod spellings;
 mod upstreams;
 
 use std::borrow::Cow;
@@ -25,11 +29,13 @@ use crate::cluster::certs::{Challenge, Issued};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::state::ClusterState;
 use crate::id::{
-    ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_domain,
+    ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
 };
+use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};
 use crate::time::Timestamp;
 use policy::RoutePolicy;
+use spellings::{dots, has_dot_segments};
 pub use upstreams::Upstream;
 use upstreams::{DeploymentUpstreams, Frontend};
 
@@ -86,12 +92,14 @@ impl Route {
         self.policy.as_deref().filter(|it| it.rules.is_protected())
     }
 
-    /// Returns true if this route keeps out clients that `other` may admit.
+    /// Returns true if this route rejects requests that `other` may admit.
     fn is_stricter_than(&self, other: &Self) -> bool {
-        self.protection().is_some_and(|ours| {
-            let theirs = other.protection();
-            theirs.is_none_or(|theirs| !ours.rules.admits_same_clients(&theirs.rules))
-        })
+        self.policy
+            .as_ref()
+            .is_some_and(|ours| match &other.policy {
+                Some(theirs) => ours.rules.is_stricter_than(&theirs.rules),
+                None => ours.rules.is_stricter_than(&RouteRules::default()),
+            })
     }
 }
 
@@ -174,6 +182,11 @@ impl RouteTable {
         }
     }
 
+    /// Returns the name of the certificate for clients that send no server name: an IP address.
+    pub fn address_certificate(&self) -> Option<&Domain> {
+        (self.certificates.keys()).find(|name| is_address(name.as_str()))
+    }
+
     /// Returns true if any domain is routed, so the HTTP listener is needed.
     pub fn needs_http(&self) -> bool {
         !self.domains.is_empty()
@@ -223,24 +236,6 @@ pub fn matched_path(path: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(format!("/{}{end}", segments.join("/"))))
 }
 
-/// Returns 1 for a `.` segment and 2 for `..`, where each dot can also be written as `%2e`.
-fn dots(segment: &str) -> Option<usize> {
-    let mut rest = segment;
-    let mut count = 0;
-    while !rest.is_empty() {
-        let escaped = rest
-            .get(..3)
-            .is_some_and(|it| it.eq_ignore_ascii_case("%2e"));
-        rest = if escaped {
-            &rest[3..]
-        } else {
-            rest.strip_prefix('.')?
-        };
-        count += 1;
-    }
-    (1..=2).contains(&count).then_some(count)
-}
-
 /// Builds this node's route table: every route and published port, with the replicas that it can
 /// reach.
 pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
@@ -257,12 +252,69 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
         add_ports(&mut table, deployment, &upstreams);
     }
     add_certificates(&mut table, state);
+    remove_foreign_addresses(&mut table, state, node);
     for routes in table.domains.values_mut() {
         routes.sort_by_key(|route| std::cmp::Reverse(route.path.len()));
         mark_protected_siblings(routes);
+        guard_identity_headers(routes);
+        name_sticky_cookies(routes);
     }
-    resolve_auth_domains(&mut table);
+    resolve_login_servers(&mut table);
     table
+}
+
+/// Finds the replicas for each `forward_auth` that names a domain.
+///
+/// Only that exact domain counts, since the application behind a wildcard might approve every
+/// request. A protected route does not count either, since asking it would bypass its protection.
+fn resolve_login_servers(table: &mut RouteTable) {
+    let resolve = |route: &Route| {
+        let rules = &route.policy.as_ref()?.rules;
+        let auth = rules.forward_auth.as_ref()?;
+        let is_routed = auth.port.is_none() && table.domains.contains_key(auth.host.as_str());
+        let path = auth.path.split('?').next().filter(|_| is_routed)?;
+        let server = table.find(&auth.host, path)?;
+
+        let owner = rules.auth_owner.as_ref();
+        if owner.is_some_and(|owner| *owner != server.deployment)
+            || server.protection().is_some()
+            || has_dot_segments(path)
+            || table.is_ambiguous(&auth.host, path, server)
+        {
+            return None;
+        }
+
+        let stripped = if server.strip_path { &*server.path } else { "" };
+        let rest = auth.path.strip_prefix(stripped)?.trim_start_matches('/');
+        let uses_tls = (server.policy.as_ref()).is_some_and(|policy| policy.rules.upstream_tls);
+        Some((Arc::clone(&server.upstreams), format!("/{rest}"), uses_tls))
+    };
+
+    let servers: Vec<_> = table.domains.values().flatten().map(resolve).collect();
+    for (route, server) in table.domains.values_mut().flatten().zip(servers) {
+        if let (Some(policy), Some(server)) = (&mut route.policy, server) {
+            let policy = Arc::make_mut(policy);
+            (policy.authenticators, policy.auth_path, policy.auth_tls) = server;
+        }
+    }
+}
+
+/// Makes all routes of a domain to a service remove the user headers that this service trusts.
+fn guard_identity_headers(routes: &mut [Route]) {
+    let mut trusted: BTreeMap<ServiceName, ForwardAuth> = BTreeMap::new();
+    for route in &*routes {
+        if let Some(policy) = &route.policy
+            && let Some(auth) = &policy.rules.forward_auth
+        {
+            trusted.insert(route.service.clone(), auth.clone());
+        }
+    }
+
+    for route in routes {
+        if let Some(auth) = trusted.get(&route.service) {
+            Arc::make_mut(route.policy.get_or_insert_default()).service_auth = Some(auth.clone());
+        }
+    }
 }
 
 /// Returns true if any route has a rate limit, so that nodes must report their usage to each other.
@@ -372,8 +424,10 @@ fn policy(
 
 /// Marks the routes of a domain if a request could bypass the protection of one through another.
 fn mark_protected_siblings(routes: &mut [Route]) {
-    let protected = routes.iter().find(|route| route.protection().is_some());
-    if protected.is_some_and(|first| routes.iter().any(|it| first.is_stricter_than(it))) {
+    let Some(first) = routes.first() else { return };
+    let differs = |other: &Route| first.is_stricter_than(other) || other.is_stricter_than(first);
+
+    if routes.iter().any(differs) {
         for route in routes {
             let [literal, _] = spellings::readings(&route.path);
             Arc::make_mut(route.policy.get_or_insert_default()).guarded_prefix = Some(literal);
@@ -381,29 +435,26 @@ fn mark_protected_siblings(routes: &mut [Route]) {
     }
 }
 
-/// Finds the replicas for each `forward_auth` that names a domain.
-///
-/// Only that exact domain counts, since the application behind a wildcard might approve every
-/// request. A protected route does not count either, since asking it would bypass its protection.
-fn resolve_auth_domains(table: &mut RouteTable) {
-    let resolve = |route: &Route| {
-        let auth = route.policy.as_ref()?.rules.forward_auth.as_ref()?;
-        let is_routed = auth.port.is_none() && table.domains.contains_key(auth.host.as_str());
-        let path = auth.path.split('?').next().filter(|_| is_routed)?;
-        let server = table.find(&auth.host, path)?;
-        if server.protection().is_some() || table.is_ambiguous(&auth.host, path, server) {
-            return None;
-        }
-        let stripped = if server.strip_path { &*server.path } else { "" };
-        let rest = auth.path.strip_prefix(stripped)?.trim_start_matches('/');
-        Some((Arc::clone(&server.upstreams), format!("/{rest}")))
-    };
-    let servers: Vec<_> = table.domains.values().flatten().map(resolve).collect();
-    for (route, server) in table.domains.values_mut().flatten().zip(servers) {
-        if let (Some(policy), Some(server)) = (&mut route.policy, server) {
-            let policy = Arc::make_mut(policy);
-            (policy.authenticators, policy.auth_path) = server;
-        }
+/// Gives each service its own cookie if a domain has several with `sticky`.
+fn name_sticky_cookies(routes: &mut [Route]) {
+    let is_sticky = |route: &Route| route.policy.as_ref().is_some_and(|it| it.rules.sticky);
+    let sticky = routes.iter().filter(|route| is_sticky(route));
+    let services: BTreeSet<&ServiceName> = sticky.map(|route| &route.service).collect();
+    if services.len() < 2 {
+        return;
+    }
+
+    for route in routes.iter_mut().filter(|route| is_sticky(route)) {
+        Arc::make_mut(route.policy.get_or_insert_default()).name_cookie_after(&route.service);
+    }
+}
+
+/// Removes the certificates for the addresses of other members. A client that connects to an
+/// address sends no server name, so the ingress cannot choose among several.
+fn remove_foreign_addresses(table: &mut RouteTable, state: &ClusterState, node: &NodeName) {
+    let others = state.nodes.values().filter(|other| other.name != *node);
+    for address in others.flat_map(|other| other.addresses()) {
+        table.certificates.remove(address.to_string().as_str());
     }
 }
 

@@ -241,8 +241,9 @@ pub fn has_room(disk: Disk) -> bool {
     disk.size.saturating_sub(disk.used) >= MIN_FREE_BYTES
 }
 
-/// Returns the IDs of the segments to remove. If the archive is full, the largest services lose
-/// their oldest segments, so that a verbose service cannot displace a quiet one.
+/// Returns the IDs of the segments to remove. If the archive is full, the largest services of the
+/// largest deployments lose their oldest segments. So a verbose service cannot displace a quiet
+/// one, nor can a deployment with many services displace another.
 pub fn expired<'a>(
     state: &ClusterState,
     segments: impl IntoIterator<Item = &'a LogSegment>,
@@ -267,6 +268,15 @@ pub fn expired<'a>(
             expired.insert(segment.id());
         }
     }
+
+    kept.sort_by_key(|(used, _)| *used);
+    let mut deployments: BTreeMap<&DeploymentName, u64> = BTreeMap::new();
+    for (used, segment) in &mut kept {
+        let of_deployment = deployments.entry(&segment.origin.deployment).or_default();
+        *of_deployment += size(segment);
+        *used = *of_deployment;
+    }
+
     kept.sort_by_key(|(used, _)| *used);
     let mut total = 0;
     for (_, segment) in kept {

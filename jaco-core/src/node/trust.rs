@@ -137,7 +137,8 @@ pub fn client_address<'a>(
         && let Some(entry) = earlier.next_back()
     {
         let with_port = || entry.parse().ok().map(|it: std::net::SocketAddr| it.ip());
-        client = entry.parse().ok().or_else(with_port)?.to_canonical();
+        let bare = entry.trim_matches(['[', ']']);
+        client = bare.parse().ok().or_else(with_port)?.to_canonical();
     }
     Some(client)
 }

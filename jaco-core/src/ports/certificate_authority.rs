@@ -99,7 +99,8 @@ pub struct Refusal {
     pub reason: String,
     /// True if the CA's rate limit was reached.
     pub rate_limited: bool,
-    /// The earliest retry time requested by the CA.
+    /// The earliest retry time requested by the CA. It is the time of the failure if the CA was
+    /// unreachable or overloaded, and requested none.
     pub retry_at: Option<Timestamp>,
     /// True if the CA does not recognize the account.
     pub unknown_account: bool,

@@ -183,6 +183,38 @@ pub struct TokenRow {
     pub expires_at: Option<Timestamp>,
 }
 
+/// A [`TokenList`] with the domains of each token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DetailedTokenList {
+    pub tokens: Vec<DetailedTokenRow>,
+}
+
+/// A token with the domains that its routes are limited to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DetailedTokenRow {
+    #[serde(flatten)]
+    pub row: TokenRow,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<String>,
+}
+
+impl From<TokenList> for DetailedTokenList {
+    fn from(list: TokenList) -> Self {
+        let detailed = |row: TokenRow| DetailedTokenRow {
+            domains: row.rights.domains().map(str::to_owned).collect(),
+            row: TokenRow {
+                rights: row.rights.without_domains(),
+                ..row
+            },
+        };
+        Self {
+            tokens: list.tokens.into_iter().map(detailed).collect(),
+        }
+    }
+}
+
 /// The identity and rights of the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnRights {

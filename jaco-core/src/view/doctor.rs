@@ -18,6 +18,7 @@ use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
+use crate::node::ingress::login_servers;
 use crate::node::{host, round_trip};
 use crate::ports::consensus::ConsensusStatus;
 use crate::time::format_duration;
@@ -156,6 +157,7 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
         problems.extend(exhausted_replicas(state, deployment));
         problems.extend(lost_data(state, deployment));
         problems.extend(routes(state, deployment));
+        problems.extend(login_server(state, deployment));
         let failing = failing::services(state, deployment).into_iter();
         problems.extend(
             failing.map(|it| Problem::new(Topic::of(it.kind, &it.target), it.problem, it.advice)),
@@ -376,6 +378,19 @@ fn routes(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
             Problem::new(failing.topic(), problem, advice)
         })
         .collect()
+}
+
+/// Reports the first route of a deployment that cannot reach its login server.
+fn login_server(state: &ClusterState, deployment: &Deployment) -> Option<Problem> {
+    let mut routes = deployment.spec().routes.iter();
+    let (route, reason) = routes.find_map(|it| Some((it, login_servers::problem(state, it)?)))?;
+
+    let name = &deployment.name;
+    let topic = Topic::of(ProblemKind::ReplicaGivenUp, &format!("{name} forward_auth"));
+    let problem = format!("{}{}: {reason}", route.domain, route.path);
+    let advice =
+        format!("check which deployment should be the login server, then apply {name} again");
+    Some(Problem::new(topic, problem, advice))
 }
 
 /// Reports the services with replicas that have used up their restarts.

@@ -1,6 +1,7 @@
 //! Selects the logs that `jaco logs` reads for its target.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::cluster::apply::service_not_found;
 use crate::cluster::deployment::{Deployment, Replica};
@@ -9,6 +10,12 @@ use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::node::log_archive::LogOrigin;
+
+/// Returns the processor time that a search with a regular expression may have used after running
+/// for `elapsed`. It grows, so that a search can follow a log indefinitely.
+pub fn search_budget(elapsed: Duration) -> Duration {
+    Duration::from_secs(30) + elapsed / 10
+}
 
 /// The logs of a deployment, of one of its services, or of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Domain, NodeName, ServiceName};
 use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::{PublishedPort, RouteSpec};
-use crate::node::ingress::RESPONSE_TIMEOUT;
+use crate::node::ingress::{RESPONSE_TIMEOUT, login_servers};
 use crate::node::mesh;
 
 /// A route in the output of `jaco status` and `jaco get routes`.
@@ -137,6 +137,7 @@ pub fn detail(
             let is_forwarded = route.rules.redirect.is_none();
             let notes = note(node, ready, reached).filter(|_| is_forwarded);
             let notes = notes.into_iter().chain(closed.clone());
+            let notes = notes.chain(login_servers::problem(state, &route));
             let notes: Vec<String> = notes.collect();
             routes.push(DomainRoute {
                 path: route.path.clone(),

@@ -180,13 +180,21 @@ fn own_domains_are_ordered_before_those_of_customers() {
 fn limited_token_cannot_take_over_a_customers_host() {
     let mut cluster = hosting(5);
     demand(&mut cluster, "www.a.test");
-    let rights = Rights {
-        deployments: Some([DeploymentName::new("shop")].into()),
-        ..Rights::of(Role::Deploy)
+    let may_route = |entries: &[DeploymentName], domain| {
+        let rights = Rights {
+            deployments: Some(entries.iter().cloned().collect()),
+            ..Rights::of(Role::Deploy)
+        };
+        check_revision(&cluster.state, &spec("shop", &[domain]), &rights).is_ok()
     };
-    let may_route = |it| check_revision(&cluster.state, &spec("shop", &[it]), &rights).is_ok();
+
+    let domains = ["www.a.test", "*.a.test", "a.test"];
+    let plain = [DeploymentName::new("shop")];
+    assert_eq!(domains.map(|it| may_route(&plain, it)), [false; 3]);
+
+    let listed = ["shop".into(), Rights::domain_entry("a.test").into()];
     assert_eq!(
-        ["www.a.test", "*.a.test", "a.test"].map(may_route),
+        domains.map(|it| may_route(&listed, it)),
         [false, false, true]
     );
 }

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use jaco_core::certs::{
     CertAction, CertSettings, Leaf, PRODUCTION, Probed, STAGING, check, expiring, is_conclusive,
-    plan, probe_answer, retry_after, verdict, wake,
+    plan, probe_answer, renew_at, retries, retry_after, verdict, wake,
 };
 use jaco_core::cluster::Command;
 use jaco_core::cluster::audit::EventType;
-use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Renewal, Stage};
+use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Issued, Renewal, Stage};
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::node::ingress;
@@ -350,4 +350,48 @@ fn failed_preflight_is_retried_within_seconds_at_first() {
         cluster.now = due;
         assert_eq!(renews(&cluster), Some(Environment::Staging));
     }
+}
+
+#[test]
+fn validation_that_keeps_failing_is_tried_once_a_day() {
+    let mut cluster = shop();
+
+    let mut pauses = Vec::new();
+    for after in 0..49 {
+        let failure = CertStep::Failed {
+            stage: Stage::Validation,
+            environment: Environment::Prod,
+            reason: "the CA got no answer".to_owned(),
+            rate_limited: false,
+            retry_at: None,
+        };
+        step(&mut cluster, after, failure);
+
+        let rows = status(&cluster.state, None, None).unwrap().certs;
+        let due = rows[0].next_attempt_at.unwrap();
+        pauses.push(due.since(cluster.now));
+        cluster.now = due;
+    }
+
+    assert_eq!(pauses[46..], [MINUTE * 60, DAY, DAY]);
+}
+
+#[test]
+fn short_lived_certificate_is_renewed_half_way() {
+    let mut cluster = shop();
+    issue(&mut cluster, &settings());
+    let mut served = Issued::clone(certificate(&cluster).served.as_ref().unwrap());
+
+    served.not_after = served.not_before + DAY * 6;
+
+    let due = renew_at(&served, &Renewal::default());
+    assert_eq!(due, served.not_before + DAY * 3);
+}
+
+#[test]
+fn brief_failure_is_retried_for_half_a_minute() {
+    let pauses = (1..).map_while(retries::pause);
+
+    let seconds: Vec<u64> = pauses.map(|pause| pause.as_secs()).collect();
+    assert_eq!(seconds, [1, 2, 4, 8, 15]);
 }

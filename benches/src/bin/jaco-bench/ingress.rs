@@ -2,7 +2,8 @@
 //!
 //! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
 //! generator drives each in turn for a few seconds per round, so that noise on the machine affects
-//! all of them. JACO runs a second time with metrics on and its access log discarded.
+//! all of them. All write an access log, and JACO also counts requests, as `jacod` does by
+//! default. It runs a second time without both.
 //! `JACO_BENCH_LOADS=http,tcp` selects loads, and `JACO_BENCH_PEERS=nginx,baseline` peers.
 //! `JACO_BENCH_BASELINE` is the path of another build of
 //! this program, whose ingress then runs too.
@@ -16,7 +17,8 @@ use anyhow::{Context, Result};
 use jaco_benches::front::load::{Load, run};
 use jaco_benches::front::sample::Sample;
 use jaco_benches::front::{
-    self, Front, Ours, backend, caddy, compression, haproxy, nginx, one_worker, start_here,
+    self, Front, Ours, backend, caddy, compression, haproxy, instructions, nginx, one_worker,
+    start_here,
 };
 use jaco_benches::peer::{install, setting};
 use jaco_benches::{Row, median};
@@ -66,6 +68,9 @@ pub(crate) fn main() -> Result<()> {
     if only.is_empty() || only.contains("compression") {
         compression::run(files.path(), rounds, seconds)?;
     }
+    if only.is_empty() || only.contains("instructions") {
+        instructions::run(files.path(), port)?;
+    }
     if only.is_empty() || only.contains("memory") {
         memory(files.path(), port)?;
     }
@@ -97,14 +102,20 @@ fn fronts(files: &Path, backend: u16) -> Result<Vec<Front>> {
         ..Ours::new(backend)?
     };
     let mut fronts = vec![
-        Ours::new(backend)?.start("jaco", files)?,
-        logged.start("jaco-logged", files)?,
+        logged.start("jaco", files)?,
+        Ours::new(backend)?.start("jaco-quiet", files)?,
         nginx(files, backend, 0)?,
         haproxy(files, backend)?,
         caddy(files, backend)?,
     ];
     if let Some(program) = std::env::var_os("JACO_BENCH_BASELINE") {
-        fronts.push(Ours::new(backend)?.start_from(program.as_ref(), "baseline", files)?);
+        let ports = Ours::new(backend)?;
+        let logged = Ours {
+            logged: true,
+            metered: true,
+            ..ports
+        };
+        fronts.push(logged.start_from(program.as_ref(), "baseline", files)?);
     }
     Ok(fronts)
 }

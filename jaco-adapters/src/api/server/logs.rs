@@ -2,6 +2,7 @@
 //! follows them in order of arrival.
 
 mod follow;
+mod pattern;
 mod query;
 mod reader;
 
@@ -36,7 +37,7 @@ impl Logs for Api {
 
     async fn stream(&self, request: Request<proto::LogsRequest>) -> Reply<LogStream> {
         let (caller, request) = self.authenticated(request)?;
-        let filter = LineFilter::of(&request)?;
+        let filter = LineFilter::of(&request, &caller.identity)?;
         if !request.service.is_empty() {
             let deployment = DeploymentName::new(&request.deployment);
             self.require(&caller, Role::Read, &deployment).await?;

@@ -5,7 +5,7 @@ use jaco_core::cluster::Command;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, Identity};
 use jaco_core::view;
-use jaco_core::view::cluster::{OwnRights, TokenList};
+use jaco_core::view::cluster::{DetailedTokenList, OwnRights};
 use jaco_core::view::receipt::TokenRevoked;
 use tonic::{Request, Response, Status, async_trait};
 
@@ -76,13 +76,13 @@ impl Token for Api {
         })
     }
 
-    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<TokenList> {
+    async fn list(&self, request: Request<proto::ReadRequest>) -> JsonReply<DetailedTokenList> {
         let state = self
             .control_plane
             .state(request.get_ref().consistent)
             .await
             .map_err(refuse)?;
-        answer(&view::cluster::tokens(&state))
+        answer(&view::cluster::tokens(&state).into())
     }
 
     async fn own(&self, request: Request<proto::Empty>) -> JsonReply<OwnRights> {

@@ -39,6 +39,7 @@ pub(super) async fn serve(
     let mut connection = Builder::new()
         .max_header_size(limits.header_size)
         .max_headers(MAX_HEADERS)
+        .title_case_headers(true)
         // `ClientStream` detects a client disconnect itself, which is cheaper.
         .half_close(true)
         .serve_connection(stream, service);

@@ -1,10 +1,11 @@
 //! TLS 1.2 and 1.3 for clients, with the certificate chosen by server name from the current table.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite};
+use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ServerConfig, SupportedCipherSuite, version};
@@ -41,7 +42,10 @@ pub(crate) fn config(table: Arc<ArcSwap<Table>>) -> Result<Arc<ServerConfig>, ru
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&version::TLS13, &version::TLS12])?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(SniResolver(table)));
+        .with_cert_resolver(Arc::new(SniResolver {
+            table,
+            fallback: OnceLock::new(),
+        }));
     config.alpn_protocols = vec![http2::ALPN.to_vec(), HTTP_11.to_vec()];
     config.ignore_client_order = true;
     config.ticketer = aws_lc_rs::Ticketer::new()?;
@@ -49,7 +53,11 @@ pub(crate) fn config(table: Arc<ArcSwap<Table>>) -> Result<Arc<ServerConfig>, ru
 }
 
 /// A resolver that selects the certificate by the server name in the ClientHello.
-struct SniResolver(Arc<ArcSwap<Table>>);
+struct SniResolver {
+    table: Arc<ArcSwap<Table>>,
+    /// The certificate for clients without a server name, such as load balancers.
+    fallback: OnceLock<Option<Arc<CertifiedKey>>>,
+}
 
 impl fmt::Debug for SniResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,6 +67,25 @@ impl fmt::Debug for SniResolver {
 
 impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.0.load().certificate(hello.server_name()?).cloned()
+        let table = self.table.load();
+        match hello.server_name() {
+            Some(name) => table.certificate(name).cloned(),
+            None => (table.address_certificate().cloned())
+                .or_else(|| self.fallback.get_or_init(self_signed).clone()),
+        }
     }
+}
+
+/// Creates a certificate that names no domain, so that a scan of addresses reveals none.
+fn self_signed() -> Option<Arc<CertifiedKey>> {
+    let key = rcgen::KeyPair::generate().ok()?;
+    let mut params = rcgen::CertificateParams::new(["jaco.invalid".to_owned()]).ok()?;
+    let subject = &mut params.distinguished_name;
+    subject.push(rcgen::DnType::CommonName, "JACO default certificate");
+    let certificate = params.self_signed(&key).ok()?;
+
+    let key = PrivatePkcs8KeyDer::from(key.serialize_der());
+    let key = aws_lc_rs::sign::any_supported_type(&key.into()).ok()?;
+    let chain = vec![certificate.der().clone()];
+    Some(Arc::new(CertifiedKey::new(chain, key)))
 }

@@ -1,6 +1,7 @@
 //! Sends a request to replicas until one responds or the retry policy gives up.
 
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -19,7 +20,7 @@ use crate::ingress::table::{Table, UpstreamUse, UseKind};
 use crate::ingress::telemetry::access_log::AccessLogEntry;
 use crate::ingress::upstream::h2c::{ConnectError, H2cStream};
 use crate::ingress::upstream::http1::{Http1, Http1Error};
-use crate::ingress::upstream::pool::UpstreamConnection;
+use crate::ingress::upstream::pool::{UpstreamConnection, WantedConnection};
 use crate::ingress::upstream::request_body::{RequestBody, Upload};
 use crate::ingress::upstream::request_head::RequestHead;
 use crate::transport::web::innermost;
@@ -32,6 +33,8 @@ pub(super) struct RequestAttempts<'a> {
     pub(super) upstreams: &'a [Upstream],
     /// The index of the upstream to try first, unless it is ejected.
     pub(super) pinned: Option<usize>,
+    /// The name for TLS to the upstreams, or `None` without TLS.
+    pub(super) server_name: Option<Box<str>>,
     pub(super) began: Instant,
     /// Maximum time from the end of the request to the start of the response.
     pub(super) response_timeout: Duration,
@@ -58,6 +61,8 @@ enum AttemptError {
     Connect(std::io::Error),
     #[error("failed to get a response: {}", innermost(&**.0))]
     Exchange(Box<dyn std::error::Error>),
+    #[error(transparent)]
+    Invalid(Http1Error),
     #[error("timed out waiting for the response")]
     Timeout,
 }
@@ -69,7 +74,7 @@ struct FailedAttempt {
     was_sent: bool,
     /// True if the attempt used a pooled connection.
     was_reused: bool,
-    /// True if the replica's response was not HTTP/1.1.
+    /// True if the replica's response was HTTP/2.
     not_understood: bool,
 }
 
@@ -99,8 +104,11 @@ impl FailedAttempt {
             was_sent,
             was_reused,
             // An HTTP/2 server sends data on a new connection before it gets a request.
-            not_understood: matches!(error, Http1Error::Invalid(_)) || !was_reused && !was_sent,
-            error: AttemptError::Exchange(error.into()),
+            not_understood: matches!(error, Http1Error::Http2) || !was_reused && !was_sent,
+            error: match error {
+                Http1Error::Invalid(_) | Http1Error::Http2 => AttemptError::Invalid(error),
+                _ => AttemptError::Exchange(error.into()),
+            },
         }
     }
 
@@ -110,7 +118,7 @@ impl FailedAttempt {
             was_sent,
             // The connection may have just been closed, so allow a retry on a new one.
             was_reused: true,
-            not_understood: error.is_parse(),
+            not_understood: false,
             error: AttemptError::Exchange(error.into()),
         }
     }
@@ -161,7 +169,11 @@ impl RequestAttempts<'_> {
             .is_some_and(|upload| upload.is_too_large());
         Err(match error {
             _ if is_too_large => ProxyError::TooLarge,
+            AttemptError::Connect(error) if error.kind() == ErrorKind::InvalidData => {
+                ProxyError::NoUpstreamTls
+            }
             AttemptError::Connect(_) | AttemptError::Exchange(_) => ProxyError::Unreachable,
+            AttemptError::Invalid(_) => ProxyError::InvalidResponse,
             AttemptError::Timeout => ProxyError::Timeout,
         })
     }
@@ -200,7 +212,9 @@ impl RequestAttempts<'_> {
         fresh: bool,
     ) -> Result<UpstreamResponse, FailedAttempt> {
         let upstream_use = self.table.begin(upstream, UseKind::Request);
-        if protocol::choose(upstream_use.protocol(), self.kind) == UpstreamProtocol::H2c {
+        if protocol::choose(upstream_use.protocol(), self.kind) == UpstreamProtocol::H2c
+            && self.server_name.is_none()
+        {
             let (h2c, limits) = (&self.context.h2c, &self.context.limits);
             // Box rarely used steps, because every request's future is as large as its largest
             // step.
@@ -225,16 +239,23 @@ impl RequestAttempts<'_> {
         fresh: bool,
     ) -> Result<UpstreamResponse, FailedAttempt> {
         let limits = &self.context.limits;
+        let server_name = self.server_name.as_deref();
         let idle = if fresh {
             None
         } else {
-            self.context.pool.take(upstream.address)
+            self.context.pool.take(&WantedConnection {
+                address: upstream.address,
+                server_name,
+                is_repeatable: self.is_idempotent && self.upload.is_none(),
+                now: self.began,
+            })
         };
         let was_reused = idle.is_some();
         let mut connection = match idle {
             Some(connection) => connection,
             None => {
-                let connected = Box::pin(Http1::connect(upstream.address, limits)).await;
+                let connected =
+                    Box::pin(Http1::connect(upstream.address, server_name, limits)).await;
                 connected.map_err(|error| self.eject(&upstream_use, error))?
             }
         };
@@ -244,7 +265,10 @@ impl RequestAttempts<'_> {
             .map_err(broken)?;
         let response = poll_fn(|cx| match connection.poll_response(cx) {
             Poll::Ready(response) => Poll::Ready(response.map_err(broken)),
-            Poll::Pending => (self.poll_overdue(cx)).map(|()| Err(FailedAttempt::timeout())),
+            Poll::Pending => {
+                let overdue = self.poll_overdue(cx, connection.processing_at);
+                overdue.map(|()| Err(FailedAttempt::timeout()))
+            }
         });
         Ok(UpstreamResponse {
             response: response.await?,
@@ -261,7 +285,7 @@ impl RequestAttempts<'_> {
         stream: H2cStream,
     ) -> Result<UpstreamResponse, FailedAttempt> {
         let request = self.message.for_http2(self.body());
-        let response = stream.send(request, |cx| self.poll_overdue(cx)).await;
+        let response = stream.send(request, |cx| self.poll_overdue(cx, None)).await;
         let response = response.ok_or_else(FailedAttempt::timeout)?;
         let (head, body) = response.map_err(FailedAttempt::over_http2)?.into_parts();
         Ok(UpstreamResponse {
@@ -279,10 +303,15 @@ impl RequestAttempts<'_> {
         (self.upload.clone()).map_or(RequestBody::Empty, RequestBody::Upload)
     }
 
-    /// Returns `Ready` once the response is overdue.
-    fn poll_overdue(&self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Returns `Ready` once the response is overdue. `102 Processing` restarts the timeout.
+    fn poll_overdue(&self, cx: &mut Context<'_>, processing_at: Option<Instant>) -> Poll<()> {
+        let mut due = self.response_due();
+        if let Some(processing_at) = processing_at {
+            due = due.max(processing_at.checked_add(self.response_timeout));
+        }
+
         let mut timer = self.client.response_timer(&self.context.limits);
-        timer.poll(cx, self.response_due(), self.response_timeout)
+        timer.poll(cx, due, self.response_timeout)
     }
 
     /// Temporarily excludes a replica that could not be reached.

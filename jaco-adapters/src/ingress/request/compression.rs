@@ -1,16 +1,16 @@
 //! Chooses the coding of a response, and adjusts its headers.
 
-use hyper::Response;
 use hyper::body::Body as _;
 use hyper::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE,
-    COOKIE, ETAG, HeaderMap, HeaderName, HeaderValue, VARY,
+    ACCEPT_ENCODING, ACCEPT_RANGES, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH,
+    CONTENT_TYPE, COOKIE, HeaderMap, HeaderName, HeaderValue, IF_RANGE, RANGE,
 };
 use hyper::http::request::Parts;
+use hyper::{Response, StatusCode};
 use jaco_core::node::ingress::compression::{self, Coding, ResponseTraits};
 
 use super::encoder::BodyEncoder;
-use super::headers::has_token;
+use super::headers::{self, lists};
 use super::response_body::ResponseBody;
 use crate::ingress::context::WorkerContext;
 
@@ -20,11 +20,23 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 pub(super) fn accepted(head: &Parts) -> Option<Coding> {
     let accepted = head.headers.get(ACCEPT_ENCODING)?;
     let site = head.headers.get(SEC_FETCH_SITE).map(HeaderValue::as_bytes);
-    let has_cookies = head.headers.contains_key(COOKIE);
-    if !compression::is_allowed_for(head.method.as_str(), site, has_cookies) {
+    let has_credentials = [COOKIE, AUTHORIZATION]
+        .iter()
+        .any(|it| head.headers.contains_key(it));
+    if !compression::is_allowed_for(head.method.as_str(), site, has_credentials) {
         return None;
     }
     compression::negotiate(accepted.to_str().ok()?)
+}
+
+/// Turns a request that resumes a download into one for the whole response.
+///
+/// All codings share a validator. So a client that accepts one may hold the start of a compressed
+/// body, while the service would send the rest of the plain one.
+pub(super) fn restart_download(headers: &mut HeaderMap) {
+    if headers.remove(IF_RANGE).is_some() {
+        headers.remove(RANGE);
+    }
 }
 
 /// Compresses a response if that is worthwhile.
@@ -45,26 +57,18 @@ pub(super) fn apply(
     if is_worthwhile && let Some(encoder) = BodyEncoder::new(coding, length, &context.encoders) {
         response.body_mut().compress(encoder);
         describe(response.headers_mut(), coding);
+    } else if response.status() == StatusCode::NOT_MODIFIED {
+        // A cache copies these headers to its response, which may be compressed.
+        headers::vary(response.headers_mut(), "Accept-Encoding");
     }
 }
 
+/// Adjusts the headers to the coding. `ETag` stays as it is, because clients send it back in
+/// `If-Match`, and WebDAV clients compare it with the tags in listings (ADR 0036).
 fn describe(headers: &mut HeaderMap, coding: Coding) {
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.as_str()));
     headers.remove(CONTENT_LENGTH);
     headers.remove(ACCEPT_RANGES);
-    if !lists(headers, VARY, "accept-encoding") {
-        headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
-    }
-    // A strong validator promises identical bytes (RFC 9110, 8.8.1).
-    if let Some(tag) = headers.get_mut(ETAG)
-        && !tag.as_bytes().starts_with(b"W/")
-        && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
-    {
-        *tag = weak;
-    }
-}
-
-fn lists(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
-    let mut lines = headers.get_all(name).iter();
-    lines.any(|line| has_token(line, token))
+    headers::remove_digests(headers);
+    headers::vary(headers, "Accept-Encoding");
 }

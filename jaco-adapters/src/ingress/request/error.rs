@@ -16,6 +16,12 @@ pub(super) enum ProxyError {
     NoUpstream,
     /// No replica could be reached, or the connection was lost.
     Unreachable,
+    /// The route has `upstream_tls`, but the replica does not speak TLS.
+    NoUpstreamTls,
+    /// The replica's response is malformed or too large.
+    InvalidResponse,
+    /// The route has a login, but no certificate to protect it.
+    NoCertificate,
     /// The replica did not begin to respond in time.
     Timeout,
     /// The route's address lists do not admit the client.
@@ -34,12 +40,14 @@ impl ProxyError {
             Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::NoRoute => StatusCode::NOT_FOUND,
             Self::ConnectMethod => StatusCode::METHOD_NOT_ALLOWED,
-            Self::NoUpstream | Self::Unreachable => StatusCode::BAD_GATEWAY,
+            Self::NoUpstream | Self::Unreachable | Self::NoUpstreamTls | Self::InvalidResponse => {
+                StatusCode::BAD_GATEWAY
+            }
             Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
             Self::Forbidden => StatusCode::FORBIDDEN,
             Self::TooManyRequests(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::AuthUnavailable => StatusCode::SERVICE_UNAVAILABLE,
+            Self::AuthUnavailable | Self::NoCertificate => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -50,6 +58,9 @@ impl ProxyError {
             Self::ConnectMethod => "CONNECT is not supported\n",
             Self::NoUpstream => "the service has no healthy replica\n",
             Self::Unreachable => "no replica of the service could be reached\n",
+            Self::NoUpstreamTls => "the route has upstream_tls, but TLS to the service failed\n",
+            Self::InvalidResponse => "the service sent an invalid response\n",
+            Self::NoCertificate => "this site needs HTTPS, and has no certificate yet\n",
             Self::Timeout => "the service did not respond in time\n",
             Self::Forbidden => "your address is not allowed\n",
             Self::TooManyRequests(_) => "too many requests\n",
@@ -65,6 +76,9 @@ impl ProxyError {
             Self::NoRoute => "12",
             Self::NoUpstream
             | Self::Unreachable
+            | Self::NoUpstreamTls
+            | Self::InvalidResponse
+            | Self::NoCertificate
             | Self::Timeout
             | Self::TooManyRequests(_)
             | Self::AuthUnavailable => "14",

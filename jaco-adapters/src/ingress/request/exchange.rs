@@ -3,18 +3,19 @@
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use hyper::header::SEC_WEBSOCKET_ACCEPT;
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode, Uri, Version};
 use jaco_core::node::balance;
 use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::policy::UpstreamChoice;
+use jaco_core::node::ingress::policy::{UpstreamChoice, is_forged_identity};
 use jaco_core::node::protocol::RequestKind;
 
 use super::attempts::{RequestAttempts, UpstreamResponse};
 use super::connection::{ClientConnection, RequestInProgress};
 use super::error::ProxyError;
 use super::response_body::{IdleLimit, ResponseBody};
-use super::rules::ResponseRules;
+use super::response_rules::ResponseRules;
 use super::upgrade::UpgradeTunnel;
 use super::{forward_auth, headers};
 use crate::ingress::context::WorkerContext;
@@ -22,7 +23,7 @@ use crate::ingress::table::{Table, UseKind};
 use crate::ingress::telemetry::access_log::AccessLogEntry;
 use crate::ingress::upstream::pool::{Lease, UpstreamConnection};
 use crate::ingress::upstream::request_body::Upload;
-use crate::ingress::upstream::request_head::RequestHead;
+use crate::ingress::upstream::request_head::{ForwardedHeaders, RequestHead};
 
 /// A request whose route is known, and whose headers have been rewritten for the upstream.
 pub(super) struct Exchange<'a> {
@@ -33,6 +34,9 @@ pub(super) struct Exchange<'a> {
     pub(super) choice: UpstreamChoice<'a>,
     /// True if the client asks to switch protocols.
     pub(super) is_upgrade: bool,
+    /// The name for TLS to the replicas, or `None` without TLS.
+    pub(super) server_name: Option<Box<str>>,
+    pub(super) forwarded: ForwardedHeaders,
     pub(super) in_progress: RequestInProgress,
 }
 
@@ -45,20 +49,26 @@ impl Exchange<'_> {
         head: &mut Parts,
         target: &Uri,
     ) -> Result<Option<Response<ResponseBody>>, ProxyError> {
+        let policy = &rules.policy;
+        if let Some(auth) = &policy.service_auth {
+            headers::remove_if(&mut head.headers, |name| is_forged_identity(auth, name));
+        }
         if let Some(user) = rules.user.take() {
             head.headers.insert(headers::X_FORWARDED_USER, user);
         }
-        let policy = &rules.policy;
+
         let Some(auth) = &policy.rules.forward_auth else {
             return Ok(None);
         };
-        let question = forward_auth::question(auth, &policy.auth_path, head, target);
+        let credentials = rules.proxy_credentials.take();
+        let question = forward_auth::question(auth, &policy.auth_path, head, target, credentials);
         let mut attempts = RequestAttempts {
             context: self.context,
             client: self.client,
             table: self.table,
             upstreams: &policy.authenticators,
             pinned: None,
+            server_name: policy.auth_tls.then(|| auth.host.as_str().into()),
             began: Instant::now(),
             response_timeout: forward_auth::TIMEOUT,
             is_idempotent: true,
@@ -82,6 +92,7 @@ impl Exchange<'_> {
             RequestInProgress::new(self.client),
         );
         if !answer.status().is_success() {
+            rules.is_denied = true;
             return Ok(Some(answer));
         }
         rules.cookies = forward_auth::accept(auth, answer, &mut head.headers).await;
@@ -109,6 +120,7 @@ impl Exchange<'_> {
             table: self.table,
             upstreams: self.choice.upstreams,
             pinned: self.choice.pinned,
+            server_name: self.server_name,
             began: Instant::now(),
             response_timeout: route
                 .response_timeout
@@ -117,7 +129,7 @@ impl Exchange<'_> {
             may_reuse: !self.is_upgrade,
             kind,
             upload,
-            message: RequestHead::take(head),
+            message: RequestHead::take(head, self.forwarded),
         };
         context.pacing.admit().await;
         let answered = attempts.run(entry.as_deref_mut()).await?;
@@ -127,22 +139,36 @@ impl Exchange<'_> {
         }
         let mut idle_timeout = context.limits.tcp_idle;
         if let Some(rules) = rules {
-            rules.pin(route, self.choice, &answered.upstream);
+            rules.pin(self.choice, &answered.upstream);
             idle_timeout = rules.policy.rules.idle_timeout.unwrap_or(idle_timeout);
         }
-        if answered.response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            if self.is_upgrade
-                && let Some(response) = switch(client, answered, idle_timeout)
-            {
-                return Ok(response);
-            }
+
+        let headers = answered.response.headers();
+        let spellings = if headers.contains_key(SEC_WEBSOCKET_ACCEPT) {
+            Some(Box::pin(context.spellings()).await)
+        } else {
+            None
+        };
+        let is_switch = answered.response.status() == StatusCode::SWITCHING_PROTOCOLS;
+
+        let mut response = if !is_switch {
+            let idle = IdleLimit::new(idle_timeout, request_body);
+            respond(context, answered, idle, self.in_progress)
+        } else if self.is_upgrade
+            && let Some(response) = switch(client, answered, idle_timeout)
+        {
+            response
+        } else {
             if let Some(entry) = entry {
                 entry.error = Some(format!("{address}: failed to switch protocols").into());
             }
             return Err(ProxyError::Unreachable);
+        };
+
+        if let Some(spellings) = spellings {
+            response.extensions_mut().extend(spellings);
         }
-        let idle = IdleLimit::new(idle_timeout, request_body);
-        Ok(respond(context, answered, idle, self.in_progress))
+        Ok(response)
     }
 }
 

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, SET_COOKIE, TE,
-    TRAILER, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue,
+    PROXY_AUTHORIZATION, SET_COOKIE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Uri};
 use jaco_core::manifest::route_rules::ForwardAuth;
 use jaco_core::node::ingress::policy::{is_hidden_from_auth, is_identity_header};
 
-use super::headers::X_FORWARDED_HOST;
+use super::headers::{X_FORWARDED_HOST, remove_if};
 use super::response_body::ResponseBody;
-use crate::ingress::upstream::request_head::RequestHead;
+use crate::ingress::upstream::request_head::{ForwardedHeaders, RequestHead};
 
 /// Maximum time for the server to begin its response.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +31,7 @@ pub(super) fn question(
     path: &str,
     head: &Parts,
     target: &Uri,
+    proxy_credentials: Option<HeaderValue>,
 ) -> Option<RequestHead> {
     let (mut question, ()) = Request::get(path).body(()).ok()?.into_parts();
     let mut headers = head.headers.clone();
@@ -39,6 +40,7 @@ pub(super) fn question(
         headers.remove(name);
     }
     remove_if(&mut headers, |name| is_hidden_from_auth(auth, name));
+    headers.extend(proxy_credentials.map(|value| (PROXY_AUTHORIZATION, value)));
     let authority = match auth.port {
         Some(port) => format!("{}:{port}", auth.host),
         None => auth.host.clone(),
@@ -53,7 +55,10 @@ pub(super) fn question(
         HeaderValue::from_bytes(target.as_bytes()).ok()?,
     );
     question.headers = headers;
-    Some(RequestHead::take(&mut question))
+    Some(RequestHead::take(
+        &mut question,
+        ForwardedHeaders::default(),
+    ))
 }
 
 /// Copies the user's identity from an approval to the request. Returns the cookies that the server
@@ -75,12 +80,4 @@ pub(super) async fn accept(
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
     let cookies = approval.headers.get_all(SET_COOKIE);
     cookies.iter().cloned().collect()
-}
-
-fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
-    let present = headers.keys().filter(|name| is_unwanted(name.as_str()));
-    let present: Vec<HeaderName> = present.cloned().collect();
-    for name in present {
-        headers.remove(name);
-    }
 }

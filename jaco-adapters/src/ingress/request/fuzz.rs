@@ -66,6 +66,7 @@ fn take(request: Request<()>) {
     let _ = requested_upgrade(&head.headers);
     let forwarded = Forwarded {
         client: &HeaderValue::from_static("192.0.2.1"),
+        origin: None,
         is_trusted: true,
         is_tls: false,
         port: HeaderValue::from_static("80"),

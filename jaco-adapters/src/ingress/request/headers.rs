@@ -6,11 +6,12 @@ use std::fmt::Write;
 use bytes::{Bytes, BytesMut};
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue, TE,
-    TRANSFER_ENCODING, UPGRADE,
+    TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use hyper::{Response, StatusCode};
 
 use super::error::ProxyError;
+use crate::ingress::upstream::request_head::ForwardedHeaders;
 
 pub(super) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -18,6 +19,7 @@ const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port")
 const X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(super) const X_FORWARDED_USER: HeaderName = HeaderName::from_static("x-forwarded-user");
+const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -36,16 +38,22 @@ const HOP_BY_HOP: [&str; 6] = [
     "upgrade",
 ];
 
+/// Headers with a checksum of the body.
+const DIGESTS: [&str; 4] = ["content-digest", "content-md5", "digest", "repr-digest"];
+
 /// Headers that a client cannot remove by listing them in `Connection`.
 const END_TO_END: [&str; 3] = ["host", "content-length", "transfer-encoding"];
 
 /// Information about the client that is passed to the upstream.
 pub(super) struct Forwarded<'a> {
+    /// The address of the peer.
     pub(super) client: &'a HeaderValue,
+    /// The address of the client behind trusted load balancers, if they report one.
+    pub(super) origin: Option<HeaderValue>,
     /// True if the client is a load balancer whose own `X-Forwarded-*` headers are kept.
     pub(super) is_trusted: bool,
     pub(super) is_tls: bool,
-    /// The port that the client connected to.
+    /// The port of the listener. One in the `Host` header takes precedence.
     pub(super) port: HeaderValue,
     /// The requested host, if it comes from the target instead of the `Host` header.
     pub(super) host: Option<HeaderValue>,
@@ -64,11 +72,11 @@ pub(super) fn requested_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     (is_upgrade && !is_h2c).then(|| protocol.clone())
 }
 
-/// Rewrites a client's headers for the upstream.
+/// Rewrites a client's headers for the upstream. Returns those to add, which `headers` then lacks.
 pub(super) fn to_upstream(
     headers: &mut HeaderMap,
     forwarded: Forwarded<'_>,
-) -> Result<(), ProxyError> {
+) -> Result<ForwardedHeaders, ProxyError> {
     let present = HopHeaders::of(headers);
     let coding = present
         .transfer_encoding
@@ -90,28 +98,57 @@ pub(super) fn to_upstream(
     if let Some(host) = forwarded.host {
         headers.insert(HOST, host);
     }
-    let addresses = if forwarded.is_trusted {
-        appended(headers, forwarded.client)
-    } else {
-        remove_identity(headers);
-        forwarded.client.clone()
-    };
-    headers.insert(X_FORWARDED_FOR, addresses);
-    let proto = if forwarded.is_tls { "https" } else { "http" };
+
     let host = headers.get(HOST).cloned();
-    let mut set = |name: HeaderName, value: HeaderValue| {
-        // Keep the values that a trusted load balancer has set.
-        if !(forwarded.is_trusted && headers.contains_key(&name)) {
-            headers.insert(name, value);
-        }
+    let port = host
+        .as_ref()
+        .and_then(|host| other_port(host, &forwarded.port));
+    let proto = if forwarded.is_tls { "https" } else { "http" };
+    let mut added = ForwardedHeaders {
+        addresses: Some(forwarded.client.clone()),
+        real_ip: Some(forwarded.client.clone()),
+        proto: Some(HeaderValue::from_static(proto)),
+        port: Some(port.unwrap_or(forwarded.port)),
+        host,
+        request_id: Some(forwarded.request_id),
     };
-    set(X_FORWARDED_PROTO, HeaderValue::from_static(proto));
-    set(X_FORWARDED_PORT, forwarded.port);
-    if let Some(host) = host {
-        set(X_FORWARDED_HOST, host);
+
+    if forwarded.is_trusted {
+        added.addresses = Some(appended(headers, forwarded.client));
+        added.real_ip = forwarded
+            .origin
+            .or(headers.remove(X_REAL_IP))
+            .or(added.real_ip);
+        for name in [X_FORWARDED_FOR, X_REQUEST_ID] {
+            headers.remove(name);
+        }
+
+        // Keep the other values that the load balancer has set.
+        added
+            .proto
+            .take_if(|_| headers.contains_key(X_FORWARDED_PROTO));
+        added
+            .port
+            .take_if(|_| headers.contains_key(X_FORWARDED_PORT));
+        added
+            .host
+            .take_if(|_| headers.contains_key(X_FORWARDED_HOST));
+    } else {
+        remove_if(headers, claims_identity);
     }
-    headers.insert(X_REQUEST_ID, forwarded.request_id);
-    Ok(())
+    Ok(added)
+}
+
+/// Returns the port in a `Host` header if it is not that of the listener, as behind a port forward.
+fn other_port(host: &HeaderValue, listener: &HeaderValue) -> Option<HeaderValue> {
+    let host = host.as_bytes();
+    let separator = host.iter().rposition(|byte| !byte.is_ascii_digit())?;
+    let port = &host[separator + 1..];
+
+    if host[separator] != b':' || port.is_empty() || port == listener.as_bytes() {
+        return None;
+    }
+    HeaderValue::from_bytes(port).ok()
 }
 
 /// Tells the upstream which prefix was removed from the path, unless a trusted load balancer has.
@@ -121,22 +158,42 @@ pub(super) fn set_stripped_prefix(headers: &mut HeaderMap, prefix: &str) {
     }
 }
 
-/// Removes an untrusted client's claims about its address and connection, because some applications
-/// trust them. `_` is treated like `-`, as in applications that map header names to variables.
-fn remove_identity(headers: &mut HeaderMap) {
-    let mut claims = headers
+/// Removes the headers whose lower-case names `is_unwanted` accepts.
+pub(super) fn remove_if(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    let mut unwanted = headers
         .keys()
-        .filter(|name| claims_identity(name.as_str()))
+        .filter(|name| is_unwanted(name.as_str()))
         .peekable();
-    if claims.peek().is_none() {
+    if unwanted.peek().is_none() {
         return;
     }
-    let claims: Vec<HeaderName> = claims.cloned().collect();
-    for name in claims {
+
+    let unwanted: Vec<HeaderName> = unwanted.cloned().collect();
+    for name in unwanted {
         headers.remove(name);
     }
 }
 
+/// Removes the checksums of a body that has changed.
+pub(super) fn remove_digests(headers: &mut HeaderMap) {
+    remove_if(headers, |name| DIGESTS.contains(&name));
+}
+
+/// Adds the name of a request header to `Vary`.
+pub(super) fn vary(headers: &mut HeaderMap, name: &'static str) {
+    if !lists(headers, VARY, name) {
+        headers.append(VARY, HeaderValue::from_static(name));
+    }
+}
+
+/// Returns true if a line of the header `name` has `token` among its items.
+pub(super) fn lists(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+    let mut lines = headers.get_all(name).iter();
+    lines.any(|line| has_token(line, token))
+}
+
+/// Returns true for an untrusted client's claims about its address and connection, which some
+/// applications trust. `_` is treated like `-`, as in those that map header names to variables.
 fn claims_identity(name: &str) -> bool {
     // The first letter rules out nearly every name.
     if !name.starts_with(['x', 'f']) {
@@ -146,7 +203,9 @@ fn claims_identity(name: &str) -> bool {
         let same = |(ours, theirs): (u8, u8)| ours == theirs || ours == b'-' && theirs == b'_';
         name.len() >= start.len() && start.bytes().zip(name.bytes()).all(same)
     };
-    name == "forwarded" || starts("x-forwarded-") || starts("x-real-ip") && name.len() == 9
+    matches!(name, "forwarded" | "x-request-id")
+        || starts("x-forwarded-")
+        || starts("x-real-ip") && name.len() == 9
 }
 
 /// Returns true if `X-Forwarded-Proto` shows that the original client used TLS.
@@ -263,7 +322,7 @@ impl HopHeaders {
     }
 }
 
-pub(super) fn has_token(line: &HeaderValue, token: &str) -> bool {
+fn has_token(line: &HeaderValue, token: &str) -> bool {
     tokens(line).any(|name| name.eq_ignore_ascii_case(token))
 }
 

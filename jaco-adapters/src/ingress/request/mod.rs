@@ -11,6 +11,7 @@ mod exchange;
 mod forward_auth;
 mod headers;
 mod response_body;
+mod response_rules;
 mod responses;
 mod rules;
 mod target;
@@ -19,27 +20,32 @@ mod upgrade;
 #[cfg(test)]
 mod fuzz;
 
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{Request, Response, Uri, Version};
+use hyper::{Method, Request, Response, Version};
 use jaco_core::certs::CHALLENGE_PATH;
 use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::policy::UpstreamChoice;
+use jaco_core::node::ingress::compression::Coding;
+use jaco_core::node::ingress::policy::{RequestCheck, UpstreamChoice};
 use jaco_core::node::protocol::{self, RequestKind};
+use jaco_core::node::trust;
 
 use super::context::WorkerContext;
 use super::table::Table;
 use super::telemetry::RequestRecord;
 use super::upstream::request_body::Upload;
+use super::upstream::request_head::ForwardedHeaders;
 use connection::{ClientConnection, RequestInProgress};
 use error::ProxyError;
 use exchange::Exchange;
 use headers::Forwarded;
 pub(super) use response_body::ResponseBody;
-use rules::{ResponseRules, RoutedRequest};
+use response_rules::ResponseRules;
+use rules::RoutedRequest;
 
 /// Returns a replica's response to a request, or an error response.
 pub(super) async fn handle(
@@ -49,15 +55,18 @@ pub(super) async fn handle(
 ) -> Response<ResponseBody> {
     let (mut head, body) = request.into_parts();
     let kind = kind(&head);
+    let is_head = head.method == Method::HEAD;
     let upload = upload(&head, body);
     let mut record = context.telemetry.record(&head, &client.address);
     let body = upload.clone();
-    let coding = compression::accepted(&head);
+    let mut coding = compression::accepted(&head);
     let mut rules = None;
     let outputs = (record.as_deref_mut(), &mut rules);
     // The steps borrow the head, because an async function stores each of its arguments twice.
-    let forwarded = forward(&context, &client, &mut head, body, kind, outputs).await;
-    if let Err(error @ (ProxyError::NoUpstream | ProxyError::AuthUnavailable)) = &forwarded
+    let forwarded = forward(&context, &client, &mut head, body, kind, coding, outputs).await;
+    if let Err(
+        error @ (ProxyError::NoUpstream | ProxyError::AuthUnavailable | ProxyError::NoCertificate),
+    ) = &forwarded
         && let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut())
     {
         entry.error = Some(error.text().trim_end().into());
@@ -69,22 +78,25 @@ pub(super) async fn handle(
             responses::error(error)
         }
     });
-    let coding = coding.filter(|_| {
-        rules
-            .as_ref()
-            .is_none_or(|it| !it.policy.rules.uncompressed)
-    });
     if let Some(rules) = rules {
+        coding = coding.filter(|_| !rules.policy.rules.uncompressed);
         rules.apply(&mut response);
     }
     if let Some(coding) = coding {
         compression::apply(&context, coding, &mut response);
     }
-    // hyper closes the connection if the request body was not fully read, so announce that.
-    let is_unread = upload.is_some_and(|upload| !upload.has_ended());
-    if !kind.http2 && (is_unread || context.in_flight.is_shutting_down()) {
-        headers::end_connection(&mut response);
+    if is_head {
+        responses::omit_body(&mut response);
     }
+
+    let unread = upload.filter(|upload| !upload.has_ended());
+    if !kind.http2 && (unread.is_some() || context.in_flight.is_shutting_down()) {
+        // hyper closes the connection if the request body was not fully read, so announce that.
+        headers::end_connection(&mut response);
+    } else if let Some(upload) = unread.filter(|_| !response.status().is_success()) {
+        tokio::task::spawn_local(upload.discard());
+    }
+
     match record {
         Some(mut record) => {
             record.status = response.status();
@@ -120,6 +132,7 @@ async fn forward(
     head: &mut Parts,
     upload: Option<Rc<Upload>>,
     kind: RequestKind,
+    coding: Option<Coding>,
     (mut record, rules): (Option<&mut RequestRecord>, &mut Option<Box<ResponseRules>>),
 ) -> Result<Response<ResponseBody>, ProxyError> {
     let in_progress = RequestInProgress::new(client);
@@ -131,50 +144,65 @@ async fn forward(
     }
     let path = target::matched_path(&head.uri)?;
     let mut route = find_route(table, host, &path, client.is_tls)?;
-    if let Some(hold) = route.policy.as_ref().and_then(|policy| policy.hold()) {
-        let deadline = tokio::time::Instant::now() + hold;
-        table = later_table.insert(Box::pin(rules::hold(context, (host, &path), deadline)).await);
-        route = find_route(table, host, &path, client.is_tls)?;
+
+    let mut address = Some(client.ip.to_canonical());
+    let (mut origin, mut was_tls) = (None, client.is_tls);
+    if client.is_trusted {
+        (address, origin) = reported_client(context, client, table, head);
+        was_tls |= headers::is_forwarded_https(&head.headers);
     }
     if let Some(record) = &mut record {
         record.route = table.counts(route).cloned();
+        if let Some((entry, origin)) = record.entry.as_mut().zip(origin.as_ref()) {
+            entry.client = origin.clone();
+        }
     }
-    // TLS may have been terminated by a load balancer.
-    let was_tls = client.is_tls || client.is_trusted && headers::is_forwarded_https(&head.headers);
-    let mut own_response = None;
-    if !was_tls {
-        own_response = tls_redirect(context, table, route, host, &head.uri);
-    }
-    if let Some(policy) = &route.policy {
-        let rules = rules.insert(Box::new(ResponseRules::new(policy, head, was_tls)));
-        let (head, upload, path) = (&*head, upload.as_deref(), &*path);
+
+    if route.policy.is_some() || route.tls && !was_tls {
         let request = RoutedRequest {
             context,
             client,
-            table,
-            route,
+            address,
             head,
-            upload,
+            upload: upload.as_deref(),
             host,
-            path,
+            path: &path,
+            was_tls,
         };
-        own_response = Box::pin(request.screen(rules, own_response)).await?;
+        let mut is_due: fn(RequestCheck) -> bool = |_| true;
+
+        if let Some(hold) = route.policy.as_ref().and_then(|it| it.hold_for(address)) {
+            let screened = request.screen(table, route, rules, RequestCheck::precedes_hold);
+            if let Some(response) = Box::pin(screened).await? {
+                return Ok(refusal(response, kind));
+            }
+
+            table = later_table.insert(Box::pin(request.hold(route, hold)).await);
+            route = find_route(table, host, &path, client.is_tls)?;
+            is_due = RequestCheck::follows_hold;
+        }
+        if let Some(response) = Box::pin(request.screen(table, route, rules, is_due)).await? {
+            return Ok(refusal(response, kind));
+        }
     }
-    if let Some(response) = own_response {
-        return Ok(response);
-    }
-    let forwarded = describe_client(context, client, head, was_tls);
+
+    // A route with a policy needs the host after the headers have changed.
+    let host: Option<Box<str>> = route.policy.as_ref().map(|_| host.into());
+    let forwarded = describe_client(context, client, head, origin, was_tls);
     let target = target::for_upstream(&head.uri, path, route)?;
     let target = std::mem::replace(&mut head.uri, target);
     if let Some(entry) = record.as_mut().and_then(|record| record.entry.as_mut()) {
         entry.request_id = Some(forwarded.request_id.clone());
     }
-    let upgrade = convert_headers(head, forwarded)?;
+    let (forwarded, upgrade) = convert_headers(head, forwarded)?;
     if route.strip_path {
         headers::set_stripped_prefix(&mut head.headers, &route.path);
     }
     if upload.is_none() || head.version != Version::HTTP_11 {
         head.headers.remove(EXPECT);
+    }
+    if coding.is_some() && (route.policy.as_ref()).is_none_or(|it| !it.rules.uncompressed) {
+        compression::restart_download(&mut head.headers);
     }
     let mut exchange = Exchange {
         context,
@@ -186,17 +214,23 @@ async fn forward(
             pinned: None,
         },
         is_upgrade: upgrade.is_some(),
+        server_name: None,
+        forwarded,
         in_progress,
     };
-    if let Some(rules) = rules
-        && let Some(denial) = Box::pin(exchange.authenticate(rules, head, &target)).await?
-    {
-        return Ok(denial);
-    }
-    if let Some(policy) = &route.policy {
+
+    if let (Some(policy), Some(rules), Some(host)) = (&route.policy, rules.as_deref_mut(), host) {
+        // The rules can read and replace these headers.
+        std::mem::take(&mut exchange.forwarded).insert_into(&mut head.headers);
+        if let Some(denial) = Box::pin(exchange.authenticate(rules, head, &target)).await? {
+            return Ok(refusal(denial, kind));
+        }
+
         exchange.choice = rules::choose(context, policy, &route.upstreams, &head.headers);
-        rules::change_headers(&mut head.headers, &policy.rules.request_headers);
+        response_rules::change_headers(&mut head.headers, &policy.rules.request_headers);
+        exchange.server_name = policy.rules.upstream_tls.then_some(host);
     }
+
     let entry = record.and_then(|record| record.entry.as_mut());
     exchange
         .run(head, upload, kind, (entry, rules.as_deref_mut()))
@@ -215,18 +249,32 @@ fn find_route<'a>(
     route.ok_or(ProxyError::NoRoute)
 }
 
-/// Returns a redirect to HTTPS if the route uses TLS and has a certificate, or may get one on
-/// demand.
-fn tls_redirect(
+/// Adapts a response that does not come from the service to the client's protocol.
+fn refusal(response: Response<ResponseBody>, kind: RequestKind) -> Response<ResponseBody> {
+    if kind.grpc {
+        responses::grpc_refusal(response)
+    } else {
+        response
+    }
+}
+
+/// Returns the address of the client behind a trusted load balancer, and its text if the balancer
+/// has reported one.
+fn reported_client(
     context: &WorkerContext,
+    balancer: &ClientConnection,
     table: &Table,
-    route: &Route,
-    host: &str,
-    uri: &Uri,
-) -> Option<Response<ResponseBody>> {
-    let is_served =
-        route.tls && (table.certificate(host).is_some() || table.routes.is_on_demand(host));
-    is_served.then(|| responses::redirect(target::with_tls(host, context.https_port, uri)))
+    head: &Parts,
+) -> (Option<IpAddr>, Option<HeaderValue>) {
+    let lines = head.headers.get_all(headers::X_FORWARDED_FOR).iter();
+    let lines = lines.map(|line| line.to_str().unwrap_or_default());
+    let is_trusted = |peer: IpAddr| context.shared.proxy_header_policy(table, peer).is_some();
+    let address = trust::client_address(balancer.ip, lines, is_trusted);
+
+    let is_reported = head.headers.contains_key(headers::X_FORWARDED_FOR);
+    let shown = address.unwrap_or(balancer.ip.to_canonical());
+    let text = is_reported.then(|| headers::value(format_args!("{shown}"), 45));
+    (address, text)
 }
 
 /// Collects the client information for the upstream. `head` must still have the original target,
@@ -235,6 +283,7 @@ fn describe_client<'a>(
     context: &WorkerContext,
     client: &'a ClientConnection,
     head: &Parts,
+    origin: Option<HeaderValue>,
     was_tls: bool,
 ) -> Forwarded<'a> {
     let forwarded_id = client
@@ -246,6 +295,7 @@ fn describe_client<'a>(
     let authority = head.uri.authority();
     Forwarded {
         client: &client.address,
+        origin,
         is_trusted: client.is_trusted,
         is_tls: client.is_tls,
         port: context.port(was_tls),
@@ -254,21 +304,21 @@ fn describe_client<'a>(
     }
 }
 
-/// Rewrites a client's headers for the upstream. Returns the protocol that the client asks to
-/// switch to.
+/// Rewrites a client's headers for the upstream. Returns the headers to add, and the protocol that
+/// the client asks to switch to.
 fn convert_headers(
     head: &mut Parts,
     forwarded: Forwarded<'_>,
-) -> Result<Option<HeaderValue>, ProxyError> {
+) -> Result<(ForwardedHeaders, Option<HeaderValue>), ProxyError> {
     if head.version == Version::HTTP_2 {
         headers::from_http2(&mut head.headers);
     }
     let upgrade = headers::requested_upgrade(&head.headers);
-    headers::to_upstream(&mut head.headers, forwarded)?;
+    let added = headers::to_upstream(&mut head.headers, forwarded)?;
     if let Some(protocol) = &upgrade {
         headers::set_upgrade(&mut head.headers, protocol.clone());
     }
-    Ok(upgrade)
+    Ok((added, upgrade))
 }
 
 /// Returns the response to an ACME challenge at `path`, if there is one.

@@ -1,9 +1,10 @@
 //! Responses that the ingress generates itself.
 
 use bytes::Bytes;
+use hyper::body::Body as _;
 use hyper::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
-    SERVER, WWW_AUTHENTICATE,
+    CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION,
+    RETRY_AFTER, SERVER, WWW_AUTHENTICATE,
 };
 use hyper::{Response, StatusCode};
 
@@ -78,8 +79,12 @@ pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
     let body = Bytes::from_static(error.text().as_bytes());
     let mut response = text(error.status(), body);
     let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     match error {
-        ProxyError::NoUpstream | ProxyError::Unreachable | ProxyError::AuthUnavailable => {
+        ProxyError::NoUpstream
+        | ProxyError::Unreachable
+        | ProxyError::AuthUnavailable
+        | ProxyError::NoCertificate => {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         ProxyError::BadRequest(_) | ProxyError::ConnectMethod => {
@@ -90,6 +95,8 @@ pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
             headers.insert(RETRY_AFTER, seconds.into());
         }
         ProxyError::NoRoute
+        | ProxyError::NoUpstreamTls
+        | ProxyError::InvalidResponse
         | ProxyError::Timeout
         | ProxyError::Forbidden
         | ProxyError::TooLarge => {}
@@ -99,12 +106,53 @@ pub(super) fn error(error: ProxyError) -> Response<ResponseBody> {
 
 /// Builds an error response for a gRPC client, which reads only the headers.
 pub(super) fn grpc_error(error: ProxyError) -> Response<ResponseBody> {
-    let mut response = self::error(error).map(|_| ResponseBody::empty());
+    to_grpc(self::error(error), error.grpc_status(), error.text())
+}
+
+/// Converts the response of a rule or of an authentication server for a gRPC client.
+pub(super) fn grpc_refusal(response: Response<ResponseBody>) -> Response<ResponseBody> {
+    let (status, message) = match response.status().as_u16() {
+        301 | 308 => ("12", "the service has moved"),
+        300..=399 | 401 | 407 => ("16", "authentication is required"),
+        400..=499 => ("7", "the request was denied"),
+        _ => ("14", "the service is unavailable"),
+    };
+    to_grpc(response, status, message)
+}
+
+fn to_grpc(
+    response: Response<ResponseBody>,
+    status: &'static str,
+    message: &'static str,
+) -> Response<ResponseBody> {
+    let mut response = response.map(|_| ResponseBody::empty());
     let headers = response.headers_mut();
+
+    headers.remove(CONTENT_LENGTH);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    let status = HeaderValue::from_static(error.grpc_status());
+    let status = HeaderValue::from_static(status);
     headers.insert(HeaderName::from_static("grpc-status"), status);
-    let message = HeaderValue::from_static(error.text().trim_end());
+    let message = HeaderValue::from_static(message.trim_end());
     headers.insert(HeaderName::from_static("grpc-message"), message);
     response
+}
+
+/// Builds a response without a body, such as that to a CORS preflight.
+pub(super) fn no_content() -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::empty());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
+}
+
+/// Removes the body of a response to HEAD, which the ingress or a login server may have written.
+/// hyper does that only for HTTP/1.
+pub(super) fn omit_body(response: &mut Response<ResponseBody>) {
+    if response.body().is_end_stream() {
+        return;
+    }
+
+    let body = std::mem::replace(response.body_mut(), ResponseBody::empty());
+    if let Some(length) = body.size_hint().exact() {
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    }
 }

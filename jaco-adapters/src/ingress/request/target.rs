@@ -47,6 +47,17 @@ pub(super) fn host(head: &Parts) -> Result<&str, ProxyError> {
     }
 }
 
+/// Returns the port next to the request's host, if there is one.
+pub(super) fn port(head: &Parts) -> Option<u16> {
+    match head.uri.authority() {
+        Some(authority) => authority.port_u16(),
+        None => {
+            let host = head.headers.get(HOST)?.to_str().ok()?;
+            host.rsplit_once(':')?.1.parse().ok()
+        }
+    }
+}
+
 /// Strips the port from `host[:port]`. An IPv6 address keeps its brackets.
 fn without_port(authority: &str) -> Result<&str, ProxyError> {
     let (host, port) = match authority.rfind(':') {

@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy_bidirectional};
-use tokio::net::TcpStream;
 
 use crate::ingress::deadline::DeadlineTimer;
 use crate::ingress::io::Io;
 use crate::ingress::table::UpstreamUse;
+use crate::ingress::upstream::stream::UpstreamStream;
 
 /// The upstream's side of a tunnel, which starts once the client has received `101`.
 pub(crate) struct UpgradeTunnel {
-    pub(super) upstream: TcpStream,
+    pub(super) upstream: UpstreamStream,
     /// Bytes that the upstream has already sent in the new protocol.
     pub(super) early: Bytes,
     pub(super) upstream_use: UpstreamUse,
@@ -36,6 +36,7 @@ impl UpgradeTunnel {
         };
         let mut copied = pin!(async {
             upstream.write_all_buf(&mut early).await?;
+            upstream.flush().await?;
             client.write_all(&self.early).await?;
             copy_bidirectional(&mut client, &mut upstream).await
         });
@@ -55,7 +56,7 @@ impl UpgradeTunnel {
 
 /// A stream that records the time of its last read or write.
 struct TimedStream<'a> {
-    stream: TcpStream,
+    stream: UpstreamStream,
     last_used: &'a Cell<Instant>,
 }
 

@@ -25,6 +25,8 @@ pub(super) use upstream::{UpstreamUse, UseKind};
 pub(super) struct Table {
     pub(super) routes: Arc<RouteTable>,
     certificates: HashMap<Domain, Arc<ServedCertificate>>,
+    /// The IP address whose certificate a client without a server name gets.
+    address: Option<Domain>,
     upstreams: BTreeMap<SocketAddrV4, Arc<UpstreamState>>,
     /// Upstreams of earlier tables that may still be in use.
     withdrawn: Vec<Arc<UpstreamState>>,
@@ -86,6 +88,7 @@ impl Table {
         Self {
             udp_ports: ports.filter(|(_, it)| *it == Protocol::Udp).count(),
             has_on_demand: routes.has_on_demand(),
+            address: routes.address_certificate().cloned(),
             counts: counted.collect(),
             certificates: certificates.collect(),
             routes,
@@ -133,6 +136,10 @@ impl Table {
     pub(super) fn certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
         let certificate = find_by_host(host, |name| self.certificates.get(name));
         Some(&certificate?.key)
+    }
+
+    pub(super) fn address_certificate(&self) -> Option<&Arc<CertifiedKey>> {
+        self.certificate(self.address.as_ref()?.as_str())
     }
 
     pub(super) fn has_certificates(&self) -> bool {

@@ -3,7 +3,12 @@
 //! A worker only appends to its own buffer. A separate thread periodically drains the buffers and
 //! writes the lines, so a slow writer delays no request. A full buffer drops lines, which are
 //! counted and reported.
+//!
+//! That thread yields after every few lines. Otherwise a request whose process wakes up on the same
+//! core would wait for the entire batch.
 
+use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::SocketAddrV4;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -13,9 +18,12 @@ use std::time::Duration;
 use hyper::header::{HOST, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode, Uri};
+use jaco_core::ports::Clock;
 use parking_lot::Mutex;
+use serde::Serialize;
 
 use super::counts::IngressCounts;
+use crate::system::SystemClock;
 
 /// Interval between drains of the buffers.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,6 +32,39 @@ const MAX_LINES: usize = 16 * 1024;
 const MAX_TEXT: usize = 4 * 1024 * 1024;
 /// Hosts and paths are truncated to this many bytes.
 const MAX_FIELD: usize = 1024;
+/// Number of lines between two yields, which take about 20 µs as events and as JSON.
+const EVENTS_PER_TURN: usize = 4;
+const JSON_LINES_PER_TURN: usize = 24;
+
+/// The destination of the access log.
+#[non_exhaustive]
+pub enum AccessLogOutput {
+    /// One `tracing` event per request.
+    Events,
+    /// The lines that the JSON format of `tracing` would write, in a fraction of its time.
+    Json(Box<dyn Write + Send>),
+}
+
+/// A line as it is written.
+#[derive(Serialize)]
+struct PrintedLine<'a> {
+    timestamp: &'a str,
+    level: &'static str,
+    message: &'static str,
+    subsystem: &'static str,
+    method: &'a str,
+    host: &'a str,
+    path: &'a str,
+    status: u16,
+    bytes: u64,
+    micros: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    upstream: Option<&'a str>,
+    client: &'a str,
+    request_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'a str>,
+}
 
 pub(super) fn is_on() -> bool {
     tracing::enabled!(tracing::Level::INFO)
@@ -56,7 +97,7 @@ pub(crate) struct AccessLogEntry {
     method: Method,
     uri: Uri,
     host: Option<HeaderValue>,
-    client: HeaderValue,
+    pub(crate) client: HeaderValue,
     pub(crate) request_id: Option<HeaderValue>,
     pub(crate) upstream: Option<SocketAddrV4>,
     /// The cause of a 502 or 504 that the ingress itself sent.
@@ -135,7 +176,11 @@ impl Buffer {
 /// # Errors
 ///
 /// Fails if the thread cannot be spawned.
-pub(crate) fn start(buffers: Vec<Weak<Buffer>>, counts: Arc<IngressCounts>) -> std::io::Result<()> {
+pub(crate) fn start(
+    buffers: Vec<Weak<Buffer>>,
+    counts: Arc<IngressCounts>,
+    mut output: AccessLogOutput,
+) -> std::io::Result<()> {
     let name = "ingress-log".to_owned();
     let mut dropped = 0;
     let mut lines = AccessLogLines::default();
@@ -148,7 +193,7 @@ pub(crate) fn start(buffers: Vec<Weak<Buffer>>, counts: Arc<IngressCounts>) -> s
             }
             for buffer in alive {
                 buffer.swap(&mut lines);
-                lines.write();
+                lines.write(&mut output);
             }
             report_dropped(&counts.dropped_log_lines, &mut dropped);
         }
@@ -171,30 +216,98 @@ fn report_dropped(count: &AtomicU64, reported: &mut u64) {
 
 impl AccessLogLines {
     /// Writes and clears all lines.
-    fn write(&mut self) {
-        let mut rest = self.text.as_str();
-        for line in self.lines.drain(..) {
-            let [host, path, client, id] = line.lengths.map(|length| {
-                let (text, after) = rest.split_at(length);
-                rest = after;
-                text
-            });
-            let upstream = line.upstream.map(tracing::field::display);
-            tracing::info!(
-                subsystem = "ingress",
-                method = line.method.as_str(),
-                host,
-                path,
-                status = line.status.as_u16(),
-                bytes = line.bytes,
-                micros = u64::try_from(line.duration.as_micros()).unwrap_or(u64::MAX),
-                upstream,
-                client,
-                request_id = id,
-                error = line.error.as_deref(),
-                "request"
-            );
+    fn write(&mut self, output: &mut AccessLogOutput) {
+        if self.lines.is_empty() {
+            return;
         }
+
+        let timestamp = SystemClock.now().to_string();
+        let mut addresses: BTreeMap<SocketAddrV4, String> = BTreeMap::new();
+        let mut rest = self.text.as_str();
+        let mut json = Vec::new();
+        let per_turn = match output {
+            AccessLogOutput::Events => EVENTS_PER_TURN,
+            AccessLogOutput::Json(_) => JSON_LINES_PER_TURN,
+        };
+
+        for turn in self.lines.chunks(per_turn) {
+            for line in turn {
+                let texts = line.lengths.map(|length| {
+                    let (text, after) = rest.split_at(length);
+                    rest = after;
+                    text
+                });
+                let upstream = line.upstream.map(|address| {
+                    let text = addresses.entry(address);
+                    text.or_insert_with(|| address.to_string()).as_str()
+                });
+
+                let printed = line.printed(&timestamp, texts, upstream);
+                match output {
+                    AccessLogOutput::Events => printed.emit(),
+                    AccessLogOutput::Json(_) => printed.append_to(&mut json),
+                }
+            }
+
+            if let AccessLogOutput::Json(writer) = output {
+                // A failure to log cannot be logged.
+                let _ = writer.write_all(&json);
+                json.clear();
+            }
+            thread::yield_now();
+        }
+
+        self.lines.clear();
         self.text.clear();
+    }
+}
+
+impl Line {
+    fn printed<'a>(
+        &'a self,
+        timestamp: &'a str,
+        [host, path, client, request_id]: [&'a str; 4],
+        upstream: Option<&'a str>,
+    ) -> PrintedLine<'a> {
+        PrintedLine {
+            timestamp,
+            level: "INFO",
+            message: "request",
+            subsystem: "ingress",
+            method: self.method.as_str(),
+            host,
+            path,
+            status: self.status.as_u16(),
+            bytes: self.bytes,
+            micros: u64::try_from(self.duration.as_micros()).unwrap_or(u64::MAX),
+            upstream,
+            client,
+            request_id,
+            error: self.error.as_deref(),
+        }
+    }
+}
+
+impl PrintedLine<'_> {
+    fn append_to(&self, json: &mut Vec<u8>) {
+        serde_json::to_writer(&mut *json, self).expect("strings and numbers are valid JSON");
+        json.push(b'\n');
+    }
+
+    fn emit(&self) {
+        tracing::info!(
+            subsystem = self.subsystem,
+            method = self.method,
+            host = self.host,
+            path = self.path,
+            status = self.status,
+            bytes = self.bytes,
+            micros = self.micros,
+            upstream = self.upstream,
+            client = self.client,
+            request_id = self.request_id,
+            error = self.error,
+            "request"
+        );
     }
 }

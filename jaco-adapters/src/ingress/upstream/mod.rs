@@ -6,6 +6,7 @@ pub(super) mod pool;
 mod preface;
 pub(super) mod request_body;
 pub(super) mod request_head;
+pub(super) mod stream;
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};

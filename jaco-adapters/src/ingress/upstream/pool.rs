@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use jaco_core::node::balance;
 
 use super::http1::Http1;
 use super::{BodyError, h2c};
@@ -29,6 +30,16 @@ pub(crate) struct ConnectionPool {
 struct Idle {
     connection: Box<Http1>,
     since: Instant,
+}
+
+/// The needs of a request that looks for an idle connection.
+pub(crate) struct WantedConnection<'a> {
+    pub(crate) address: SocketAddrV4,
+    /// The name for TLS, or `None` without TLS.
+    pub(crate) server_name: Option<&'a str>,
+    /// True if the request can be sent again after a failure.
+    pub(crate) is_repeatable: bool,
+    pub(crate) now: Instant,
 }
 
 /// The connection that carries a request and its response.
@@ -51,11 +62,18 @@ pub(crate) struct Lease {
 }
 
 impl ConnectionPool {
-    /// Takes the most recently used connection. If the upstream has closed it, that is detected
-    /// before anything is sent.
-    pub(crate) fn take(&self, address: SocketAddrV4) -> Option<Box<Http1>> {
+    /// Takes the most recently used connection, if it is recent enough for the request. If the
+    /// upstream has closed it, that is detected before anything is sent.
+    pub(crate) fn take(&self, wanted: &WantedConnection<'_>) -> Option<Box<Http1>> {
         let mut idle = self.idle.borrow_mut();
-        Some(idle.get_mut(&address)?.pop()?.connection)
+        let waiting = idle.get_mut(&wanted.address)?;
+        let has_name = |idle: &Idle| idle.connection.server_name.as_deref() == wanted.server_name;
+        let newest = waiting.iter().rposition(has_name)?;
+
+        let Idle { connection, since } = &waiting[newest];
+        let idle_time = wanted.now.saturating_duration_since(*since);
+        balance::may_reuse(idle_time, connection.keep_alive, wanted.is_repeatable)
+            .then(|| waiting.remove(newest).connection)
     }
 
     fn put(&self, address: SocketAddrV4, connection: Box<Http1>) {

@@ -2,7 +2,7 @@
 //! when the upstream can accept it.
 
 use std::cell::{Cell, RefCell};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,6 +21,11 @@ use super::BodyError;
 /// Maximum time to wait for an upstream's `100 Continue`. RFC 9110 (10.1.1) forbids waiting
 /// indefinitely.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Maximum time for which the body of a rejected request is read and dropped.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between checks whether the upstream still reads such a body.
+const DISCARD_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The body of a request, stored separately from the message so that it survives a failed attempt.
 pub(crate) struct Upload {
@@ -99,6 +104,21 @@ impl Upload {
     /// Returns true once the entire body has been read.
     pub(crate) fn has_ended(&self) -> bool {
         self.ended.get() || self.body.borrow().is_end_stream()
+    }
+
+    /// Reads the rest of a rejected body for a short time. Some HTTP/2 clients lose the response if
+    /// their stream is reset while they send.
+    pub(crate) async fn discard(self: Rc<Self>) {
+        let discard = async {
+            while Rc::strong_count(&self) > 1 {
+                tokio::time::sleep(DISCARD_INTERVAL).await;
+            }
+
+            let mut next =
+                |cx: &mut Context<'_>| Pin::new(&mut *self.body.borrow_mut()).poll_frame(cx);
+            while let Some(Ok(_)) = poll_fn(&mut next).await {}
+        };
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, discard).await;
     }
 
     /// Returns the time at which the client last sent body data.

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use hyper::header::{CONNECTION, HOST, HeaderMap};
+use hyper::header::{CONNECTION, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Scheme};
 use hyper::{Method, Request, Uri};
@@ -14,15 +14,63 @@ pub(crate) struct RequestHead {
     /// The target, without scheme and host.
     pub(super) uri: Uri,
     pub(super) headers: HeaderMap,
+    /// Headers that are not in `headers`.
+    pub(super) forwarded: ForwardedHeaders,
+}
+
+/// The headers that describe the client. A plain request writes them straight to the upstream,
+/// which saves hashing their names.
+#[derive(Default)]
+pub(crate) struct ForwardedHeaders {
+    pub(crate) addresses: Option<HeaderValue>,
+    pub(crate) real_ip: Option<HeaderValue>,
+    pub(crate) proto: Option<HeaderValue>,
+    pub(crate) port: Option<HeaderValue>,
+    pub(crate) host: Option<HeaderValue>,
+    pub(crate) request_id: Option<HeaderValue>,
+}
+
+impl ForwardedHeaders {
+    fn fields(&self) -> [(&'static str, &Option<HeaderValue>); 6] {
+        [
+            ("X-Forwarded-For", &self.addresses),
+            ("X-Real-IP", &self.real_ip),
+            ("X-Forwarded-Proto", &self.proto),
+            ("X-Forwarded-Port", &self.port),
+            ("X-Forwarded-Host", &self.host),
+            ("X-Request-Id", &self.request_id),
+        ]
+    }
+
+    pub(crate) fn insert_into(&self, headers: &mut HeaderMap) {
+        for (name, value) in self.fields() {
+            if let (Ok(name), Some(value)) = (HeaderName::try_from(name), value) {
+                headers.insert(name, value.clone());
+            }
+        }
+    }
+
+    /// Appends the headers as lines of HTTP/1.1.
+    pub(super) fn put_lines(&self, text: &mut Vec<u8>) {
+        for (name, value) in self.fields() {
+            if let Some(value) = value {
+                text.extend_from_slice(name.as_bytes());
+                text.extend_from_slice(b": ");
+                text.extend_from_slice(value.as_bytes());
+                text.extend_from_slice(b"\r\n");
+            }
+        }
+    }
 }
 
 impl RequestHead {
     /// Takes the method, target and headers out of `head`.
-    pub(crate) fn take(head: &mut Parts) -> Self {
+    pub(crate) fn take(head: &mut Parts, forwarded: ForwardedHeaders) -> Self {
         Self {
             method: std::mem::take(&mut head.method),
             uri: std::mem::take(&mut head.uri),
             headers: std::mem::take(&mut head.headers),
+            forwarded,
         }
     }
 
@@ -30,6 +78,7 @@ impl RequestHead {
     /// are not allowed.
     pub(crate) fn for_http2(&self, body: RequestBody) -> Request<RequestBody> {
         let mut headers = self.headers.clone();
+        self.forwarded.insert_into(&mut headers);
         headers.remove(CONNECTION);
         let host = headers.remove(HOST);
         let mut target = self.uri.clone().into_parts();

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
+use jaco_core::id::is_address;
 use jaco_core::manifest::{DomainChoice, is_domain};
 use jaco_core::view::revision_diff::RevisionRange;
 
@@ -103,7 +104,9 @@ pub(in crate::cli) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
 /// Checks that `text` is a valid domain for a route, optionally followed by `=<service>:<port>`.
 pub(in crate::cli) fn domain(text: &str) -> Result<String, InvalidArgument> {
     match DomainChoice::parse(text) {
-        Some(choice) if is_domain(choice.domain()) => Ok(text.to_owned()),
+        Some(choice) if is_domain(choice.domain()) || is_address(choice.domain()) => {
+            Ok(text.to_owned())
+        }
         _ => Err(InvalidArgument::Domain(text.to_owned())),
     }
 }

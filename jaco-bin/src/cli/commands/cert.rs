@@ -11,7 +11,7 @@ use jaco_core::view::cert::{CertList, CertRow};
 
 use crate::cli::args::CertCommand;
 use crate::cli::printer::{row, table, upper};
-use crate::cli::wiring::{GetQuery, client, messages, with_retries};
+use crate::cli::wiring::{GetQuery, client, messages, missing_issuer, with_retries};
 use crate::cli::{Context, Failure, exit};
 
 pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Result<(), Failure> {
@@ -45,6 +45,13 @@ pub(in crate::cli) async fn run(context: &Context, command: CertCommand) -> Resu
                 key: read_pem(&key)?,
             };
             let done = with_retries(|| client.import_certificate(request.clone())).await?;
+            if let Some(issuer) = missing_issuer(&request.chain) {
+                context.printer.note(&format!(
+                    "notice: the chain lacks the certificate of its issuer, {issuer}. Unless \
+                     clients trust that as a root, append it to the file and import again"
+                ));
+            }
+
             context.printer.document(&done, |done| {
                 let names: Vec<&str> = done.names.iter().map(Domain::as_str).collect();
                 let (names, end) = (names.join(", "), done.not_after);

@@ -2,7 +2,6 @@
 
 use jaco_core::view::doctor::Diagnosis;
 
-use crate::cli::printer::plain;
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
@@ -33,6 +32,6 @@ pub(super) fn render(diagnosis: &Diagnosis) -> String {
     if text.is_empty() {
         "No problems found\n".to_owned()
     } else {
-        plain(&text)
+        text
     }
 }

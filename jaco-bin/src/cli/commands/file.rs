@@ -7,6 +7,7 @@ use std::path::Path;
 use jaco_core::cluster::files::kind_name;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::manifest::spec::FileKind;
+use jaco_core::node::ingress::htpasswd;
 use jaco_core::view::file::{FileList, FileRow};
 
 use super::confirm::confirm;
@@ -40,6 +41,12 @@ pub(in crate::cli) async fn run(
                      it; use `printf %s` to omit it",
                 );
             }
+            if kind == FileKind::Secret {
+                for notice in htpasswd::notices(&String::from_utf8_lossy(&request.data)) {
+                    context.printer.note(&format!("notice: {notice}"));
+                }
+            }
+
             let set = with_retries(|| client.set_file(request.clone())).await?;
             let line = format!("Set {word} {name}\n");
             context.printer.document(&set, |_| line)

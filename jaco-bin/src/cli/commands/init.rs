@@ -7,13 +7,15 @@ use std::path::Path;
 
 use jaco_core::context::addresses;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::manifest::{DomainChoice, Starter, StarterSecret, is_private, trial_domain};
+use jaco_core::manifest::{
+    DomainChoice, Starter, StarterSecret, is_private, trial_address, trial_domain,
+};
 use jaco_core::view::cluster::ClusterStatus;
 use serde_json::json;
 
 use crate::cli::args::{self, Init};
 use crate::cli::files::{self, JACO, Manifests};
-use crate::cli::wiring::{client, messages, with_retries};
+use crate::cli::wiring::{GetQuery, client, messages, with_retries};
 use crate::cli::{Context, Failure, diagnostics, exit};
 
 pub(in crate::cli) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
@@ -100,7 +102,8 @@ pub(super) fn prompt_domain(starter: &Starter, otherwise: &str) -> Result<Option
     Ok(checked.map_err(|error| Error::new(ErrorCode::ValidationFailed, error.to_string()))?)
 }
 
-/// Returns a trial domain, which resolves to a node of the cluster without DNS setup.
+/// Returns the public address of a node, or else a trial domain, which resolves to a node without
+/// DNS setup.
 pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Failure> {
     let client = client(&context.global)?;
     let read = messages::ReadRequest { consistent: false };
@@ -109,6 +112,12 @@ pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Fai
     let hosts = hosts.filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
     let known = hosts.filter_map(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
     let known: Vec<IpAddr> = known.collect();
+
+    let routed = with_retries(|| client.get_routes(GetQuery::default())).await?;
+    if let Some(address) = trial_address(&known, routed.routes.iter().map(|route| &route.domain)) {
+        return Ok(address.to_string());
+    }
+
     let public = known.iter().find(|address| !is_private(**address));
     let address = *public.or(known.first()).ok_or_else(|| {
         let message = "no node has an IP address that a trial domain could use: pass --domain";

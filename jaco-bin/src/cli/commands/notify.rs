@@ -5,7 +5,7 @@ use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
 use super::doctor::EXIT_PROBLEMS_FOUND;
 use super::file;
 use crate::cli::args::NotifyCommand;
-use crate::cli::printer::{plain, row, table};
+use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, messages, with_retries};
 use crate::cli::{Context, Failure};
 
@@ -83,6 +83,6 @@ fn render_tests(tests: &ReceiverTests) -> String {
     if text.is_empty() {
         "No receivers configured: run `jaco notify add`\n".to_owned()
     } else {
-        plain(&text)
+        text
     }
 }

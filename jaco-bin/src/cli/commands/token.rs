@@ -1,8 +1,9 @@
 //! `jaco token`: issues, revokes and lists operator tokens.
 
+use jaco_core::access::Rights;
 use jaco_core::id::DeploymentName;
 use jaco_core::time::Timestamp;
-use jaco_core::view::cluster::TokenList;
+use jaco_core::view::cluster::DetailedTokenList;
 use serde_json::json;
 
 use crate::cli::args::{IssueToken, TokenCommand};
@@ -37,7 +38,7 @@ pub(in crate::cli) async fn run(context: &Context, command: TokenCommand) -> Res
         }
         TokenCommand::List => {
             let consistent = context.global.consistent;
-            let list: TokenList =
+            let list: DetailedTokenList =
                 with_retries(|| client.tokens(messages::ReadRequest { consistent })).await?;
             context.printer.document(&list, render)
         }
@@ -49,20 +50,25 @@ pub(super) async fn issue(
     client: &Client,
     args: IssueToken,
 ) -> Result<messages::IssueTokenAnswer, Failure> {
+    let domains = args
+        .domains
+        .iter()
+        .map(|domain| Rights::domain_entry(domain));
     let request = messages::IssueTokenRequest {
         name: args.name,
         allow_privileged: args.allow_privileged,
         role: args.role,
-        deployments: args.deployments,
+        deployments: args.deployments.into_iter().chain(domains).collect(),
         allow_host: args.allow_host,
         ttl_seconds: args.ttl,
     };
     with_retries(|| client.issue_token(request.clone())).await
 }
 
-fn render(list: &TokenList) -> String {
+fn render(list: &DetailedTokenList) -> String {
     let time = |at: Option<Timestamp>| at.map_or("-".to_owned(), |at| at.to_string());
-    let rows = list.tokens.iter().map(|token| {
+    let rows = list.tokens.iter().map(|detailed| {
+        let token = &detailed.row;
         let rights = &token.rights;
         let names = rights.deployments.iter().flatten();
         let names: Vec<&str> = names.map(DeploymentName::as_str).collect();
@@ -71,7 +77,9 @@ fn render(list: &TokenList) -> String {
             (rights.allow_privileged, "privileged"),
         ];
         let extra = extra.iter().filter(|(has, _)| *has).map(|(_, name)| *name);
-        let extra: Vec<&str> = extra.collect();
+        let extra: Vec<&str> = extra
+            .chain(detailed.domains.iter().map(String::as_str))
+            .collect();
         let or = |words: Vec<&str>, none: &str| {
             if words.is_empty() {
                 none.to_owned()

@@ -14,7 +14,7 @@ use super::confirm::{confirm, is_asking};
 use super::target::{target, time, time_field};
 use crate::cli::archive;
 use crate::cli::args::NoWait;
-use crate::cli::printer::{plain, row, table};
+use crate::cli::printer::{row, table};
 use crate::cli::wiring::{client, messages, now, with_retries};
 use crate::cli::{Context, Failure};
 
@@ -70,7 +70,7 @@ pub(super) async fn status(context: &Context, deployment: Option<String>) -> Res
             .map(|notice| format!("notice: {notice}\n"));
 
         let table = render(&status.volumes);
-        plain(&store.collect::<String>()) + &table + &plain(&notices.collect::<String>())
+        store.collect::<String>() + &table + &notices.collect::<String>()
     })
 }
 
@@ -223,9 +223,7 @@ fn report(
     line: impl Fn(&CopyRow) -> String,
 ) -> Result<(), Failure> {
     let lines = status.volumes.iter().map(|row| line(row) + "\n");
-    context
-        .printer
-        .document(status, |_| plain(&lines.collect::<String>()))
+    context.printer.document(status, |_| lines.collect())
 }
 
 /// Waits for the transfers in `status`, showing their progress.
@@ -448,5 +446,5 @@ pub(super) async fn cancel(
     }
 
     let line = format!("{name} stays as it was\n");
-    context.printer.document(&status, |_| plain(&line))
+    context.printer.document(&status, |_| line)
 }

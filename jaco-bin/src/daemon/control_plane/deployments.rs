@@ -13,6 +13,7 @@ use jaco_core::images::push::PushedImage;
 use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
+use jaco_core::node::ingress::{htpasswd, login_servers};
 use jaco_core::ports::Clock;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
@@ -93,6 +94,7 @@ impl DeploymentCalls for Daemon {
         precheck::check_revision(&state, &spec, &caller.rights)?;
         let (mut notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
         found?;
+        notices.extend(login_servers::pin(&state, &mut spec));
         take_bytes(&mut bundle.contents);
         if !options.dry_run {
             let contents = &membership.blobs;
@@ -111,6 +113,8 @@ impl DeploymentCalls for Daemon {
         let (spec, changes) = MANIFEST_PERMITS.run(compare).await?;
         notices.extend(update_notices(&state, &spec));
         notices.extend(self.data_notices(&state, &spec).await);
+        let users = membership.blobs.read(htpasswd::blobs(&spec)).await;
+        notices.extend(htpasswd::notices_of(&spec, &users));
         let privileged = caller.rights.allow_privileged;
         let command = Command::Apply {
             bundle: Arc::new(bundle),

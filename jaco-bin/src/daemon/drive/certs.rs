@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use jaco_core::certs::dns::{self, ChallengeZone};
-use jaco_core::certs::{self, CertAction, Expiring, PROBE_PATH, plan_with_zones, wake};
+use jaco_core::certs::{
+    self, CertAction, Expiring, PROBE_PATH, dns, plan_with_zones, retries, wake,
+};
 use jaco_core::cluster::certs::{
-    AccountKey, CertStep, Challenge, Environment, Issued, Order, Stage, account_name, key_name,
+    AccountKey, CertStep, Environment, Issued, Order, Stage, account_name, key_name,
 };
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::hash::hex;
@@ -17,12 +18,11 @@ use jaco_core::id::Domain;
 use jaco_core::node::ingress::approval;
 use jaco_core::node::intervals::{self, RESYNC_INTERVAL};
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
-use jaco_core::ports::{
-    CertificateAuthority, DnsProvider, HostLookup, Measured, Meter, Sealer, WebProbe,
-};
+use jaco_core::ports::{CertificateAuthority, HostLookup, Measured, Meter, Sealer, WebProbe};
 use jaco_core::time::Timestamp;
 
 use super::cert_demand;
+use super::cert_records::ChallengeRecords;
 use crate::daemon::member::LocalMember;
 use crate::daemon::supervisor::{LoopSpec, Reconciler, TaskSet, report_progress};
 
@@ -51,7 +51,7 @@ impl Reconciler for CertLoop {
         }
         let now = member.clock.now();
         warn_of_expiry(state, now, &mut self.warned);
-        let zones = &self.issuer.zones;
+        let zones = &self.issuer.records.zones;
         for action in plan_with_zones(state, &self.settings, zones, self.tasks.busy(), now) {
             report_progress();
             let issuer = Arc::clone(&self.issuer);
@@ -88,9 +88,7 @@ fn warn_of_expiry(state: &ClusterState, now: Timestamp, warned: &mut BTreeMap<Do
 pub(super) struct CertIssuer {
     pub(super) member: LocalMember,
     pub(super) authority: Arc<dyn CertificateAuthority>,
-    pub(super) zones: Vec<ChallengeZone>,
-    /// The provider of each zone, by its name.
-    pub(super) dns_providers: BTreeMap<Domain, Arc<dyn DnsProvider>>,
+    pub(super) records: ChallengeRecords,
     pub(super) lookup: Arc<dyn HostLookup>,
     pub(super) web: Arc<dyn WebProbe>,
     pub(super) sealer: Arc<dyn Sealer>,
@@ -144,6 +142,15 @@ impl CertIssuer {
 
     /// Completes an order if the CA is ready, and then removes its challenge record.
     async fn advance(&self, domain: &Domain, after: u64, order: &Order) {
+        let clock = &self.member.clock;
+        if self
+            .records
+            .is_propagating(domain, order, clock.now())
+            .await
+        {
+            return tokio::time::sleep(certs::ORDER_RETRY_AFTER).await;
+        }
+
         match self.complete(domain, order).await {
             Ok(Some(step)) => {
                 self.report(domain, after, step).await;
@@ -156,25 +163,45 @@ impl CertIssuer {
                 }
             }
             Ok(None) => return tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
+            // The order remains valid, and the plan ends it if the CA stays down.
+            Err(refusal) if let Some(pause) = retries::pause_after(&refusal, 1, clock.now()) => {
+                tracing::warn!(subsystem = "acme", %domain, %refusal, "failed to poll order");
+                return tokio::time::sleep(pause.max(certs::ORDER_RETRY_AFTER)).await;
+            }
             Err(refusal) => {
                 self.drop_unknown_account(&order.account, &refusal).await;
                 self.fail(domain, after, order.environment, refusal).await;
             }
         }
-        if let Some((provider, record)) = self.provider(domain).zip(order.dns_challenge()) {
-            remove_record(provider, record).await;
+        if let Some(record) = order.dns_challenge() {
+            self.records.remove(domain, record).await;
         }
     }
 
-    /// Returns the DNS provider if the domain is validated by DNS-01.
-    fn provider(&self, domain: &Domain) -> Option<&dyn DnsProvider> {
-        let zone = dns::zone_for(&self.zones, domain)?;
-        self.dns_providers.get(&zone.name).map(AsRef::as_ref)
+    /// Repeats a request while the CA is overloaded or unreachable.
+    async fn with_retries<T, F>(&self, request: impl Fn() -> F) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let mut failures = 0;
+        loop {
+            let refusal = match request().await {
+                Ok(answer) => return Ok(answer),
+                Err(refusal) => refusal,
+            };
+
+            failures += 1;
+            let pause = retries::pause_after(&refusal, failures, self.member.clock.now());
+            tokio::time::sleep(pause.ok_or(refusal)?).await;
+            report_progress();
+        }
     }
 
     /// Registers an ACME account and stores its credentials.
     async fn register(&self, account: &AccountKey) -> Result<(), Refusal> {
-        let credentials = self.authority.register(account).await?;
+        let credentials = self
+            .with_retries(|| self.authority.register(account))
+            .await?;
         let sealed = self.sealer.seal(&account_name(account), &credentials);
         let account = account.clone();
         let credentials_sealed = hex(&sealed);
@@ -241,15 +268,17 @@ impl CertIssuer {
         let served = state.certs.get(domain).and_then(|it| it.served.as_ref());
         let served = served.filter(|served| served.account == *account);
         let replaced = served.map(|served| served.chain.as_str());
-        let (authority, provider) = (&self.authority, self.provider(domain));
-        let placing = match (provider, replaced) {
-            (Some(_), _) => authority.order_by_dns(&credentials, domain, replaced),
-            (None, Some(replaced)) => authority.order_again(&credentials, domain, replaced),
-            (None, None) => authority.order(&credentials, domain),
+        let authority = &self.authority;
+        let uses_dns = dns::zone_for(&self.records.zones, domain).is_some();
+        let place = || match replaced {
+            _ if uses_dns => authority.order_by_dns(&credentials, domain, replaced),
+            Some(replaced) => authority.order_again(&credentials, domain, replaced),
+            None => authority.order(&credentials, domain),
         };
-        let placed = placing.await?;
-        if let Some((provider, record)) = provider.zip(placed.challenge.as_ref()) {
-            add_record(provider, record).await?;
+
+        let mut placed = self.with_retries(place).await?;
+        if let Some(record) = placed.challenge.as_mut().filter(|_| uses_dns) {
+            self.records.add(domain, record).await?;
         }
         let url = placed.url;
         tracing::info!(subsystem = "acme", %domain, %environment, url, "order placed");
@@ -366,24 +395,5 @@ impl CertIssuer {
                 step,
             })
             .await;
-    }
-}
-
-/// Creates the TXT record of a challenge.
-async fn add_record(provider: &dyn DnsProvider, record: &Challenge) -> Result<(), Refusal> {
-    let Err(error) = provider.add(&record.token, &record.answer).await else {
-        return Ok(());
-    };
-    // A request that timed out may have created the record.
-    remove_record(provider, record).await;
-    let reason = format!("cannot create the TXT record {}: {error}", record.token);
-    Err(Refusal::new(Stage::Challenge, reason))
-}
-
-/// Deletes the TXT record of a challenge. A stale record is harmless, so a failure is only logged.
-async fn remove_record(provider: &dyn DnsProvider, record: &Challenge) {
-    let name = &record.token;
-    if let Err(error) = provider.remove(name, &record.answer).await {
-        tracing::warn!(subsystem = "acme", name, %error, "failed to delete TXT record");
     }
 }

@@ -5,6 +5,7 @@ mod audit;
 mod backups;
 mod blobs;
 mod cert_demand;
+mod cert_records;
 mod certs;
 mod cleanup;
 mod clock;
@@ -106,8 +107,11 @@ fn start_leader_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
         issuer: Arc::new(certs::CertIssuer {
             member: member.clone(),
             authority: Arc::clone(&node.authority),
-            zones: node.config.acme.zones.clone(),
-            dns_providers: node.dns_providers.clone(),
+            records: cert_records::ChallengeRecords::new(
+                node.config.acme.zones.clone(),
+                node.dns_providers.clone(),
+                Arc::clone(&node.lookup),
+            ),
             lookup: Arc::clone(&node.lookup),
             web: Arc::clone(&node.web),
             sealer: Arc::clone(&node.sealer),

@@ -25,6 +25,6 @@ pub(super) use jaco_adapters::seal::archive::{open as open_archive, seal as seal
 pub(super) use jaco_adapters::system::manager;
 pub(super) use jaco_adapters::system::{SystemClock, SystemIds, use_small_pages};
 pub(super) use listeners::{serve_local, serve_remote};
-pub(super) use ports::{NodeComponents, node_components};
+pub(super) use ports::{NodeComponents, node_components, use_json_access_log};
 pub(super) use storage::{MemberStorage, blob_store, from_last_state, open, open_stopped_member};
 pub(super) use telemetry::{SPANS, Spans, continue_trace, serve_metrics, spans, with_alias};

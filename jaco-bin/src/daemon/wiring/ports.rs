@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 use async_trait::async_trait;
@@ -12,7 +13,7 @@ use jaco_adapters::backup::repositories::RepositoryDirectory;
 use jaco_adapters::contents::ContentStore;
 use jaco_adapters::dns::{self, HickoryDns, UpstreamLookup};
 use jaco_adapters::docker::{DockerHelpers, DockerRuntime};
-use jaco_adapters::ingress::{self, HyperIngress};
+use jaco_adapters::ingress::{self, AccessLogOutput, HyperIngress};
 use jaco_adapters::log_archive::ZstdLogArchive;
 use jaco_adapters::mail::SmtpMailer;
 use jaco_adapters::netlink::LinuxNetwork;
@@ -264,6 +265,14 @@ fn repositories(config: &Config, link: &ClusterLink) -> NodeRepositories {
     }
 }
 
+/// True if the process logs JSON to its standard error.
+static LOGS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Makes the ingress write its access log to standard error itself, which is faster than `tracing`.
+pub(in crate::daemon) fn use_json_access_log() {
+    LOGS_JSON.store(true, Ordering::Relaxed);
+}
+
 fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> {
     let settings = ingress::IngressSettings {
         trusted: config.trusted_proxies.clone(),
@@ -272,7 +281,13 @@ fn ingress(config: &Config, link: &ClusterLink) -> anyhow::Result<HyperIngress> 
         fd_store: Arc::clone(&FD_STORE),
         ..ingress::IngressSettings::new(config.http, config.https, Arc::clone(&link.sealer))
     };
-    let ingress = HyperIngress::start(settings).context("start the ingress")?;
+    let log = if LOGS_JSON.load(Ordering::Relaxed) {
+        AccessLogOutput::Json(Box::new(std::io::stderr()))
+    } else {
+        AccessLogOutput::Events
+    };
+
+    let ingress = HyperIngress::start_with_log(settings, log).context("start the ingress")?;
     link.metrics.add(ingress.collector());
     Ok(ingress)
 }

@@ -10,7 +10,7 @@ use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::{JoinToken, OperatorToken};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Identity, NodeName};
+use crate::id::{ANY_DOMAIN, DeploymentName, Identity, NodeName, is_address, is_domain};
 
 /// Retention of expired and revoked tokens, so that their holders get a specific error.
 const REVOKED_TOKEN_RETENTION: Duration = Duration::from_secs(30 * 86_400);
@@ -20,6 +20,8 @@ const MAX_NAME: usize = 63;
 const MAX_TOKENS: usize = 10_000;
 /// Maximum number of deployments that a token can be limited to.
 const MAX_DEPLOYMENTS: usize = 1_000;
+/// Maximum number of domains that a token can be limited to.
+const MAX_DOMAINS: usize = 1_000;
 
 pub(super) fn issue(
     state: &mut ClusterState,
@@ -44,7 +46,22 @@ pub(super) fn issue(
             );
             return invalid("name", message);
         }
-        let bound = rights.deployments.as_ref();
+        let is_pattern = |pattern: &&str| {
+            let name = pattern.strip_prefix("*.").unwrap_or(pattern);
+            *pattern == ANY_DOMAIN || is_domain(name) || is_address(pattern)
+        };
+        if let Some(wrong) = rights.domains().find(|pattern| !is_pattern(pattern)) {
+            let message =
+                format!("\"{wrong}\" is not a domain, or a pattern such as *.example.com");
+            return invalid("domain", message);
+        }
+        if rights.domains().count() > MAX_DOMAINS {
+            let message = format!("a token can be limited to at most {MAX_DOMAINS} domains");
+            return invalid("domain", message);
+        }
+
+        let bound = rights.clone().without_domains().deployments;
+        let bound = bound.as_ref();
         if bound.is_some_and(|bound| bound.is_empty() || bound.len() > MAX_DEPLOYMENTS) {
             let message =
                 format!("a token must be limited to between 1 and {MAX_DEPLOYMENTS} deployments");
@@ -86,7 +103,12 @@ pub(super) fn issue(
     let allow_privileged = rights.allow_privileged;
     let mut payload: Vec<(&str, &dyn std::fmt::Display)> =
         vec![("name", name), ("allow_privileged", &allow_privileged)];
-    let names = rights.deployments.iter().flatten();
+    let domains = rights.domains().collect::<Vec<_>>().join(", ");
+    if !domains.is_empty() {
+        payload.push(("domains", &domains));
+    }
+    let plain = rights.clone().without_domains();
+    let names = plain.deployments.iter().flatten();
     let names: Vec<&str> = names.map(DeploymentName::as_str).collect();
     let names = names.join(", ");
     if caller.is_named {

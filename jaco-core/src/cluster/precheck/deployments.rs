@@ -5,16 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use super::host;
+use super::{domains, host};
 use crate::access::entry::{EntryRequirement, need};
 use crate::access::{Rights, Role};
-use crate::certs::on_demand::DemandRoutes;
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
-use crate::cluster::version_skew;
+use crate::cluster::{files, version_skew};
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Domain, ServiceName, wildcard_of};
-use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::id::{DeploymentName, ServiceName};
+use crate::manifest::spec::{DeploymentSpec, FileKind, ServiceSpec};
 
 /// Maximum number of published ports across all deployments. Every node listens on each of them,
 /// which takes them out of the roughly 28,000 ports that Linux has for outgoing connections.
@@ -146,7 +145,8 @@ pub fn check_revision(
     if rights.deployments.is_some() {
         check_shared_networks(state, spec)?;
         check_network_count(state, spec)?;
-        check_wildcards(state, spec, rights)?;
+        domains::check(state, spec, current_spec(state, &spec.name), rights)?;
+        check_login_secrets(state, spec)?;
     }
     check_port_count(state, spec)
 }
@@ -178,6 +178,27 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
     Err(Error::new(ErrorCode::PermissionDenied, message)
         .with("right", "deploy, all deployments")
         .with("network", network))
+}
+
+/// Rejects mounting a secret that the deployment had only for `basic_auth`. Its users may also open
+/// the routes of other deployments.
+fn check_login_secrets(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
+    let Some(current) = state.deployments.get(&spec.name).map(|it| it.spec()) else {
+        return Ok(());
+    };
+    let mounted: BTreeSet<(FileKind, &str)> = files::mounted(current).collect();
+    let used: BTreeSet<(FileKind, &str)> = files::used(current).collect();
+
+    let is_for_logins = |file: &(FileKind, &str)| used.contains(file) && !mounted.contains(file);
+    let Some((_, name)) = files::mounted(spec).find(is_for_logins) else {
+        return Ok(());
+    };
+    let message = format!(
+        "\"{}\" uses the cluster secret \"{name}\" only for basic_auth; mounting it requires a \
+         token for all deployments",
+        spec.name
+    );
+    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
 }
 
 fn check_network_count(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
@@ -229,42 +250,4 @@ fn port_count(spec: &DeploymentSpec) -> usize {
         .values()
         .map(|service| service.ports.len())
         .sum()
-}
-
-/// Checks that no new domain takes requests away from the wildcard route of a deployment that the
-/// caller cannot change.
-fn check_wildcards(
-    state: &ClusterState,
-    spec: &DeploymentSpec,
-    rights: &Rights,
-) -> Result<(), Error> {
-    fn domains(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
-        spec.routes.iter().map(|route| route.domain.as_str())
-    }
-    let others = state.deployments.values();
-    let others = others.filter(|it| !rights.covers(&it.name));
-    let wildcards = others.flat_map(|it| domains(it.spec()));
-    let wildcards: BTreeSet<&str> = wildcards.filter(|it| it.starts_with("*.")).collect();
-    // Of the hosts that a catch-all route serves, only those with a certificate are known.
-    let demand = DemandRoutes::of(state);
-    let is_foreign = |host: &&Domain| {
-        (demand.find(host)).is_some_and(|route| !rights.covers(&route.deployment.name))
-    };
-    let customers = state.certs.keys().filter(is_foreign).map(Domain::as_str);
-    let customers = customers.flat_map(|host| [Some(host.to_owned()), wildcard_of(host)]);
-    let customers: BTreeSet<String> = customers.flatten().collect();
-    let current = current_spec(state, &spec.name).into_iter();
-    let had: BTreeSet<&str> = current.flat_map(domains).collect();
-    let is_covered = |domain: &&str| {
-        let has_wildcard = wildcard_of(domain).is_some_and(|it| wildcards.contains(&*it));
-        (has_wildcard || customers.contains(*domain)) && !had.contains(domain)
-    };
-    let Some(domain) = domains(spec).find(is_covered) else {
-        return Ok(());
-    };
-    let message = format!(
-        "a wildcard route of another deployment serves \"{domain}\": only a token for both \
-         deployments can take it over"
-    );
-    Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments"))
 }

@@ -22,7 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use declared::Declared;
 pub(crate) use deploy::{DeploySection, default_rollback};
 pub(crate) use parts::platform_architecture;
-pub(crate) use ports::{is_loopback_port, port_identity, reserved_for, tcp_port, web_port};
+pub(crate) use ports::{
+    is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
+};
 
 use super::bounds::{MAX_SERVICES, is_name};
 use super::classify;

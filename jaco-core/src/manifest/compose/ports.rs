@@ -85,6 +85,29 @@ pub(crate) fn is_loopback_port(node: &YamlNode) -> bool {
     readable_entry(node).is_some_and(|entry| entry.is_local)
 }
 
+/// Returns the host port if an entry publishes the TCP port `container` on all addresses.
+pub(crate) fn public_port(node: &YamlNode, container: u16) -> Option<u16> {
+    let findings = Findings::default();
+    let entry = entry(View {
+        node,
+        path: &Path::Root,
+        findings: &findings,
+    })?;
+
+    // An empty address comes from a variable, which may be set where the file runs.
+    let has_empty_address = entry.text.starts_with(':')
+        || (node.get("host_ip")).is_some_and(|it| it.as_text().is_none_or(str::is_empty));
+    let is_public = !findings.has_violations() && !entry.is_local && !has_empty_address;
+    let Range { first, last } = entry.container;
+
+    let host = entry
+        .host
+        .filter(|_| is_public && entry.protocol == Protocol::Tcp)?;
+    (first..=last)
+        .contains(&container)
+        .then(|| host.first.saturating_add(container - first))
+}
+
 fn readable_entry(node: &YamlNode) -> Option<PortEntry> {
     entry(View {
         node,

@@ -167,8 +167,8 @@ pub fn starter(
         findings.invalid_file(*file, message);
     }
 
-    match documents.and_then(|it| Some((it.compose?, it.variables))) {
-        Some((compose, variables)) if !findings.has_violations() => {
+    match documents.and_then(|it| Some((it.compose?, it.off, it.variables))) {
+        Some((compose, off, variables)) if !findings.has_violations() => {
             let has_base = request.compose_has_base_dir;
             let choices = BindOverrides::default();
             let reading =
@@ -212,6 +212,7 @@ pub fn starter(
             };
             Ok(super::starter::write(
                 &compose,
+                &off,
                 head,
                 choice,
                 is_privileged,

@@ -12,7 +12,7 @@ const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
 pub(super) const REQUEST_HEADERS: &str = "request_headers";
 pub(super) const RESPONSE_HEADERS: &str = "response_headers";
 /// The keys that have no meaning on a route that only redirects.
-const FORWARDING: [&str; 3] = ["max_body", REQUEST_HEADERS, "sticky"];
+const FORWARDING: [&str; 4] = ["max_body", REQUEST_HEADERS, "sticky", "upstream_tls"];
 /// Maximum size of a route's settings in bytes, since many routes can refer to one label.
 const MAX_SIZE: usize = 8_192;
 
@@ -88,6 +88,10 @@ impl ProxySetting {
         let service = services.iter().find(|service| service.name == host)?;
         let value = json!({"url": url, "headers": headers});
         Self::key("forward_auth", &value).filter(|_| service.has_addresses())
+    }
+
+    pub(super) fn upstream_tls() -> Self {
+        Self::Key("upstream_tls", "true".to_owned())
     }
 
     pub(super) fn dropped(name: &str) -> Self {

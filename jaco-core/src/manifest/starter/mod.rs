@@ -1,14 +1,16 @@
 //! Generates a starter `jaco.yaml` for a compose file. It has a route wherever the file publishes
 //! port 80 or 443 or configures a domain for a reverse proxy.
 //!
-//! A route never exposes more than the compose file does. If it would, it is commented out with the
-//! reason.
+//! A route never exposes more than the compose file does. So it is active only if every label,
+//! flag, port and mount that can bear on it is on a list of known ones. Otherwise it is commented
+//! out with the reason.
 
 mod caddy;
 mod domain;
 mod keys;
 mod logins;
 mod nginx_proxy;
+mod proxy;
 mod reconcile;
 mod route;
 mod service;
@@ -17,19 +19,21 @@ mod traefik;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 pub use self::domain::DomainChoice;
 use self::logins::LoginSecrets;
 pub use self::logins::StarterSecret;
+use self::proxy::{Proxies, ProxyKind};
 use self::route::{StarterRoute, TRIAL, Withheld};
 use self::service::{StarterService, volume_source};
 pub use self::text::deployment_name;
 use self::text::scalar;
 use super::bounds::{MAX_MANIFEST, MAX_ROUTES};
 use super::compose::{is_loopback_port, web_port};
-use super::yaml::{YamlNode, to_value};
-use crate::id::is_domain;
+use super::yaml::{YamlEntry, YamlNode, to_value};
+use crate::id::{Domain, is_address, is_domain};
+use crate::node::blocks;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
@@ -42,6 +46,22 @@ pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
         }
     };
     format!("{deployment}.{address}{TRIAL}")
+}
+
+/// Returns the first of `addresses` that can get a certificate, and is not among the `routed`
+/// domains.
+pub fn trial_address<'a>(
+    addresses: &[IpAddr],
+    routed: impl Iterator<Item = &'a Domain>,
+) -> Option<Ipv4Addr> {
+    let routed: BTreeSet<&str> = routed.map(Domain::as_str).collect();
+
+    addresses.iter().find_map(|&address| match address {
+        IpAddr::V4(public) if !blocks::private().any(|block| block.contains(address)) => {
+            (!routed.contains(&*public.to_string())).then_some(public)
+        }
+        _ => None,
+    })
 }
 
 /// Returns true if `address` is reachable only from a private network.
@@ -94,11 +114,13 @@ impl Starter {
 
 /// Generates the file, starting with `head`.
 ///
+/// `inactive` has the services whose profiles are off, among which the proxy may be.
 /// `choice` is used for published services that specify no domain. `is_privileged` identifies the
 /// services that need `allow_privileged`, and `undecided` suggests a kind for an ambiguous relative
 /// bind.
 pub(crate) fn write(
     compose: &YamlNode,
+    inactive: &[YamlEntry],
     head: &str,
     choice: Option<DomainChoice<'_>>,
     is_privileged: impl Fn(&str) -> bool,
@@ -113,7 +135,9 @@ pub(crate) fn write(
     let deployment = head.lines().find_map(|it| it.strip_prefix("deployment: "));
     let deployment = deployment.and_then(deployment_name).unwrap_or_default();
     let mut logins = LoginSecrets::new(&deployment);
-    let mut routes = proxied_routes(&services, &mut logins);
+    let inactive: Vec<_> = inactive.iter().map(StarterService::new).collect();
+    let proxies = Proxies::new(compose, services.iter().chain(&inactive).collect());
+    let mut routes = proxied_routes(&services, &proxies, &mut logins);
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
 
     let domain = choice.map(DomainChoice::domain);
@@ -169,12 +193,13 @@ pub(crate) fn write(
 
 /// Returns the routes that services declare for Traefik, caddy-docker-proxy and nginx-proxy.
 fn proxied_routes<'a>(
-    services: &[StarterService<'a>],
+    services: &'a [StarterService<'a>],
+    proxies: &Proxies<'a>,
     logins: &mut LoginSecrets<'_>,
 ) -> Vec<StarterRoute<'a>> {
-    let traefik = traefik::Traefik::new(services, logins);
-    let caddy = caddy::Caddy::new(services, logins);
-    let nginx_proxy = nginx_proxy::NginxProxy::new(services);
+    let traefik = traefik::Traefik::new(services, proxies, logins);
+    let caddy = caddy::Caddy::new(services, proxies, logins);
+    let nginx_proxy = nginx_proxy::NginxProxy::new(services, proxies);
     // With chained proxies, the application's own route is listed first so that it wins.
     let mut services: Vec<&StarterService<'a>> = services.iter().collect();
     services.sort_by_cached_key(|service| service.web_ports().next().is_some());
@@ -227,11 +252,15 @@ fn add_published_routes<'a>(
             0 => domain.to_owned(),
             _ => format!("{}.{domain}", service.name),
         });
-        let reason = "the compose file publishes the port on the loopback address only";
+        let reason = if is_local {
+            Some("the compose file publishes the port on the loopback address only")
+        } else {
+            ProxyKind::of(service).map(|_| "it is a proxy, which may trust the ingress's address")
+        };
         routes.push(StarterRoute {
-            domain: own.filter(|own| is_domain(own)),
+            domain: own.filter(|own| is_domain(own) || is_address(own)),
             comment: "the compose file publishes port 80 or 443".to_owned(),
-            withheld: is_local.then(|| Withheld::Protected(reason.to_owned())),
+            withheld: reason.map(|reason| Withheld::Protected(reason.to_owned())),
             ..StarterRoute::new(service.name, "", port)
         });
     }

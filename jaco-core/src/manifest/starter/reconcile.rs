@@ -84,14 +84,15 @@ fn withhold_bypasses(routes: &mut [StarterRoute<'_>]) {
 }
 
 fn bypasses(route: &StarterRoute<'_>, protected: &StarterRoute<'_>) -> bool {
-    let is_near = share_hosts(route, protected);
-    let is_outranked =
-        protected.priority > route.priority && route.path.starts_with(&protected.path);
-    if is_same_place(route, protected) || is_near && is_outranked {
-        return true;
+    let outranks = protected.priority > route.priority;
+    let is_inside = route.path.starts_with(&protected.path);
+    let is_around = protected.path.starts_with(&route.path);
+
+    // The protected router need not lead to the same service: it may be there to block a path.
+    match protected.domain {
+        None => route.service == protected.service || outranks && (is_inside || is_around),
+        Some(_) => share_hosts(route, protected) && (is_around || outranks && is_inside),
     }
-    route.service == protected.service
-        && (protected.domain.is_none() || is_near && protected.path.starts_with(&route.path))
 }
 
 fn is_same_place(a: &StarterRoute<'_>, b: &StarterRoute<'_>) -> bool {

@@ -1,13 +1,15 @@
 //! A route found by `jaco init`, and whether it is safe to publish.
 
 use super::keys::{ProxySetting, RouteKeys};
+use super::service::StarterService;
 use super::text::{is_accepted, is_plain, one_line, scalar};
-use crate::id::is_domain;
+use crate::id::{is_address, is_domain};
 
 /// The suffix of names that resolve to the address that they contain.
 pub(super) const TRIAL: &str = ".sslip.io";
 /// The beginning of the comment above a route that is commented out.
 pub(super) const WITHHELD: &str = "No route to ";
+const GUESSED: &str = " # a guess: check on which port the service listens";
 /// The placeholder for a missing domain, which `jaco validate` rejects.
 const NO_DOMAIN: &str = "YOUR-DOMAIN";
 
@@ -24,6 +26,8 @@ pub(super) struct StarterRoute<'a> {
     pub(super) strip_path: bool,
     pub(super) keys: RouteKeys,
     pub(super) port: u16,
+    /// Set if the proxy takes the port from the image, which `init` does not read.
+    pub(super) is_port_guessed: bool,
     pub(super) comment: String,
     pub(super) withheld: Option<Withheld>,
 }
@@ -40,7 +44,7 @@ pub(super) enum Withheld {
 impl<'a> StarterRoute<'a> {
     /// Creates the route that a service declares for a proxy.
     pub(super) fn new(service: &'a str, host: &str, port: u16) -> Self {
-        let is_valid = is_domain(host.strip_prefix("*.").unwrap_or(host));
+        let is_valid = is_domain(host.strip_prefix("*.").unwrap_or(host)) || is_address(host);
         let domain = is_valid.then(|| host.to_ascii_lowercase());
         let reason = || match host {
             "" => "it specifies no domain".to_owned(),
@@ -56,7 +60,16 @@ impl<'a> StarterRoute<'a> {
             strip_path: false,
             keys: RouteKeys::default(),
             port,
+            is_port_guessed: false,
             comment: "from its labels or variables for a proxy".to_owned(),
+        }
+    }
+
+    /// Creates the route to `port`, or else to the port that the service probably has.
+    pub(super) fn to(service: &StarterService<'a>, host: &str, port: Option<u16>) -> Self {
+        Self {
+            is_port_guessed: port.is_none(),
+            ..Self::new(service.name, host, port.unwrap_or(service.default_port))
         }
     }
 
@@ -102,10 +115,13 @@ impl<'a> StarterRoute<'a> {
         let is_redirect = self.keys.has("redirect");
         if !is_redirect {
             lines.push(format!("  service: {service}"));
-            lines.push(format!("  port: {}", self.port));
+            let doubt = if self.is_port_guessed { GUESSED } else { "" };
+            lines.push(format!("  port: {}{doubt}", self.port));
         }
         if domain.ends_with(TRIAL) {
             lines.push("  tls: off # a trial domain gets no certificate".into());
+        } else if is_address(domain) {
+            lines.push("  # Only this node serves its address. A domain can have several.".into());
         } else if domain.starts_with('*') {
             lines.push("  # Matches one label. Its certificate needs DNS-01 or an import.".into());
         }

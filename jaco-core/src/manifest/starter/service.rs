@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::manifest::compose::web_port;
+use crate::manifest::compose::{tcp_port, web_port};
 use crate::manifest::merge::volume_target;
 use crate::manifest::yaml::{YamlEntry, YamlNode};
 
@@ -30,7 +30,8 @@ pub(super) struct StarterService<'a> {
     /// The labels by lower-case key, including those under `deploy`, where Swarm stacks put them.
     pub(super) labels: BTreeMap<String, Label<'a>>,
     pub(super) environment: BTreeMap<&'a str, &'a str>,
-    /// The port that proxies use if none is specified.
+    /// The port that proxies probably use if none is specified: the lowest. The image can have
+    /// others.
     pub(super) default_port: u16,
 }
 
@@ -38,7 +39,9 @@ impl<'a> StarterService<'a> {
     pub(super) fn new(YamlEntry { key, value, .. }: &'a YamlEntry) -> Self {
         let owners = [value].into_iter().chain(value.get("deploy"));
         let labels = owners.flat_map(|owner| pairs(owner, "labels"));
-        let exposed = value.items("expose").first().and_then(YamlNode::as_text);
+        let exposed = value.items("expose").iter().filter_map(YamlNode::as_text);
+        let published = value.items("ports").iter().filter_map(tcp_port);
+        let lowest = exposed.filter_map(last_number).chain(published).min();
         Self {
             name: &key[..key.floor_char_boundary(128)],
             node: value,
@@ -46,7 +49,7 @@ impl<'a> StarterService<'a> {
                 .map(|(key, text)| (key.to_ascii_lowercase(), Label { key, text }))
                 .collect(),
             environment: pairs(value, "environment").collect(),
-            default_port: exposed.and_then(last_number).unwrap_or(80),
+            default_port: lowest.unwrap_or(80),
         }
     }
 
@@ -63,10 +66,25 @@ impl<'a> StarterService<'a> {
         })
     }
 
-    /// Returns true if the name of the service's image contains `program`.
-    pub(super) fn runs(&self, program: &str) -> bool {
+    /// Returns the name of the service's image, without its registry, owner and tag.
+    pub(super) fn image_name(&self) -> &'a str {
         let image = self.node.get("image").and_then(YamlNode::as_text);
-        image.is_some_and(|image| image.contains(program))
+        let name = image.unwrap_or_default().rsplit('/').next();
+        name.and_then(|name| name.split([':', '@']).next())
+            .unwrap_or_default()
+    }
+
+    /// Returns the arguments of `command`.
+    pub(super) fn command(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        let listed = self
+            .node
+            .items("command")
+            .iter()
+            .filter_map(YamlNode::as_text);
+        let line = self.node.get("command").and_then(YamlNode::as_text);
+        let words = line.unwrap_or_default().split_whitespace();
+
+        listed.chain(words.map(|word| word.trim_matches(['"', '\''])))
     }
 
     /// Returns the path on the host of a file that is bound into the container at `path`.
@@ -102,7 +120,7 @@ pub(super) fn volume_source(volume: &YamlNode) -> Option<&str> {
     }
 }
 
-/// Returns the port in a text such as `/api/v1* {{upstreams h2c 8080}}`.
+/// Returns the port in a text such as `8080/tcp`.
 pub(super) fn last_number(text: &str) -> Option<u16> {
     let mut numbers = text.rsplit(|c: char| !c.is_ascii_digit());
     let last = numbers.find(|digits| !digits.is_empty())?;

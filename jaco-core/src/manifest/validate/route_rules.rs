@@ -7,7 +7,9 @@ use crate::manifest::bounds::MAX_ROUTES;
 use crate::manifest::compose::ComposeService;
 use crate::manifest::findings::Findings;
 use crate::manifest::jaco::RouteEntry;
+use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::NetworkMode;
+use crate::node::blocks::Block;
 
 /// Checks that the services of `canary`, `forward_auth` and `on_demand` have an address on a
 /// cluster network. Unknown services are reported elsewhere.
@@ -71,4 +73,85 @@ pub(super) fn check_on_demand(routes: &[RouteEntry], findings: &Findings) {
         };
         findings.invalid(route.entry.at, &route.entry.path, message);
     }
+}
+
+pub(super) fn check_prefix_redirects(routes: &[RouteEntry], findings: &Findings) {
+    for route in routes.iter().filter(|route| route.rules.prefix_redirects) {
+        if !route.strip_path || route.path.is_empty() {
+            let message = "prefix_redirects needs a path and strip_path: true";
+            findings.invalid(route.entry.at, &route.entry.path, message);
+        }
+    }
+}
+
+/// Adds a notice for each route that reaches a protected part of a service, and lacks its checks.
+pub(super) fn note_opened_paths(routes: &[RouteEntry], findings: &Findings) {
+    // The protected routes by domain and service, and then by path.
+    let mut protected: BTreeMap<(&str, &str), BTreeMap<&str, &RouteEntry>> = BTreeMap::new();
+    for route in routes.iter().filter(|route| route.rules.is_protected()) {
+        for service in services(route) {
+            let paths = protected.entry((&route.domain, service)).or_default();
+            paths.insert(&route.path, route);
+        }
+    }
+
+    for route in routes {
+        let mut guarded = services(route).filter_map(|it| protected.get(&(&*route.domain, it)));
+        if let Some(message) = guarded.find_map(|paths| opening(route, paths)) {
+            findings.notice(route.entry.at, &route.entry.path, message);
+        }
+    }
+}
+
+/// Describes how `route` opens a service that has the `protected` routes on the same domain.
+fn opening(route: &RouteEntry, protected: &BTreeMap<&str, &RouteEntry>) -> Option<String> {
+    let mut prefixes = route.path.rmatch_indices('/');
+    let outer = prefixes.find_map(|(end, _)| protected.get(&route.path[..end]));
+    let (other, reason) = match outer {
+        Some(outer) => (outer, "a rule does not extend to longer paths"),
+        None if route.strip_path && !route.path.is_empty() => {
+            let mut others = protected.values().filter(|it| it.path != route.path);
+            let other = others.next().filter(|other| other.port == route.port)?;
+            (other, "strip_path lets it reach every path of the service")
+        }
+        None => return None,
+    };
+
+    let key = missing_check(&route.rules, &other.rules)?;
+    Some(format!(
+        "{domain}{} is served without the {key} of {domain}{}, because {reason}; repeat it unless \
+         this path is meant to be open",
+        route.path,
+        other.path,
+        domain = route.domain,
+    ))
+}
+
+fn services(route: &RouteEntry) -> impl Iterator<Item = &str> {
+    let own = route.service.iter().map(|service| &*service.value);
+    own.chain(route.rules.canary.iter().map(|it| it.service.as_str()))
+}
+
+/// Returns a key that restricts access in `outer` more than its counterpart in `inner`.
+fn missing_check(inner: &RouteRules, outer: &RouteRules) -> Option<&'static str> {
+    let is_within = |parts: &[Block], whole: &[Block]| {
+        (parts.iter()).all(|part| whole.iter().any(|block| block.covers(part)))
+    };
+    let allows_more = inner.allow.is_empty() || !is_within(&inner.allow, &outer.allow);
+
+    let checks = [
+        ("allow", !outer.allow.is_empty() && allows_more),
+        ("deny", !is_within(&outer.deny, &inner.deny)),
+        (
+            "basic_auth",
+            outer.basic_auth.is_some() && !inner.has_login(),
+        ),
+        (
+            "forward_auth",
+            outer.forward_auth.is_some() && !inner.has_login(),
+        ),
+    ];
+    checks
+        .into_iter()
+        .find_map(|(key, is_missing)| is_missing.then_some(key))
 }

@@ -71,10 +71,10 @@ pub fn negotiate(accepted: &str) -> Option<Coding> {
 
 /// Returns true if the response to a request may be compressed. `site` is its `Sec-Fetch-Site`.
 ///
-/// Another site can make a browser send requests with the user's cookies, and guess secrets in the
-/// responses from their compressed sizes (BREACH).
-pub fn is_allowed_for(method: &str, site: Option<&[u8]>, has_cookies: bool) -> bool {
-    method != "HEAD" && !(has_cookies && site == Some(b"cross-site"))
+/// Another site can make a browser send requests with the user's cookies or password, and guess
+/// secrets in the responses from their compressed sizes (BREACH).
+pub fn is_allowed_for(method: &str, site: Option<&[u8]>, has_credentials: bool) -> bool {
+    method != "HEAD" && !(has_credentials && site == Some(b"cross-site"))
 }
 
 /// The properties of a response that decide whether it is compressed.

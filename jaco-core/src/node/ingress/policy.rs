@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::upstreams::Upstream;
 use crate::cluster::deployment::Maintenance;
-use crate::id::ReplicaId;
+use crate::id::{ReplicaId, ServiceName};
 use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::Content;
 
@@ -29,6 +29,23 @@ const SECURITY_HEADERS: [(&str, &str); 4] = [
 /// URL in them.
 const ORIGINAL_REQUEST_HEADERS: [&str; 3] =
     ["x-original-url", "x-original-uri", "x-original-method"];
+
+/// The prefixes of the headers in which Authelia, oauth2-proxy and authentik identify the user.
+const USER_HEADER_PREFIXES: [&str; 3] = ["remote-", "x-auth-request-", "x-authentik-"];
+
+/// The headers with a client's own credentials, which an authentication server needs.
+const CREDENTIAL_HEADERS: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
+
+/// The response headers that allow caching.
+const CACHING_HEADERS: [&str; 4] = [
+    "cache-control",
+    "cdn-cache-control",
+    "expires",
+    "surrogate-control",
+];
+
+/// Maximum number of requests to one deployment that a node holds. Further ones do not wait.
+pub const MAX_HELD_REQUESTS: usize = 4_096;
 
 /// A check that a request passes before it is forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +74,17 @@ impl RequestCheck {
         Self::BodySize,
         Self::Redirect,
     ];
+
+    /// Returns true if a request must pass this check before it may be held.
+    pub fn precedes_hold(self) -> bool {
+        !matches!(self, Self::Maintenance | Self::BodySize | Self::Redirect)
+    }
+
+    /// Returns true if this check runs after a hold, during which the rules may have changed. A
+    /// request counts against the rate limit only once.
+    pub fn follows_hold(self) -> bool {
+        self != Self::RateLimit
+    }
 }
 
 /// Maximum time for which a request waits for the replacement of a replica that stopped first.
@@ -78,6 +106,13 @@ pub struct RoutePolicy {
     pub authenticators: Arc<Vec<Upstream>>,
     /// The path and query at which `authenticators` are asked.
     pub auth_path: String,
+    /// True if `authenticators` expect TLS.
+    pub auth_tls: bool,
+    /// The authentication of any route of the domain to the same service, whose user headers that
+    /// service trusts on this route too.
+    pub service_auth: Option<ForwardAuth>,
+    /// The end of the sticky cookie's name, if the domain has several sticky services.
+    cookie_suffix: String,
     /// The route's normalized path, if the routes of its domain admit different clients. See
     /// [`RouteTable::is_ambiguous`](super::RouteTable::is_ambiguous).
     pub guarded_prefix: Option<String>,
@@ -107,7 +142,19 @@ impl RoutePolicy {
 
     /// Returns the maximum time for which a request waits before it is handled, if it must wait.
     pub fn hold(&self) -> Option<Duration> {
-        match &self.maintenance {
+        self.hold_for(None)
+    }
+
+    /// Returns the maintenance that applies to a client.
+    pub fn maintenance_for(&self, client: Option<IpAddr>) -> Option<&Maintenance> {
+        let mut exempt = self.rules.maintenance_allow.iter();
+        let is_exempt = client.is_some_and(|client| exempt.any(|block| block.contains(client)));
+        self.maintenance.as_ref().filter(|_| !is_exempt)
+    }
+
+    /// Returns [`Self::hold`] for one client, who may be exempt from maintenance.
+    pub fn hold_for(&self, client: Option<IpAddr>) -> Option<Duration> {
+        match self.maintenance_for(client) {
             Some(maintenance) => maintenance.hold,
             None => self.awaits_replica.then_some(ROLLOUT_HOLD),
         }
@@ -159,6 +206,25 @@ impl RoutePolicy {
         }
     }
 
+    pub(super) fn name_cookie_after(&mut self, service: &ServiceName) {
+        self.cookie_suffix = format!("_{:08x}", stable_hash(service.as_str()) >> 32);
+    }
+
+    /// Returns the `Set-Cookie` value that keeps a client on a replica, on all routes of the domain
+    /// to its service.
+    pub fn sticky_cookie(&self, replica: &ReplicaId, is_tls: bool) -> String {
+        let mut cookie = sticky_cookie(replica, "/", is_tls);
+        cookie.insert_str(STICKY_COOKIE.len(), &self.cookie_suffix);
+        cookie
+    }
+
+    /// Returns the entries of `response_headers` that apply. None makes a failure cacheable.
+    pub fn response_headers(&self, is_failure: bool) -> impl Iterator<Item = (&String, &String)> {
+        (self.rules.response_headers.iter()).filter(move |(name, value)| {
+            !is_failure || !CACHING_HEADERS.contains(&name.as_str()) || value.contains("no-store")
+        })
+    }
+
     /// Returns the security headers to add to a response that lacks them.
     pub fn security_headers(&self, is_tls: bool) -> &'static [(&'static str, &'static str)] {
         match (self.rules.security_headers, is_tls) {
@@ -183,13 +249,25 @@ impl RoutePolicy {
 /// Returns true if only the authentication server may set the header `name`, which is in lower
 /// case.
 pub fn is_identity_header(auth: &ForwardAuth, name: &str) -> bool {
+    let has_prefix = |prefix: &&str| {
+        let start = name.get(..prefix.len());
+        start.is_some_and(|start| is_same_header(prefix, start))
+    };
+
     auth.headers.iter().any(|it| is_same_header(it, name))
+        || USER_HEADER_PREFIXES.iter().any(has_prefix)
+}
+
+/// Returns true if a client could pose as a user with the header `name`. Its own credentials prove
+/// nothing until they are checked.
+pub fn is_forged_identity(auth: &ForwardAuth, name: &str) -> bool {
+    is_identity_header(auth, name) && !CREDENTIAL_HEADERS.contains(&name)
 }
 
 /// Returns true if the authentication server must not see a client's header `name`.
 pub fn is_hidden_from_auth(auth: &ForwardAuth, name: &str) -> bool {
     let mut original = ORIGINAL_REQUEST_HEADERS.iter();
-    original.any(|it| is_same_header(it, name)) || is_identity_header(auth, name)
+    original.any(|it| is_same_header(it, name)) || is_forged_identity(auth, name)
 }
 
 /// Compares header names as many applications do, with `_` equal to `-`.
@@ -206,12 +284,12 @@ pub fn sticky_cookie(replica: &ReplicaId, path: &str, is_tls: bool) -> String {
     format!("{STICKY_COOKIE}={token:016x}; Path={path}; HttpOnly; SameSite=Lax{secure}")
 }
 
-/// Returns the values of the sticky cookies. Routes with nested paths each set their own.
+/// Returns the values of the sticky cookies. Each service of a domain sets its own.
 fn sticky_tokens<'a>(lines: impl Iterator<Item = &'a str>) -> impl Iterator<Item = u64> {
     let cookies = lines.flat_map(|line| line.split(';'));
-    let values = cookies.filter_map(|it| it.trim().strip_prefix(STICKY_COOKIE)?.strip_prefix('='));
-    let tokens = values.filter_map(|value| u64::from_str_radix(value, 16).ok());
-    tokens.take(8)
+    let values = cookies.filter_map(|it| it.trim().strip_prefix(STICKY_COOKIE)?.split_once('='));
+    let tokens = values.filter_map(|(_, value)| u64::from_str_radix(value, 16).ok());
+    tokens.take(32)
 }
 
 /// Returns the 64-bit FNV-1a hash, which is the same on every node and in every version.

@@ -1,7 +1,8 @@
-//! Builds the response of a route that only redirects.
+//! Builds the response of a route that only redirects, and corrects the redirects of a service.
 //!
 //! Invariant (`tests/route_rules_props.rs`): no request changes the host that it is redirected to.
 
+use super::covers;
 use crate::manifest::route_rules::Redirect;
 
 /// The parts of a request that a redirect can keep.
@@ -43,4 +44,39 @@ pub fn status(redirect: &Redirect, method: &str) -> u16 {
         (false, true) => 302,
         (false, false) => 307,
     }
+}
+
+/// Returns the `Location` of a service with the `prefix` that the route stripped, or `None` if it
+/// stays as it is. `authority` is the host of the request, with its port if it has one.
+pub fn with_prefix(location: &str, authority: &str, prefix: &str) -> Option<String> {
+    let schemes = ["https://", "http://", "//"];
+    let (origin, target) = match schemes.iter().find_map(|it| location.strip_prefix(it)) {
+        Some(rest) => {
+            let (site, target) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+            let origin = &location[..location.len() - target.len()];
+            is_same_site(site, authority).then_some((origin, target))?
+        }
+        None => location.starts_with('/').then_some(("", location))?,
+    };
+
+    match target.split(['?', '#']).next()? {
+        "" => Some(format!("{origin}{prefix}/{target}")),
+        // A service that reads `X-Forwarded-Prefix` has already added it.
+        path if covers(prefix, path) => None,
+        _ => Some(format!("{origin}{prefix}{target}")),
+    }
+}
+
+/// Returns true if the authority in a redirect leads back to the ingress that got the request.
+fn is_same_site(redirected: &str, requested: &str) -> bool {
+    let (host, port) = redirected.split_once(':').unwrap_or((redirected, "443"));
+    let (own_host, own_port) = requested.split_once(':').unwrap_or((requested, "443"));
+
+    host.eq_ignore_ascii_case(own_host) && [own_port, "80", "443"].contains(&port)
+}
+
+/// Returns true if a request for exactly the stripped prefix is redirected to add a slash. Only a
+/// page has relative links, and WebSocket and WebDAV clients do not follow redirects.
+pub fn needs_slash(method: &str, is_upgrade: bool) -> bool {
+    matches!(method, "GET" | "HEAD") && !is_upgrade
 }

@@ -20,6 +20,32 @@ pub(super) fn readings(path: &str) -> [String; 2] {
     [literal, resolved].map(|segments| segments.iter().flat_map(|it| ["/", it]).collect())
 }
 
+/// Returns true if an application may find a `.` or `..` segment in the path of `target`.
+pub(crate) fn has_dot_segments(target: &str) -> bool {
+    let path = target.split('?').next().unwrap_or_default();
+    let [literal, resolved] = readings(path);
+
+    literal != resolved || path.split('/').any(|segment| dots(segment).is_some())
+}
+
+/// Returns 1 for a `.` segment and 2 for `..`, where each dot can also be written as `%2e`.
+pub(super) fn dots(segment: &str) -> Option<usize> {
+    let mut rest = segment;
+    let mut count = 0;
+    while !rest.is_empty() {
+        let escaped = rest
+            .get(..3)
+            .is_some_and(|it| it.eq_ignore_ascii_case("%2e"));
+        rest = if escaped {
+            &rest[3..]
+        } else {
+            rest.strip_prefix('.')?
+        };
+        count += 1;
+    }
+    (1..=2).contains(&count).then_some(count)
+}
+
 fn percent_decoded(path: &str) -> String {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let mut decoded = Vec::with_capacity(path.len());

@@ -74,7 +74,7 @@ async fn pump(query: &LogQuery, replica: &Replica, mut progress: LiveProgress) -
                 options.tail = None;
             }
             let at = line.at.or(options.since).unwrap_or_default();
-            if query.filter.matches(at, &line.text).await {
+            if query.matches(at, &line.text).await? {
                 query.send(query::message(id, &replica.node, line)).await?;
             }
         };

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use jaco_core::id::{DeploymentName, NodeName, ReplicaId};
+use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId};
 use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::time::Timestamp;
 use jaco_core::view::log_sources::{HeldSegment, best_copies};
 use jaco_core::view::logs::Selection;
-use regex_lite::{Regex, RegexBuilder};
 use tokio::sync::{OnceCell, mpsc};
 use tonic::Status;
 
+use super::pattern::LinePattern;
 use crate::api::convert::invalid;
 use crate::api::server::Api;
 use crate::api::server::streams::time;
@@ -21,18 +21,11 @@ use crate::transport::proto::v1 as proto;
 
 type LogSender = mpsc::Sender<Result<proto::LogsLine, Status>>;
 
-/// Maximum length of a pattern, in bytes.
-const MAX_PATTERN_BYTES: usize = 1_000;
-/// Maximum size of a compiled pattern. A search takes time in proportion to it.
-const MAX_COMPILED_BYTES: usize = 32 << 10;
-/// Number of bytes that are searched at the start of each line.
-const MAX_SEARCHED_BYTES: usize = 16 << 10;
-
 /// The conditions that a line must meet.
 pub(super) struct LineFilter {
     pub(super) since: Option<Timestamp>,
     until: Option<Timestamp>,
-    pattern: Option<Regex>,
+    pattern: Option<LinePattern>,
     /// The number of lines to send from the end of each source, among those that match.
     pub(super) tail: Option<u32>,
 }
@@ -56,7 +49,7 @@ pub(super) struct ArchiveListing {
 }
 
 impl LineFilter {
-    pub(super) fn of(request: &proto::LogsRequest) -> Result<Self, Status> {
+    pub(super) fn of(request: &proto::LogsRequest, caller: &Identity) -> Result<Self, Status> {
         if request.follow && (request.previous || !request.until.is_empty()) {
             let message = "`follow` cannot be combined with `previous` or `until`";
             return Err(invalid("follow", message));
@@ -65,7 +58,9 @@ impl LineFilter {
         Ok(Self {
             since: time("since", &request.since)?,
             until: time("until", &request.until)?,
-            pattern: pattern.map(compile).transpose()?,
+            pattern: pattern
+                .map(|text| LinePattern::new(text, caller))
+                .transpose()?,
             tail: request.tail,
         })
     }
@@ -89,32 +84,6 @@ impl LineFilter {
     pub(super) fn overlaps(&self, segment: &LogSegment) -> bool {
         self.since <= Some(segment.end.at) && !self.is_too_late(segment.first)
     }
-
-    pub(super) async fn matches(&self, at: Timestamp, text: &str) -> bool {
-        // A search through lines that are already in memory must not starve other tasks.
-        tokio::task::coop::consume_budget().await;
-        let start = &text[..text.floor_char_boundary(MAX_SEARCHED_BYTES)];
-        self.since <= Some(at)
-            && !self.is_too_late(at)
-            && self.pattern.as_ref().is_none_or(|it| it.is_match(start))
-    }
-}
-
-fn compile(pattern: &str) -> Result<Regex, Status> {
-    let length = pattern.len();
-    if length > MAX_PATTERN_BYTES {
-        let message = format!("pattern must have at most {MAX_PATTERN_BYTES} bytes, got {length}");
-        return Err(invalid("pattern", message));
-    }
-    let mut builder = RegexBuilder::new(pattern);
-    let compiled = builder.size_limit(MAX_COMPILED_BYTES).build();
-    compiled.map_err(|error| {
-        let message = format!(
-            "cannot use \"{pattern}\" as a regular expression: {error}; write \\ before a special \
-             character to search for it"
-        );
-        invalid("pattern", message)
-    })
 }
 
 impl LogQuery {
@@ -137,6 +106,26 @@ impl LogQuery {
     pub(super) async fn archives(&self) -> &ArchiveListing {
         let list = || self.api.list_archives(&self.selection.deployment);
         self.archives.get_or_init(list).await
+    }
+
+    /// Returns true if the filter selects a line. Returns `None` if the search is too expensive,
+    /// which ends the call with an error.
+    pub(super) async fn matches(&self, at: Timestamp, text: &str) -> Option<bool> {
+        // A search through lines that are already in memory must not starve other tasks.
+        tokio::task::coop::consume_budget().await;
+        let filter = &self.filter;
+        let is_in_time = filter.since <= Some(at) && !filter.is_too_late(at);
+        let Some(pattern) = filter.pattern.as_ref().filter(|_| is_in_time) else {
+            return Some(is_in_time);
+        };
+
+        match pattern.matches(text).await {
+            Ok(is_match) => Some(is_match),
+            Err(status) => {
+                let _ = self.sender.send(Err(status)).await;
+                None
+            }
+        }
     }
 
     /// Sends a line. Returns `None` if the client has disconnected.

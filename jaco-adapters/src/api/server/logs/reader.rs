@@ -170,7 +170,7 @@ impl SourcePass {
             if query.filter.is_too_late(self.at) {
                 return None;
             }
-            if query.filter.matches(self.at, &line.text).await {
+            if query.matches(self.at, &line.text).await? {
                 let line = proto::LogsLine {
                     failed_revision: source.failed_run.as_ref().map_or(0, |run| run.revision),
                     archived_container: self.container.clone(),

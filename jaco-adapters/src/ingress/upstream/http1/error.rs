@@ -11,6 +11,9 @@ pub(crate) enum Http1Error {
     Unusable,
     #[error("the connection was closed before the response was complete")]
     Incomplete,
+    /// The upstream sent an HTTP/2 frame, so it has not executed the request.
+    #[error("the replica speaks only HTTP/2")]
+    Http2,
     #[error("invalid response: {0}")]
     Invalid(&'static str),
     #[error("failed to read the request body")]

@@ -1,6 +1,7 @@
 //! Parses the head of a response, and determines where its body ends (RFC 9112, 6.3).
 
 use std::mem::MaybeUninit;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use httparse::{Header, ParserConfig, Status};
@@ -9,6 +10,7 @@ use hyper::header::{
     CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING,
 };
 use hyper::{Response, StatusCode};
+use jaco_core::node::protocol::begins_http2;
 
 use super::body::BodyDecoder;
 use super::error::Http1Error;
@@ -28,6 +30,8 @@ pub(super) struct ResponseHead {
     pub(super) body: BodyDecoder,
     /// True if the connection stays open after the body.
     pub(super) is_persistent: bool,
+    /// The time after which the upstream closes an idle connection, if it announces one.
+    pub(super) keep_alive: Option<Duration>,
 }
 
 /// Takes a head off the front of `received`. Returns `None` while it is incomplete.
@@ -39,6 +43,7 @@ pub(super) fn parse(
     let mut config = ParserConfig::default();
     // A proxy must remove such spaces instead of rejecting the response (RFC 9112, 5.1).
     config.allow_spaces_after_header_name_in_responses(true);
+    config.allow_obsolete_multiline_headers_in_responses(true);
     let mut usual = [const { MaybeUninit::uninit() }; USUAL_HEADERS];
     let mut many;
     let mut parsed = httparse::Response::new(&mut []);
@@ -51,6 +56,9 @@ pub(super) fn parse(
         Ok(Status::Complete(length)) if length <= max_length => length,
         Ok(Status::Partial) if received.len() <= max_length => return Ok(None),
         Ok(_) | Err(httparse::Error::TooManyHeaders) => return Err(TOO_LARGE),
+        Err(_) if received.first_chunk().copied().is_some_and(begins_http2) => {
+            return Err(Http1Error::Http2);
+        }
         Err(_) => return Err(MALFORMED),
     };
     let head = convert(&parsed, &received[..length], is_head_request)?;
@@ -83,15 +91,25 @@ fn convert(
         if name == CONNECTION && value.eq_ignore_ascii_case(b"keep-alive") {
             continue;
         }
-        let value = match value.first() {
+        let shared = match value.first() {
             None => Bytes::new(),
             Some(_) => {
                 let at = value.as_ptr().addr() - raw.as_ptr().addr();
                 copy.slice(at..at + value.len())
             }
         };
-        let value = HeaderValue::from_maybe_shared(value).map_err(|_| MALFORMED)?;
+        let value = HeaderValue::from_maybe_shared(shared).or_else(|_| unfolded(value))?;
         headers.append(name, value);
+    }
+    // An HTTP/2 client rejects a length that is repeated, or that a 204 contradicts.
+    if declared.lengths > 1 || declared.has_bad_length || status == StatusCode::NO_CONTENT {
+        headers.remove(CONTENT_LENGTH);
+        if let Some(length) = declared.length
+            && !declared.has_bad_length
+            && status != StatusCode::NO_CONTENT
+        {
+            headers.insert(CONTENT_LENGTH, length.into());
+        }
     }
     *response.headers_mut() = headers;
     let is_http11 = parsed.version == Some(1);
@@ -111,19 +129,31 @@ fn convert(
         response,
         body,
         is_persistent,
+        keep_alive: declared.timeout,
     })
+}
+
+/// Joins the lines of a folded value with spaces (RFC 9112, 5.2).
+#[cold]
+fn unfolded(value: &[u8]) -> Result<HeaderValue, Http1Error> {
+    let lines = value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+    let joined = lines.collect::<Vec<_>>().join(&b' ');
+    HeaderValue::from_bytes(&joined).map_err(|_| MALFORMED)
 }
 
 /// The headers of a response that concern its end and its connection.
 #[derive(Default)]
 struct DeclaredFraming {
     length: Option<u64>,
+    /// The number of times that a length is given.
+    lengths: usize,
     /// True if a length is not a number, or differs from another one.
     has_bad_length: bool,
     /// True if the last transfer coding is `chunked`, or `None` if there is none.
     is_chunked: Option<bool>,
     closes: bool,
     keeps_alive: bool,
+    timeout: Option<Duration>,
 }
 
 impl DeclaredFraming {
@@ -133,7 +163,10 @@ impl DeclaredFraming {
             CONTENT_LENGTH => items.map(decimal).for_each(|length| {
                 self.has_bad_length |= length.is_none() || self.length.or(length) != length;
                 self.length = length;
+                self.lengths += 1;
             }),
+            // RFC 2616 defined this coding, which changes nothing.
+            TRANSFER_ENCODING if value.eq_ignore_ascii_case(b"identity") => self.closes = true,
             TRANSFER_ENCODING => items.for_each(|coding| {
                 self.is_chunked = Some(coding.eq_ignore_ascii_case(b"chunked"));
             }),
@@ -141,6 +174,10 @@ impl DeclaredFraming {
                 self.closes |= option.eq_ignore_ascii_case(b"close");
                 self.keeps_alive |= option.eq_ignore_ascii_case(b"keep-alive");
             }),
+            _ if name.as_str() == "keep-alive" => {
+                let mut timeouts = items.filter_map(|item| item.strip_prefix(b"timeout="));
+                self.timeout = timeouts.find_map(decimal).map(Duration::from_secs);
+            }
             _ => {}
         }
     }
@@ -190,6 +227,12 @@ mod tests {
             ("1.1 200", "Content-Length : 5", Length(5), true),
             ("1.1 200", "Transfer-Encoding: Chunked", ChunkSize, true),
             ("1.1 200", "Transfer-Encoding: gzip", UntilClose, false),
+            (
+                "1.1 200",
+                "Transfer-Encoding: identity\r\nContent-Length: 5",
+                Length(5),
+                false,
+            ),
             ("1.1 200", "X-Empty:", UntilClose, false),
             ("1.1 204", "Content-Length: 5", Ended, true),
             ("1.1 304", "Transfer-Encoding: chunked", Ended, true),
@@ -221,7 +264,7 @@ mod tests {
             "Content-Length: -5",
             "Content-Length:",
             "Content-Length: 18446744073709551615",
-            "Folded: a\r\n b",
+            "Content-Length: 5\r\n 6",
             "No colon",
         ] {
             let text = format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n");

@@ -13,17 +13,18 @@ use std::io;
 use std::net::SocketAddrV4;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use hyper::body::Frame;
+use hyper::header::{HeaderValue, LINK};
 use hyper::{Method, Response, StatusCode};
 use memchr::memchr;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
-use super::dial;
 use super::request_body::RequestBody;
 use super::request_head::RequestHead;
+use super::stream::UpstreamStream;
 use crate::ingress::limits::IngressLimits;
 use body::BodyDecoder;
 pub(crate) use error::Http1Error;
@@ -32,9 +33,19 @@ use request::RequestWriter;
 /// The range of bytes per read. The size adapts to how much the upstream sends at a time.
 const MIN_READ: usize = 8 * 1024;
 const MAX_READ: usize = 256 * 1024;
+/// Maximum number of `Link` lines that are kept from `103 Early Hints`.
+const MAX_HINTS: usize = 16;
 
 pub(crate) struct Http1 {
-    stream: TcpStream,
+    stream: UpstreamStream,
+    /// The name in the TLS handshake, or `None` without TLS.
+    pub(super) server_name: Option<Box<str>>,
+    /// The idle timeout that the last response announced.
+    pub(super) keep_alive: Option<Duration>,
+    /// The time of the last `102 Processing` in this exchange.
+    pub(crate) processing_at: Option<Instant>,
+    /// The links of `103 Early Hints`. hyper cannot send those, so they join the final response.
+    hints: Vec<HeaderValue>,
     request: RequestWriter,
     /// Bytes that were read but not parsed yet.
     received: BytesMut,
@@ -51,10 +62,15 @@ pub(crate) struct Http1 {
 impl Http1 {
     pub(crate) async fn connect(
         address: SocketAddrV4,
+        server_name: Option<&str>,
         limits: &IngressLimits,
     ) -> io::Result<Box<Self>> {
         Ok(Box::new(Self {
-            stream: dial(address, limits.connect).await?,
+            stream: UpstreamStream::connect(address, server_name, limits).await?,
+            server_name: server_name.map(Box::from),
+            keep_alive: None,
+            processing_at: None,
+            hints: Vec::new(),
             request: RequestWriter::default(),
             received: BytesMut::new(),
             read_size: MIN_READ,
@@ -72,11 +88,11 @@ impl Http1 {
         head: &RequestHead,
         body: RequestBody,
     ) -> Result<(), Http1Error> {
-        // This makes no system call unless the socket has become readable.
-        match self.stream.try_read(&mut [0]) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            _ => return Err(Http1Error::Unusable),
+        if !self.stream.is_quiet() {
+            return Err(Http1Error::Unusable);
         }
+
+        self.processing_at = None;
         self.is_head_request = head.method == Method::HEAD;
         self.is_persistent = false;
         self.request.begin(head, body);
@@ -90,7 +106,7 @@ impl Http1 {
     ) -> Poll<Result<Response<()>, Http1Error>> {
         loop {
             self.request.drive(&mut self.stream, cx)?;
-            let Some(head) = self.parse_head()? else {
+            let Some(mut head) = self.parse_head()? else {
                 if ready!(self.poll_read(cx))? == 0 {
                     return Poll::Ready(Err(Http1Error::Incomplete));
                 }
@@ -98,11 +114,29 @@ impl Http1 {
             };
             match head.response.status() {
                 StatusCode::CONTINUE => self.request.allow_body(),
-                status if status.is_informational() && status != 101 => {}
+                StatusCode::PROCESSING => self.processing_at = Some(Instant::now()),
+                status if status.is_informational() && status != 101 => {
+                    let links = head.response.headers().get_all(LINK).iter().cloned();
+                    self.hints.extend(links.take(MAX_HINTS - self.hints.len()));
+                }
                 _ => {
+                    if !self.hints.is_empty() {
+                        self.add_hints(&mut head.response);
+                    }
+                    self.keep_alive = head.keep_alive;
                     (self.body, self.is_persistent) = (head.body, head.is_persistent);
                     return Poll::Ready(Ok(head.response));
                 }
+            }
+        }
+    }
+
+    #[cold]
+    fn add_hints(&mut self, response: &mut Response<()>) {
+        let headers = response.headers_mut();
+        for link in self.hints.drain(..) {
+            if !headers.get_all(LINK).iter().any(|known| *known == link) {
+                headers.append(LINK, link);
             }
         }
     }
@@ -166,7 +200,7 @@ impl Http1 {
 
     /// Returns the stream after `101 Switching Protocols`, along with any bytes read past the head.
     /// Returns `None` if the upstream switched in the middle of the request.
-    pub(crate) fn into_stream(self) -> Option<(TcpStream, Bytes)> {
+    pub(crate) fn into_stream(self) -> Option<(UpstreamStream, Bytes)> {
         let is_complete = self.request.is_complete();
         is_complete.then(|| (self.stream, self.received.freeze()))
     }

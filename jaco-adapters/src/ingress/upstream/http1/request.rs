@@ -11,12 +11,14 @@ use hyper::header::{
     HOST, HeaderMap, HeaderName, HeaderValue, MAX_FORWARDS, SET_COOKIE, TE, TRAILER,
     TRANSFER_ENCODING,
 };
-use tokio::net::TcpStream;
+use tokio::io::AsyncWrite;
 
 use super::error::Http1Error;
 use crate::ingress::io::write_slices;
+use crate::ingress::spelling;
 use crate::ingress::upstream::request_body::RequestBody;
 use crate::ingress::upstream::request_head::RequestHead;
+use crate::ingress::upstream::stream::UpstreamStream;
 
 /// Fields that are needed before the body, and therefore dropped from trailers (RFC 9110, 6.5.1).
 static NEVER_TRAILERS: [HeaderName; 12] = [
@@ -71,6 +73,7 @@ impl RequestWriter {
                 _ => put_field(text, name, value),
             }
         }
+        head.forwarded.put_lines(text);
         self.body = match body.size_hint().exact() {
             Some(0) if !had_length => None,
             Some(length) => {
@@ -78,7 +81,7 @@ impl RequestWriter {
                 (length > 0).then_some((body, RequestFraming::Length(length)))
             }
             None => {
-                text.extend_from_slice(b"transfer-encoding: chunked\r\n");
+                text.extend_from_slice(b"Transfer-Encoding: chunked\r\n");
                 Some((body, RequestFraming::Chunked(announced(&head.headers))))
             }
         };
@@ -106,7 +109,7 @@ impl RequestWriter {
     /// connection. The next read shows that.
     pub(super) fn drive(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut UpstreamStream,
         cx: &mut Context<'_>,
     ) -> Result<(), Http1Error> {
         loop {
@@ -118,6 +121,8 @@ impl RequestWriter {
                 self.put_frame(frame.transpose().map_err(Http1Error::Upload)?)?;
             }
             if self.is_flushed() {
+                // TLS keeps what the socket has not taken. The next read shows a failure.
+                let _ = Pin::new(stream).poll_flush(cx);
                 return Ok(());
             }
             let slices = [&self.text[..], &self.data, self.line_end].map(IoSlice::new);
@@ -184,7 +189,7 @@ impl RequestWriter {
 }
 
 fn put_field(text: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
-    text.extend_from_slice(name.as_str().as_bytes());
+    spelling::put(text, name);
     text.extend_from_slice(b": ");
     text.extend_from_slice(value.as_bytes());
     text.extend_from_slice(b"\r\n");

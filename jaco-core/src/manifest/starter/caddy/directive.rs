@@ -9,6 +9,22 @@ use crate::manifest::starter::keys::{ProxySetting, REQUEST_HEADERS, RESPONSE_HEA
 use crate::manifest::starter::logins::LoginSecrets;
 use crate::manifest::starter::service::{Label, StarterService};
 
+/// The beginnings of the options of `reverse_proxy` that restrict nothing.
+const TUNING: [&str; 12] = [
+    "fail_duration",
+    "flush_interval",
+    "header_up",
+    "health_",
+    "lb_",
+    "max_fails",
+    "request_buffers",
+    "response_buffers",
+    "stream_",
+    "transport",
+    "trusted_proxies",
+    "unhealthy_",
+];
+
 /// A directive with its arguments and the lines of its block.
 #[derive(Default)]
 pub(super) struct Directive<'a> {
@@ -77,8 +93,9 @@ impl<'a> Directive<'a> {
                 "lb_policy" if text.starts_with("cookie") => {
                     ProxySetting::key("sticky", &json!(true))
                 }
-                _ if key.ends_with("rewrite") => Some(unconvertible(&name)),
-                _ => None,
+                _ if key.starts_with("transport.tls") => Some(ProxySetting::upstream_tls()),
+                _ if TUNING.iter().any(|prefix| key.starts_with(prefix)) => None,
+                _ => Some(unconvertible(&name)),
             };
             setting.unwrap_or_else(|| ProxySetting::dropped(&name))
         })

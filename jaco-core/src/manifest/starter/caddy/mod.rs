@@ -8,21 +8,51 @@ use std::rc::Rc;
 use self::directive::{Directive, segment};
 use super::keys::ProxySetting;
 use super::logins::LoginSecrets;
+use super::proxy::{Proxies, ProxyContainer, ProxyKind};
 use super::route::{StarterRoute, Withheld};
-use super::service::{StarterService, last_number};
+use super::service::StarterService;
 use crate::manifest::bounds::MAX_ROUTES;
 
 /// Maximum number of settings of a site, since each is applied to each of its routes.
 const MAX_SETTINGS: usize = 64;
 
+/// The global options of a Caddyfile that restrict nothing.
+const KNOWN_OPTIONS: [&str; 10] = [
+    "acme_ca",
+    "acme_dns",
+    "admin",
+    "auto_https",
+    "debug",
+    "email",
+    "local_certs",
+    "log",
+    "metrics",
+    "storage",
+];
+/// The settings of caddy-docker-proxy that restrict nothing, as their variables end.
+const KNOWN_VARIABLES: [&str; 6] = [
+    "EVENT_THROTTLE_INTERVAL",
+    "NO_SCOPE",
+    "POLLING_INTERVAL",
+    "PROCESS_CADDYFILE",
+    "PROXY_SERVICE_TASKS",
+    "SCAN_STOPPED_CONTAINERS",
+];
+
 /// The settings that apply across services.
 pub(super) struct Caddy<'a> {
+    /// The reason why no route can be trusted.
+    obstacle: Option<String>,
     /// The settings of each address. Caddy merges the sites of all containers.
     sites: BTreeMap<&'a str, Vec<Rc<ProxySetting>>>,
 }
 
 impl<'a> Caddy<'a> {
-    pub(super) fn new(services: &[StarterService<'a>], logins: &mut LoginSecrets<'_>) -> Self {
+    pub(super) fn new(
+        services: &[StarterService<'a>],
+        proxies: &Proxies<'a>,
+        logins: &mut LoginSecrets<'_>,
+    ) -> Self {
         let mut merged: BTreeMap<_, Vec<Rc<ProxySetting>>> = BTreeMap::new();
         for service in services {
             for (addresses, directives) in sites(service) {
@@ -39,7 +69,15 @@ impl<'a> Caddy<'a> {
         for settings in merged.values_mut() {
             settings.sort_by_key(|it| (!it.is_key("redirect"), !it.is_key("forward_auth")));
         }
-        Self { sites: merged }
+
+        let proxy = proxies.find(ProxyKind::Caddy);
+        let checked = proxy.and_then(|proxy| proxy.map_or(Ok(()), check));
+        Self {
+            obstacle: checked
+                .err()
+                .or_else(|| services.iter().find_map(unknown_option)),
+            sites: merged,
+        }
     }
 
     pub(super) fn routes(&self, service: &StarterService<'a>) -> Vec<StarterRoute<'a>> {
@@ -63,11 +101,41 @@ impl<'a> Caddy<'a> {
                     _ => (site.iter().chain(own))
                         .fold(route(service, address, *proxy), |route, it| route.with(it)),
                 });
+                let found =
+                    found.map(|it| it.withhold(self.obstacle.clone().map(Withheld::Protected)));
                 routes.extend(found.take(MAX_ROUTES - routes.len()));
             }
         }
         routes
     }
+}
+
+/// Checks that the proxy is public, and takes its sites only from labels.
+fn check(proxy: ProxyContainer<'_>) -> Result<(), String> {
+    proxy.check_public(80, 443)?;
+
+    let variables = proxy.service.environment.keys().copied();
+    let variables = variables.filter(|name| {
+        let setting = name.strip_prefix("CADDY_DOCKER_");
+        setting.is_some_and(|setting| !KNOWN_VARIABLES.contains(&setting))
+    });
+    let flags = (proxy.service.command())
+        .filter(|word| word.starts_with('-') && !word.contains("-ingress-networks"));
+
+    let unknown = variables.chain(flags).next();
+    unknown.map_or(Ok(()), |setting| Err(proxy.unknown(setting)))
+}
+
+/// Returns the reason if a service's labels set a global option that may restrict every site.
+fn unknown_option(service: &StarterService<'_>) -> Option<String> {
+    service.labels.keys().find_map(|key| {
+        let (site, rest) = key.split_once('.')?;
+        let is_global = segment(site) == "caddy" && service.label(site).is_none_or(str::is_empty);
+        let option = segment(rest.split('.').next()?);
+
+        (is_global && !KNOWN_OPTIONS.contains(&option))
+            .then(|| format!("the global option `{option:.100}` may restrict access"))
+    })
 }
 
 /// Returns the addresses and the directives of each site of a service.
@@ -97,9 +165,19 @@ fn bounded(settings: impl Iterator<Item = Rc<ProxySetting>>) -> Vec<Rc<ProxySett
     settings
 }
 
-fn host(address: &str) -> &str {
-    let host = address.trim_start_matches("http://");
-    host.trim_end_matches(":80")
+/// Returns the route for a site's address, which may end in a path.
+fn site_route<'a>(
+    service: &StarterService<'a>,
+    address: &str,
+    port: Option<u16>,
+) -> StarterRoute<'a> {
+    let address = address.trim_start_matches("http://");
+    let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
+    let host = host.trim_end_matches(":80").trim_end_matches(":443");
+    let route = StarterRoute::to(service, host, port).below(path.trim_end_matches('*'));
+
+    let reason = || Withheld::Protected("write a site whose address has a path by hand".to_owned());
+    route.withhold((!path.is_empty()).then(reason))
 }
 
 /// Returns the route of a site that redirects. Caddy does so before it authenticates.
@@ -108,7 +186,7 @@ fn redirect<'a>(
     address: &str,
     site: &[Rc<ProxySetting>],
 ) -> StarterRoute<'a> {
-    let route = StarterRoute::new(service.name, host(address), service.default_port);
+    let route = site_route(service, address, None);
     let is_reached =
         |it: &&Rc<ProxySetting>| !it.is_key("basic_auth") && !it.is_key("forward_auth");
     let route = (site.iter().filter(is_reached)).fold(route, |route, it| route.with(it));
@@ -118,14 +196,20 @@ fn redirect<'a>(
 
 /// Returns the route for an address of a site and the arguments of its `reverse_proxy`.
 fn route<'a>(service: &StarterService<'a>, address: &str, proxy: Option<&str>) -> StarterRoute<'a> {
-    let host = host(address);
-    let Some((matcher, upstreams)) = proxy.and_then(|proxy| proxy.split_once("{{")) else {
-        let reason =
-            Withheld::Unsupported("the site has no reverse_proxy to {{upstreams}}".to_owned());
-        return StarterRoute::new(service.name, host, service.default_port).withhold(reason);
+    let parsed = proxy.and_then(|proxy| {
+        let (matcher, rest) = proxy.split_once("{{")?;
+        Some((matcher, upstreams(rest)?))
+    });
+    let Some((matcher, (uses_tls, port))) = parsed else {
+        let reason = "the site has no reverse_proxy to {{upstreams}}";
+        return site_route(service, address, None)
+            .withhold(Withheld::Unsupported(reason.to_owned()));
     };
-    let port = last_number(upstreams).unwrap_or(service.default_port);
-    let route = StarterRoute::new(service.name, host, port);
+
+    let mut route = site_route(service, address, port);
+    if uses_tls {
+        route = route.with(&ProxySetting::upstream_tls());
+    }
     match matcher.trim() {
         "" => route,
         prefix if prefix.ends_with('*') => route.below(prefix.trim_end_matches('*')),
@@ -133,4 +217,16 @@ fn route<'a>(service: &StarterService<'a>, address: &str, proxy: Option<&str>) -
             "routes cannot match `{other:.100}`"
         ))),
     }
+}
+
+/// Parses the rest of `{{upstreams [scheme] [port]}}`. Returns true for HTTPS, and the port.
+fn upstreams(text: &str) -> Option<(bool, Option<u16>)> {
+    let mut words = text.trim().strip_suffix("}}")?.split_whitespace();
+    words.next().filter(|word| *word == "upstreams")?;
+
+    words.try_fold((false, None), |(uses_tls, port), word| match word {
+        "https" => Some((true, port)),
+        "http" | "h2c" => Some((uses_tls, port)),
+        number => Some((uses_tls, Some(number.parse().ok().filter(|it| *it > 0)?))),
+    })
 }

@@ -173,7 +173,7 @@ impl<'a> Definition<'a> {
         let login = match (self.take("users"), self.take("usersfile")) {
             (users, None) => logins.with_users(&self.name, &Vec::from_iter(names(users)), realm),
             (None, Some(file)) => {
-                let mut proxies = services.iter().filter(|it| it.runs("traefik"));
+                let mut proxies = services.iter().filter(|it| it.image_name() == "traefik");
                 let path = proxies.find_map(|proxy| proxy.host_path(file))?;
                 logins.with_file(&self.name, &path, realm)
             }
@@ -227,10 +227,40 @@ impl<'a> Definition<'a> {
                 settings.push(ProxySetting::header(REQUEST_HEADERS, key, text)?);
             }
         }
+        settings.extend(self.cors());
+
         // The ingress redirects to HTTPS by default.
         self.take("sslredirect");
         let mut options = self.options.keys();
         (!options.any(|it| it.starts_with("allowedhosts"))).then_some(settings)
+    }
+
+    fn cors(&mut self) -> Option<ProxySetting> {
+        let origins = Vec::from_iter(names(Some(self.take("accesscontrolalloworiginlist")?)));
+        let mut list = |option: &str| Vec::from_iter(names(self.take(option)));
+        // Traefik allows only simple requests unless it lists others, whereas an empty list here
+        // allows all.
+        let or = |listed: Vec<&'a str>, simple: &'a str| {
+            if listed.is_empty() {
+                vec![simple]
+            } else {
+                listed
+            }
+        };
+
+        let mut cors = json!({
+            "origins": origins,
+            "methods": or(list("accesscontrolallowmethods"), "GET"),
+            "headers": or(list("accesscontrolallowheaders"), "Accept"),
+            "expose": list("accesscontrolexposeheaders"),
+            "credentials": self.is_on("accesscontrolallowcredentials"),
+        });
+        if let Some(seconds) = self.take("accesscontrolmaxage").filter(|it| *it != "0") {
+            cors["max_age"] = json!(format!("{seconds}s"));
+        }
+
+        self.take("addvaryheader");
+        Some(ProxySetting::key("cors", &cors).unwrap_or_else(|| self.dropped("accesscontrol*")))
     }
 
     fn hsts(&mut self) -> Option<String> {

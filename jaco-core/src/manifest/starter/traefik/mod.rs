@@ -1,5 +1,7 @@
 //! Turns the labels for Traefik into routes.
 
+mod backend;
+mod instance;
 mod middleware;
 mod redirect;
 mod rule;
@@ -7,31 +9,42 @@ mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
-
+use self::backend::TraefikServices;
+use self::instance::TraefikInstance;
 use self::middleware::{Effect, Middlewares};
 use self::redirect::RegexEffect;
-use self::values::{is_true, local_name, names};
+use self::values::names;
 use super::keys::ProxySetting;
 use super::logins::LoginSecrets;
+use super::proxy::{Proxies, ProxyKind};
 use super::route::{StarterRoute, Withheld};
-use super::service::{StarterService, last_number};
+use super::service::StarterService;
+use crate::id::is_domain;
 use crate::manifest::bounds::MAX_ROUTES;
-use crate::manifest::yaml::YamlNode;
 
-/// The usual names of the entry point on port 80.
-const PLAIN_ENTRY_POINTS: [&str; 3] = ["http", "insecure", "web"];
-/// The usual names of the entry point on port 443.
-const SECURE_ENTRY_POINTS: [&str; 5] =
-    ["https", "secure", "web-secure", "web-secured", "websecure"];
+const ROUTERS: &str = "traefik.http.routers.";
+/// The labels of a router that are understood.
+const ROUTER_OPTIONS: [&str; 9] = [
+    "entrypoints",
+    "middlewares",
+    "priority",
+    "rule",
+    "rulesyntax",
+    "service",
+    "tls",
+    "tls.certresolver",
+    "tls.options",
+];
 
 /// The settings that apply across services.
 pub(super) struct Traefik<'a> {
-    /// Traefik's static configuration, keyed like its variables: `entrypoints_web_address`.
-    options: BTreeMap<String, &'a str>,
-    /// The middlewares of entry points, by entry point.
-    entry_middlewares: BTreeMap<String, &'a str>,
+    instance: TraefikInstance<'a>,
+    /// The reason why no route can be trusted.
+    obstacle: Option<String>,
     middlewares: Middlewares<'a>,
+    services: TraefikServices<'a>,
+    /// The routers that several containers define differently. Traefik drops them.
+    conflicts: BTreeSet<&'a str>,
 }
 
 /// The route for one alternative of a router's rule.
@@ -42,40 +55,31 @@ struct Candidate<'a> {
 }
 
 impl<'a> Traefik<'a> {
-    pub(super) fn new(services: &[StarterService<'a>], logins: &mut LoginSecrets<'_>) -> Self {
-        let options: BTreeMap<_, _> = services.iter().flat_map(options).collect();
-        let entry_middlewares = options.iter().filter_map(|(key, names)| {
-            let entry = key
-                .strip_prefix("entrypoints_")?
-                .strip_suffix("_http_middlewares")?;
-            Some((entry.to_owned(), *names))
-        });
+    pub(super) fn new(
+        services: &'a [StarterService<'a>],
+        proxies: &Proxies<'a>,
+        logins: &mut LoginSecrets<'_>,
+    ) -> Self {
+        let found = proxies.find(ProxyKind::Traefik);
+        let proxy = found.clone().ok().flatten();
+        let instance = proxy.map(TraefikInstance::new).unwrap_or_default();
+        let enabled = || services.iter().filter(|it| instance.is_enabled(it));
+
         Self {
-            entry_middlewares: entry_middlewares.collect(),
-            options,
+            obstacle: found.err().or_else(|| instance.obstacle()),
             middlewares: Middlewares::new(services, logins),
+            services: TraefikServices::new(enabled()),
+            conflicts: conflicts(enabled()),
+            instance,
         }
     }
 
-    pub(super) fn routes(&self, service: &StarterService<'a>) -> Vec<StarterRoute<'a>> {
-        let by_default = ["docker", "swarm"].iter().find_map(|provider| {
-            self.options
-                .get(&format!("providers_{provider}_exposedbydefault"))
-                .copied()
-        });
-        let enabled = service
-            .label("traefik.enable")
-            .or(by_default)
-            .unwrap_or("true");
-        if !is_true(enabled) {
+    pub(super) fn routes(&self, service: &'a StarterService<'a>) -> Vec<StarterRoute<'a>> {
+        if !self.instance.is_enabled(service) {
             return Vec::new();
         }
-        let mut ports = service.labels_below("traefik.http.services.");
-        let port = ports.find(|(key, _)| key.ends_with(".loadbalancer.server.port"));
-        let port = port
-            .and_then(|(_, port)| last_number(port.text))
-            .unwrap_or(service.default_port);
-        let (mut routes, mut candidates) = (Vec::new(), Vec::new());
+
+        let (mut routes, mut candidates) = (Vec::from_iter(without_rule(service)), Vec::new());
         for (key, rule) in service.labels_below("traefik.") {
             let Some(owner) = key.strip_suffix(".rule") else {
                 continue;
@@ -86,16 +90,12 @@ impl<'a> Traefik<'a> {
                     .map(|it: Candidate<'a>| it.route)
                     .collect();
             }
-            let Some(router) = owner.strip_prefix("http.routers.") else {
-                let reason = format!("`traefik.{key:.100}` is not the rule of an HTTP router");
-                routes.push(
-                    StarterRoute::new(service.name, "", port)
-                        .withhold(Withheld::Unsupported(reason)),
-                );
-                continue;
-            };
-            candidates.extend(self.router(service, router, rule.text, port));
+            match owner.strip_prefix("http.routers.") {
+                Some(router) => candidates.extend(self.router(service, router, rule.text)),
+                None => routes.extend(self.other_router(service, owner, rule.text)),
+            }
         }
+
         // Of two routers with the same rule, the first one becomes the route.
         candidates.sort_by_key(|it| (!it.has_tls, it.redirects_to_https));
         let (redirects, others): (Vec<_>, Vec<_>) =
@@ -104,61 +104,82 @@ impl<'a> Traefik<'a> {
         // A router that redirects to HTTPS serves nothing if another one has the domain.
         let served: BTreeSet<_> = routes.iter().map(|route| route.domain.clone()).collect();
         let redirects = redirects.into_iter().map(|it| it.route);
-        routes.extend(redirects.filter(|it| it.domain.is_some() && !served.contains(&it.domain)));
+        let alone = redirects.filter(|it| it.domain.is_some() && !served.contains(&it.domain));
+        let reason = "its router only redirects to HTTPS, where no router serves it";
+        let unserved = (self.instance.is_known()).then(|| Withheld::Unsupported(reason.to_owned()));
+        routes.extend(alone.map(|route| route.withhold(unserved.clone())));
+        routes
+    }
+
+    /// Returns the withheld routes for the rule of a TCP router, or of Traefik 1.
+    fn other_router(
+        &self,
+        service: &StarterService<'a>,
+        owner: &str,
+        rule: &str,
+    ) -> Vec<StarterRoute<'a>> {
+        let reason = format!("`traefik.{owner:.100}.rule` is not the rule of an HTTP router");
+        let listed = service.label(&format!("traefik.{owner}.entrypoints"));
+        let entry_points = self.instance.entry_points(listed);
+        let takes_https = owner.starts_with("tcp.")
+            && entry_points
+                .iter()
+                .any(|entry| self.instance.is_public(entry, true));
+
+        // On the port for HTTPS, a TCP router takes its hosts away from the HTTP routers.
+        let hosts = rule
+            .split('`')
+            .filter(|host| takes_https && is_domain(host));
+        let protected = |host: &str| {
+            StarterRoute::to(service, host, None).withhold(Withheld::Protected(reason.clone()))
+        };
+        let mut routes: Vec<StarterRoute<'a>> = hosts.map(protected).collect();
+        if routes.is_empty() {
+            routes
+                .push(StarterRoute::to(service, "", None).withhold(Withheld::Unsupported(reason)));
+        }
         routes
     }
 
     fn router(
         &self,
-        service: &StarterService<'a>,
+        service: &'a StarterService<'a>,
         name: &str,
         rule: &str,
-        port: u16,
     ) -> Vec<Candidate<'a>> {
-        let setting = |key: &str| service.label(&format!("traefik.http.routers.{name}.{key}"));
-        let entry_points: Vec<String> = names(setting("entrypoints"))
-            .map(str::to_ascii_lowercase)
-            .collect();
-        let inherited = self.entry_middlewares.iter();
-        let inherited =
-            inherited.filter(|(entry, _)| entry_points.is_empty() || entry_points.contains(entry));
-        let inherited = inherited.flat_map(|(_, middlewares)| names(Some(middlewares)));
+        let setting = |key: &str| service.label(&format!("{ROUTERS}{name}.{key}"));
+        let instance = &self.instance;
+        let entry_points = instance.entry_points(setting("entrypoints"));
+
+        let inherited = entry_points
+            .iter()
+            .flat_map(|entry| instance.middlewares(entry));
         let middlewares = inherited.chain(names(setting("middlewares")));
         let (steps, unexpanded) = self.middlewares.expand(middlewares.collect());
-        // A container can have several ports, each a Traefik service with its own router.
-        let target = local_name(setting("service").unwrap_or(name));
-        let own = service.label(&format!(
-            "traefik.http.services.{target}.loadbalancer.server.port"
-        ));
-        let port = own.and_then(last_number).unwrap_or(port);
-        let mut last = sticky(service, setting("service").map(local_name));
-        last.extend(unexpanded);
-        if target.contains('@') {
-            let reason = format!("its router points to `{target:.100}`");
-            last.push(ProxySetting::Unconvertible(reason));
-        }
-        let withheld = if setting("tls.options").is_some_and(|options| options != "default") {
-            let reason = "its TLS options may require client certificates";
-            Some(Withheld::Protected(reason.to_owned()))
-        } else if entry_points.iter().any(|entry| self.is_public(entry)) {
-            None
-        } else {
-            let reason = |entry| format!("entry point `{entry:.100}` may be private");
-            entry_points.first().map(reason).map(Withheld::Unsupported)
-        };
+        let backend = self.services.backend(service, setting("service"));
+        let last = Vec::from_iter(backend.settings.into_iter().chain(unexpanded));
+
+        let tls = format!("{ROUTERS}{name}.tls");
+        let asks_for_tls = service.labels_below(&tls).any(|(_, it)| it.text != "false");
+        let has_tls = asks_for_tls || entry_points.iter().any(|entry| instance.has_tls(entry));
+        let withheld = self.obstacle(service, name, &entry_points).or_else(|| {
+            let is_public = |entry: &String| instance.is_public(entry, asks_for_tls);
+            let listed = entry_points.join("`, `");
+            let reason = format!("entry point `{listed:.100}` may be private");
+            (!entry_points.iter().any(is_public)).then_some(Withheld::Unsupported(reason))
+        });
+
         let priority = setting("priority").and_then(|it| it.parse().ok());
         let priority = priority.filter(|priority| *priority != 0);
-        let tls = format!("traefik.http.routers.{name}.tls");
-        let has_tls = service.labels_below(&tls).any(|(_, it)| it.text != "false")
-            || entry_points.iter().any(|entry| self.is_secure(entry));
         let candidates = rule::parse(rule).into_iter().map(|alternative| {
             let prefix = alternative.prefix.unwrap_or_default();
             let unsupported = alternative.unsupported.map(|condition| {
                 Withheld::Unsupported(format!("routes cannot match {condition:.100}"))
             });
+            let route = StarterRoute::to(backend.container, &alternative.domain(), backend.port);
             let route = StarterRoute {
                 priority: priority.unwrap_or(rule.len().try_into().unwrap_or(i64::MAX)),
-                ..StarterRoute::new(service.name, &alternative.domain(), port).below(prefix)
+                ..route.below(prefix)
             };
             let mut candidate = Candidate {
                 route: route.withhold(unsupported).withhold(withheld.clone()),
@@ -178,29 +199,31 @@ impl<'a> Traefik<'a> {
         candidates.collect()
     }
 
-    fn is_secure(&self, entry_point: &str) -> bool {
-        let address = self
-            .options
-            .get(&format!("entrypoints_{entry_point}_address"));
-        address.is_some_and(|address| address.ends_with(":443"))
-            || SECURE_ENTRY_POINTS.contains(&entry_point)
-    }
+    /// Returns the reason if Traefik may ignore a router, or reject clients before it.
+    fn obstacle(
+        &self,
+        service: &StarterService<'a>,
+        name: &str,
+        entry_points: &[String],
+    ) -> Option<Withheld> {
+        let options = service.label(&format!("{ROUTERS}{name}.tls.options"));
+        let may_require_certificates = options.is_some_and(|options| options != "default")
+            || entry_points
+                .iter()
+                .any(|it| self.instance.may_require_certificates(it));
 
-    fn is_public(&self, entry_point: &str) -> bool {
-        let is_usual =
-            PLAIN_ENTRY_POINTS.contains(&entry_point) || SECURE_ENTRY_POINTS.contains(&entry_point);
-        match self
-            .options
-            .get(&format!("entrypoints_{entry_point}_address"))
-        {
-            Some(address) => {
-                let address = address
-                    .trim_start_matches("0.0.0.0")
-                    .trim_end_matches("/tcp");
-                matches!(address, ":80" | ":443") || address.starts_with(':') && is_usual
-            }
-            None => is_usual,
-        }
+        let reason = if may_require_certificates {
+            "its TLS options may require client certificates".to_owned()
+        } else if let Some(label) = unknown_label(service) {
+            format!("the label `traefik.http.{label:.100}` may restrict access")
+        } else if self.conflicts.contains(name) {
+            format!("another container defines the router `{name:.100}` differently")
+        } else if !self.instance.meets_constraints(service) {
+            "the constraints of Traefik's provider may exclude it".to_owned()
+        } else {
+            self.obstacle.clone()?
+        };
+        Some(Withheld::Protected(reason))
     }
 }
 
@@ -260,37 +283,50 @@ impl Candidate<'_> {
     }
 }
 
-/// Returns the settings for the sticky cookie of the named Traefik service, or of the only one.
-fn sticky(service: &StarterService<'_>, target: Option<&str>) -> Vec<ProxySetting> {
-    let labels = service.labels_below("traefik.http.services.");
-    let options = labels.filter_map(|(key, label)| {
-        let (name, option) = key.split_once(".loadbalancer.sticky")?;
-        let is_target = target.is_none_or(|target| target.eq_ignore_ascii_case(name));
-        (is_target && label.text != "false").then_some(option)
-    });
-    let settings = options.take(8).flat_map(|option| {
-        let is_switch = matches!(option, "" | ".cookie");
-        let dropped = (!is_switch).then(|| ProxySetting::dropped(&format!("sticky{option}")));
-        [ProxySetting::key("sticky", &json!(true)), dropped]
-    });
-    settings.flatten().collect()
+/// Returns a withheld route for an enabled container that has Traefik's default rule.
+fn without_rule<'a>(service: &StarterService<'a>) -> Option<StarterRoute<'a>> {
+    service.label("traefik.enable")?;
+    let has_purpose = |key: &str| key.ends_with(".rule") || key.contains(".middlewares.");
+    let mut keys = service.labels_below("traefik.").map(|(key, _)| key);
+
+    let reason = "it has no rule, so Traefik derives its domain from `defaultRule`";
+    (!keys.any(has_purpose) && service.image_name() != "traefik").then(|| {
+        StarterRoute::to(service, "", None).withhold(Withheld::Unsupported(reason.to_owned()))
+    })
 }
 
-/// Returns a service's flags and `TRAEFIK_` variables, interpreted as Traefik options.
-fn options<'a>(service: &StarterService<'a>) -> impl Iterator<Item = (String, &'a str)> {
-    let command = service
-        .node
-        .items("command")
-        .iter()
-        .chain(service.node.get("command"));
-    let words = command
-        .filter_map(YamlNode::as_text)
-        .flat_map(str::split_whitespace);
-    let flags = words.filter_map(|word| word.strip_prefix("--")?.split_once('='));
-    let variables = service.environment.iter();
-    let variables =
-        variables.filter_map(|(name, text)| Some((name.strip_prefix("TRAEFIK_")?, *text)));
-    flags
-        .chain(variables)
-        .map(|(key, text)| (key.to_ascii_lowercase().replace('.', "_"), text))
+/// Returns a label below `traefik.http` that is not understood. If Traefik does not know it either,
+/// it ignores the entire container.
+fn unknown_label<'a>(service: &'a StarterService<'_>) -> Option<&'a str> {
+    let mut keys = service.labels_below("traefik.http.").map(|(key, _)| key);
+
+    keys.find(|key| match key.splitn(3, '.').collect::<Vec<_>>()[..] {
+        ["routers", _, option] => {
+            let is_harmless =
+                option.starts_with("tls.domains") || option.starts_with("observability");
+            !is_harmless && !ROUTER_OPTIONS.contains(&option)
+        }
+        ["middlewares" | "services", _, _] => false,
+        _ => true,
+    })
+}
+
+fn conflicts<'a>(containers: impl Iterator<Item = &'a StarterService<'a>>) -> BTreeSet<&'a str> {
+    let mut first: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
+    let mut conflicts = BTreeSet::new();
+
+    for container in containers {
+        let mut routers: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
+        for (key, label) in container.labels_below(ROUTERS) {
+            let (name, option) = key.split_once('.').unwrap_or((key, ""));
+            routers.entry(name).or_default().push((option, label.text));
+        }
+
+        for (name, options) in routers {
+            if *first.entry(name).or_insert_with(|| options.clone()) != options {
+                conflicts.insert(name);
+            }
+        }
+    }
+    conflicts
 }

@@ -1,0 +1,170 @@
+//! Applies a route's policy to a response, including an error.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::Response;
+use hyper::header::{
+    ACCEPT, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE,
+    ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED, LOCATION, ORIGIN, PROXY_AUTHORIZATION,
+    SET_COOKIE, TRAILER,
+};
+use hyper::http::request::Parts;
+use jaco_core::manifest::spec::Content;
+use jaco_core::node::ingress::error_pages::HtmlPreference;
+use jaco_core::node::ingress::policy::{RoutePolicy, UpstreamChoice};
+use jaco_core::node::ingress::{Upstream, cors, redirect};
+
+use super::headers;
+use super::response_body::ResponseBody;
+
+/// The changes that a policy makes to the response of one request.
+pub(super) struct ResponseRules {
+    pub(super) policy: Arc<RoutePolicy>,
+    is_tls: bool,
+    pub(super) html: HtmlPreference,
+    origin: Option<HeaderValue>,
+    /// The request's authority and the route's path, if the service's redirects need that prefix.
+    pub(super) stripped: Option<(String, String)>,
+    /// Cookies to set: the sticky one, and those of the authentication server.
+    pub(super) cookies: Vec<HeaderValue>,
+    /// The user that basic authentication has identified.
+    pub(super) user: Option<HeaderValue>,
+    /// The client's `Proxy-Authorization`, which only the authentication server gets.
+    pub(super) proxy_credentials: Option<HeaderValue>,
+    /// True if the response is that of the authentication server, such as its login page.
+    pub(super) is_denied: bool,
+}
+
+/// An error page that all responses share.
+struct SharedPage(Arc<Content>);
+
+impl AsRef<[u8]> for SharedPage {
+    fn as_ref(&self) -> &[u8] {
+        self.0.bytes().unwrap_or_default()
+    }
+}
+
+impl ResponseRules {
+    pub(super) fn new(policy: &Arc<RoutePolicy>, head: &Parts, is_tls: bool) -> Self {
+        let accepted = head.headers.get_all(ACCEPT).iter();
+        let accepted = accepted.filter_map(|line| line.to_str().ok());
+
+        Self {
+            policy: Arc::clone(policy),
+            is_tls,
+            html: accepted.map(HtmlPreference::of).max().unwrap_or_default(),
+            origin: head.headers.get(ORIGIN).cloned(),
+            stripped: None,
+            cookies: Vec::new(),
+            user: None,
+            proxy_credentials: head.headers.get(PROXY_AUTHORIZATION).cloned(),
+            is_denied: false,
+        }
+    }
+
+    /// Keeps the client on the replica that answered, unless its cookie already names it.
+    pub(super) fn pin(&mut self, choice: UpstreamChoice<'_>, answered: &Upstream) {
+        let pinned = choice.pinned.map(|at| &choice.upstreams[at]);
+        if self.policy.rules.sticky && pinned != Some(answered) {
+            let cookie = self.policy.sticky_cookie(&answered.replica, self.is_tls);
+            self.cookies.extend(HeaderValue::try_from(cookie));
+        }
+    }
+
+    pub(super) fn apply(self, response: &mut Response<ResponseBody>) {
+        let status = response.status().as_u16();
+        if let Some(page) = self.policy.error_page(status).filter(|_| !self.is_denied) {
+            headers::vary(response.headers_mut(), "Accept");
+            if self
+                .html
+                .replaces(text(response.headers().get(CONTENT_TYPE)))
+            {
+                replace_body(response, Bytes::from_owner(SharedPage(Arc::clone(page))));
+            }
+        }
+
+        let headers = response.headers_mut();
+        if !self.is_denied {
+            self.restore_prefix(headers);
+        }
+        self.share_across_origins(headers);
+        for (name, value) in self.policy.security_headers(self.is_tls) {
+            let entry = headers.entry(HeaderName::from_static(name));
+            entry.or_insert(HeaderValue::from_static(value));
+        }
+
+        let is_failure = status >= 400 || self.is_denied;
+        change_headers(headers, self.policy.response_headers(is_failure));
+        for cookie in self.cookies {
+            headers.append(SET_COOKIE, cookie);
+        }
+    }
+
+    fn restore_prefix(&self, headers: &mut HeaderMap) {
+        if let Some((authority, prefix)) = &self.stripped
+            && let Some(location) = headers.get(LOCATION)
+            && let Ok(location) = std::str::from_utf8(location.as_bytes())
+            && let Some(location) = redirect::with_prefix(location, authority, prefix)
+        {
+            change_headers(headers, [("location", location)]);
+        }
+    }
+
+    fn share_across_origins(&self, headers: &mut HeaderMap) {
+        let Some(settings) = &self.policy.rules.cors else {
+            return;
+        };
+
+        headers::remove_if(headers, |name| cors::GRANTS.contains(&name));
+        headers::vary(headers, "Origin");
+        change_headers(
+            headers,
+            cors::response_headers(settings, text(self.origin.as_ref())),
+        );
+    }
+}
+
+/// Returns the text of a header, or an empty one if it is missing or not ASCII.
+pub(super) fn text(value: Option<&HeaderValue>) -> &str {
+    value
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
+}
+
+/// Sets the headers that have a value, and removes the others.
+pub(super) fn change_headers(
+    headers: &mut HeaderMap,
+    changes: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+) {
+    for (name, value) in changes {
+        let (name, value) = (name.as_ref(), value.as_ref());
+        if value.is_empty() {
+            headers.remove(name);
+        } else if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), value.parse()) {
+            // Fails only if the map is full, which the limit on a message's headers rules out.
+            let _ = headers.try_insert(name, value);
+        }
+    }
+}
+
+/// Replaces the body with an HTML page. Headers such as `WWW-Authenticate` are kept.
+fn replace_body(response: &mut Response<ResponseBody>, page: Bytes) {
+    let headers = response.headers_mut();
+    for name in [
+        CONTENT_DISPOSITION,
+        CONTENT_ENCODING,
+        CONTENT_RANGE,
+        ETAG,
+        LAST_MODIFIED,
+        TRAILER,
+    ] {
+        headers.remove(name);
+    }
+    headers::remove_digests(headers);
+
+    let html = HeaderValue::from_static("text/html; charset=utf-8");
+    headers.insert(CONTENT_TYPE, html);
+    headers.insert(CONTENT_LENGTH, page.len().into());
+    *response.body_mut() = ResponseBody::text(page);
+}

@@ -1,0 +1,126 @@
+//! Decides which domains a token that is limited to some deployments may add to them.
+
+use std::collections::BTreeSet;
+
+use crate::access::Rights;
+use crate::certs::on_demand::DemandRoutes;
+use crate::cluster::state::ClusterState;
+use crate::error::{Error, ErrorCode};
+use crate::id::{ANY_DOMAIN, Domain, wildcard_of};
+use crate::manifest::spec::{DeploymentSpec, RouteSpec};
+
+/// Checks the domains that `spec` has and `current` lacks. A token that lists domains may add
+/// exactly those. Any other may add a domain whose requests no other deployment gets or relies on.
+pub(super) fn check(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    current: Option<&DeploymentSpec>,
+    rights: &Rights,
+) -> Result<(), Error> {
+    let had: BTreeSet<&str> = current.into_iter().flat_map(domains).collect();
+    let others = ForeignDomains::of(state, rights);
+    let listed: Vec<&str> = rights.domains().collect();
+
+    for domain in domains(spec).filter(|domain| !had.contains(domain)) {
+        let reason = if others.login_servers.contains(domain) && !listed.contains(&domain) {
+            "another deployment sends its logins there"
+        } else if rights.lists_domain(domain) {
+            continue;
+        } else if !listed.is_empty() {
+            "the token is limited to other domains"
+        } else if domain == ANY_DOMAIN {
+            "it would get the requests for every host"
+        } else if others.serve(domain) {
+            "a wildcard route of another deployment serves it"
+        } else {
+            continue;
+        };
+
+        let message = format!(
+            "cannot add the domain \"{domain}\": {reason}; use a token for all deployments, or one \
+             that was issued with `--domain '{domain}'`"
+        );
+        return Err(denied(message));
+    }
+    check_login_servers(state, spec, current, rights)
+}
+
+/// Checks that each new `forward_auth` names a domain that has a route, or that the token lists.
+/// Naming a domain keeps other limited tokens from adding it.
+fn check_login_servers(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    current: Option<&DeploymentSpec>,
+    rights: &Rights,
+) -> Result<(), Error> {
+    let specs = state.deployments.values().map(|it| it.spec().as_ref());
+    let mut known: BTreeSet<&str> = specs.chain([spec]).flat_map(domains).collect();
+    known.extend(current.into_iter().flat_map(login_servers));
+
+    let is_unknown = |domain: &&str| !known.contains(domain) && !rights.lists_domain(domain);
+    match login_servers(spec).find(is_unknown) {
+        None => Ok(()),
+        Some(domain) => Err(denied(format!(
+            "forward_auth names \"{domain}\", which no deployment routes; apply the login server \
+             first, or use a token for all deployments"
+        ))),
+    }
+}
+
+fn denied(message: String) -> Error {
+    Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy, all deployments")
+}
+
+fn login_servers(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
+    spec.routes.iter().filter_map(|it| it.rules.auth_domain())
+}
+
+fn domains(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
+    spec.routes.iter().map(|route| route.domain.as_str())
+}
+
+/// The domains that matter to the deployments that a caller cannot change.
+struct ForeignDomains<'a> {
+    /// The domains of `forward_auth`.
+    login_servers: BTreeSet<&'a str>,
+    /// Wildcards, and `*` unless it only redirects.
+    patterns: BTreeSet<&'a str>,
+    /// The hosts that have a certificate on demand, and their wildcards.
+    customers: BTreeSet<String>,
+}
+
+impl<'a> ForeignDomains<'a> {
+    fn of(state: &'a ClusterState, rights: &Rights) -> Self {
+        let others = state.deployments.values();
+        let others = others.filter(|deployment| !rights.covers(&deployment.name));
+        let routes: Vec<&RouteSpec> = others.flat_map(|it| &it.spec().routes).collect();
+        let is_pattern = |route: &&&RouteSpec| match route.domain.as_str() {
+            ANY_DOMAIN => route.rules.redirect.is_none(),
+            domain => domain.starts_with("*."),
+        };
+
+        let demand = DemandRoutes::of(state);
+        let is_foreign = |host: &&Domain| {
+            (demand.find(host)).is_some_and(|route| !rights.covers(&route.deployment.name))
+        };
+        let customers = state.certs.keys().filter(is_foreign).map(Domain::as_str);
+        let customers = customers.flat_map(|host| [Some(host.to_owned()), wildcard_of(host)]);
+
+        Self {
+            login_servers: (routes.iter().filter_map(|it| it.rules.auth_domain())).collect(),
+            patterns: (routes
+                .iter()
+                .filter(is_pattern)
+                .map(|it| it.domain.as_str()))
+            .collect(),
+            customers: customers.flatten().collect(),
+        }
+    }
+
+    /// Returns true if one of these deployments gets the requests for `domain`.
+    fn serve(&self, domain: &str) -> bool {
+        self.patterns.contains(ANY_DOMAIN)
+            || wildcard_of(domain).is_some_and(|wildcard| self.patterns.contains(&*wildcard))
+            || self.customers.contains(domain)
+    }
+}

@@ -1,0 +1,101 @@
+//! Finds the server of a `forward_auth` that names a domain.
+//!
+//! That server sees every cookie and decides who enters. So a route records the deployment that has
+//! the domain when the route is applied, and does not follow the domain to another one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::covers;
+use crate::cluster::state::ClusterState;
+use crate::id::{DeploymentName, Domain};
+use crate::manifest::spec::{DeploymentSpec, RouteSpec};
+
+/// Records the owner of each login server in `spec`. While no deployment has a domain, its former
+/// owner is kept. Returns a notice for each server that is missing, protected or has a new
+/// owner.
+pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> {
+    if (spec.routes.iter()).all(|route| route.rules.auth_domain().is_none()) {
+        return BTreeSet::new();
+    }
+
+    let current = state.deployments.get(&spec.name).into_iter();
+    let former = current.flat_map(|deployment| &deployment.spec().routes);
+    let former: BTreeMap<&str, &DeploymentName> = former
+        .filter_map(|route| {
+            route
+                .rules
+                .auth_domain()
+                .zip(route.rules.auth_owner.as_ref())
+        })
+        .collect();
+    let others = live_specs(state).filter(|other| other.name != spec.name);
+    let mut owners: BTreeMap<Domain, DeploymentName> = BTreeMap::new();
+    let mut notices = BTreeSet::new();
+    for owner in others.chain([&*spec]) {
+        let domains = owner.routes.iter().map(|route| route.domain.clone());
+        owners.extend(domains.map(|domain| (domain, owner.name.clone())));
+        notices.extend(spec.routes.iter().filter_map(|it| protected(owner, it)));
+    }
+
+    for rules in spec.routes.iter_mut().map(|route| &mut route.rules) {
+        let Some(domain) = rules.auth_domain() else {
+            continue;
+        };
+        let (now, before) = (owners.get(domain), former.get(domain).copied());
+        notices.extend(match (now, before) {
+            (None, _) => Some(unrouted(domain)),
+            (Some(now), Some(before)) if now != before => Some(format!(
+                "deployment {now} replaces {before} as the login server at {domain}"
+            )),
+            _ => None,
+        });
+
+        // An older leader would reject the field.
+        if state.supports_format_2() {
+            rules.auth_owner = now.or(before).cloned();
+        }
+    }
+    notices
+}
+
+fn unrouted(domain: &str) -> String {
+    format!("no deployment routes {domain}, which forward_auth names, so requests get 503")
+}
+
+/// Returns a sentence if `owner` protects the URL that the `forward_auth` of `route` names.
+fn protected(owner: &DeploymentSpec, route: &RouteSpec) -> Option<String> {
+    let domain = route.rules.auth_domain()?;
+    let path = route.rules.forward_auth.as_ref()?.path.split('?').next()?;
+    let matching = (owner.routes.iter())
+        .filter(|server| server.domain.as_str() == domain && covers(&server.path, path));
+    let server = matching.max_by_key(|server| server.path.len())?;
+
+    server.rules.is_protected().then(|| {
+        format!(
+            "{domain}{path}, which forward_auth names, is itself protected, so requests get 503; \
+             give that path a route without protection"
+        )
+    })
+}
+
+/// Returns the reason why a route cannot reach the login server that it names by a domain.
+pub(crate) fn problem(state: &ClusterState, route: &RouteSpec) -> Option<String> {
+    let domain = route.rules.auth_domain()?;
+    let has_domain =
+        |spec: &&DeploymentSpec| (spec.routes.iter()).any(|other| other.domain.as_str() == domain);
+
+    match (live_specs(state).find(has_domain), &route.rules.auth_owner) {
+        (None, _) => Some(unrouted(domain)),
+        (Some(now), Some(before)) if now.name != *before => Some(format!(
+            "{domain}, which forward_auth names, has moved from deployment {before} to {}, so \
+             requests get 503 until this deployment is applied again",
+            now.name
+        )),
+        (Some(now), _) => protected(now, route),
+    }
+}
+
+fn live_specs(state: &ClusterState) -> impl Iterator<Item = &DeploymentSpec> {
+    let live = state.deployments.values().filter(|it| !it.deleting);
+    live.map(|deployment| deployment.spec().as_ref())
+}

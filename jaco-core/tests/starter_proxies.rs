@@ -1,0 +1,199 @@
+//! `jaco init` writes an active route only if it has understood the proxy's own container.
+
+use jaco_core::manifest::spec::RouteSpec;
+use jaco_core::manifest::{Starter, starter, trial_address};
+use jaco_core::node::ingress::covers;
+use jaco_testkit::manifests::Sample;
+use jaco_testkit::traefik_setups;
+use serde_json::json;
+
+const ROUTER: &str = "labels: ['traefik.http.routers.a.rule=Host(`a.test`)']";
+const SITE: &str = "labels: {caddy: a.test, caddy.reverse_proxy: '{{upstreams 80}}'}";
+const VIRTUAL_HOST: &str = "environment: {VIRTUAL_HOST: a.test}";
+
+fn written(compose: &str) -> Starter {
+    let sample = Sample::new("", compose);
+    sample
+        .with_request(|it| starter(it, None, &sample))
+        .unwrap()
+}
+
+fn behind(proxy: &str, app: &str) -> Starter {
+    written(&format!(
+        "services: {{proxy: {{{proxy}}}, app: {{image: a, {app}}}, \
+         companion: {{image: c, volumes: ['certs:/certs', 'own:/own']}}}}\n\
+         volumes: {{certs: {{}}, own: {{external: true}}}}"
+    ))
+}
+
+#[track_caller]
+fn assert_withheld(proxy: &str, app: &str, reason: &str) {
+    let starter = behind(proxy, app);
+    let reasons: String = starter.withheld_routes().collect();
+    assert!(
+        !starter.routes("a.test") && reasons.contains(reason),
+        "{proxy}\n{}",
+        starter.text
+    );
+}
+
+#[test]
+fn published_setups_expose_what_traefik_does() {
+    for setup in traefik_setups::all() {
+        let compose = setup.compose(json!({"image": "a"}), json!({"image": "g"}));
+        let text = written(&compose).text;
+        let spec = Sample::new(setup.name, &compose)
+            .with("jaco.yaml", &text)
+            .resolve()
+            .spec
+            .expect(setup.name);
+        let is_open = |url: &&str| {
+            let (host, path) = url.split_at(url.find('/').unwrap());
+            let matches = |it: &&RouteSpec| it.domain.as_str() == host && covers(&it.path, path);
+            let route = spec
+                .routes
+                .iter()
+                .filter(matches)
+                .max_by_key(|it| it.path.len());
+            route.is_some_and(|it| it.service.as_str() == "app" && !it.rules.is_protected())
+        };
+
+        assert!(setup.served.iter().all(is_open), "{}\n{text}", setup.name);
+        assert!(!setup.refused.iter().any(is_open), "{}\n{text}", setup.name);
+    }
+}
+
+#[test]
+fn traefik_that_is_not_understood_withholds_all_routes() {
+    let public = "image: traefik, ports: ['80:80'], command: [--providers.docker]";
+    assert!(behind(public, ROUTER).routes("a.test"));
+    let with_variable = format!("{public}, environment: {{TRAEFIK_DASHBOARD_PASSWORD: a}}");
+    assert!(behind(&with_variable, ROUTER).routes("a.test"));
+
+    for (keys, reason) in [
+        ("volumes: ['./t.yml:/traefik.yml']", "/traefik.yml"),
+        ("volumes: ['./etc:/etc/traefik']", "/etc/traefik"),
+        ("working_dir: /data/a, volumes: ['./data:/data']", "/data"),
+        ("entrypoint: /start.sh", "official image"),
+        ("build: .", "official image"),
+    ] {
+        assert_withheld(&format!("{public}, {keys}"), ROUTER, reason);
+    }
+    for (flags, reason) in [
+        (
+            "--providers.docker --providers.file.directory=/rules",
+            "providers.file",
+        ),
+        ("--providers.docker --configFile /t.yml", "configfile"),
+        ("--providers.docker --entrypoints.http.future=1", "future"),
+        (
+            "--providers.docker --entrypoints.http.http.middlewares[0]=sso@file",
+            "sso@file",
+        ),
+        ("--providers.docker=false", "read labels"),
+    ] {
+        let proxy = format!("image: traefik, ports: ['80:80'], command: '{flags}'");
+        assert_withheld(&proxy, ROUTER, reason);
+    }
+}
+
+#[test]
+fn port_on_one_address_withholds_all_routes() {
+    for port in [
+        "'127.0.0.1:443:443'",
+        "'100.64.0.7:443:443'",
+        "'${BIND:-}:443:443'",
+        "{target: 443, published: 443, host_ip: 100.64.0.7}",
+    ] {
+        let traefik =
+            "image: traefik, command: --providers.docker --entrypoints.https.address=:443";
+        assert_withheld(
+            &format!("{traefik}, ports: [{port}]"),
+            ROUTER,
+            "may be private",
+        );
+
+        for (image, app) in [("caddy-docker-proxy", SITE), ("nginx-proxy", VIRTUAL_HOST)] {
+            let proxy = format!("image: a/{image}:1, ports: ['80:80', {port}]");
+            assert_withheld(&proxy, app, "port 443");
+        }
+    }
+}
+
+#[test]
+fn unknown_proxy_withholds_all_routes() {
+    let proxy = "image: own, ports: ['443:443'], volumes: ['/run/docker.sock:/run/docker.sock']";
+    for app in [ROUTER, SITE, VIRTUAL_HOST] {
+        assert_withheld(proxy, app, "may be the proxy");
+    }
+}
+
+#[test]
+fn files_of_nginx_proxy_and_caddy_withhold_all_routes() {
+    let nginx =
+        |mount: &str| format!("image: nginx-proxy, ports: ['443:443'], volumes: ['{mount}']");
+    assert!(behind(&nginx("certs:/etc/nginx/certs"), VIRTUAL_HOST).routes("a.test"));
+    for mount in [
+        "./ca.crt:/etc/nginx/certs/a.test.ca.crt",
+        "./vhosts:/etc/nginx/vhost.d",
+        "own:/etc/nginx/certs",
+    ] {
+        assert_withheld(&nginx(mount), VIRTUAL_HOST, "/etc/nginx");
+    }
+
+    let caddy = "image: caddy-docker-proxy, ports: ['443:443']";
+    assert!(behind(caddy, SITE).routes("a.test"));
+    let with_file = format!("{caddy}, environment: {{CADDY_DOCKER_CADDYFILE_PATH: /Caddyfile}}");
+    assert_withheld(&with_file, SITE, "CADDYFILE_PATH");
+    let blocked = format!("{caddy}, labels: {{caddy: 'a.test/admin*', caddy.respond: '403'}}");
+    assert_withheld(&blocked, SITE, "has a path");
+}
+
+#[test]
+fn scheme_and_port_are_kept_or_marked() {
+    let service = "'traefik.http.services.a.loadbalancer";
+    let https = format!("{service}.server.scheme=https', {service}.passhostheader=false']");
+    let ports = "environment: {VIRTUAL_HOST: b.test, VIRTUAL_HOST_MULTIPORTS: 'a.test: {}'}";
+
+    for (app, expected) in [
+        (
+            ROUTER.replace(']', &format!(", {https}")),
+            "upstream_tls: true",
+        ),
+        (
+            ROUTER.replace(']', &format!(", {https}")),
+            "Not converted: loadbalancer.passhostheader",
+        ),
+        (
+            format!("{ROUTER}, expose: [9090, 8080]"),
+            "port: 8080 # a guess",
+        ),
+        (
+            format!("{ROUTER}, ports: ['127.0.0.1:3000:3000']"),
+            "port: 3000 # a guess",
+        ),
+        (
+            SITE.replace("80", "https 8443"),
+            "port: 8443\n    upstream_tls: true",
+        ),
+        (SITE.replace("80", "h2c"), "port: 80 # a guess"),
+        ("labels: [traefik.enable=true]".to_owned(), "defaultRule"),
+        (ports.to_owned(), "from VIRTUAL_HOST_MULTIPORTS by hand"),
+    ] {
+        let text = behind("image: p", &app).text;
+        assert!(
+            text.contains(expected) && !text.contains("b.test"),
+            "{expected}\n{text}"
+        );
+    }
+}
+
+#[test]
+fn trial_uses_a_public_address_that_has_no_route() {
+    let addresses = ["10.0.0.1", "100.64.0.1", "203.0.113.7", "203.0.113.8"];
+    let addresses = addresses.map(|address| address.parse().unwrap());
+
+    let chosen = trial_address(&addresses, ["203.0.113.7".into()].iter());
+    assert_eq!(chosen.unwrap().to_string(), "203.0.113.8");
+    assert_eq!(trial_address(&addresses[..2], [].iter()), None);
+}
