@@ -10,19 +10,22 @@ use jaco_testkit::project::Project;
 use crate::support::browser::Browser;
 use crate::support::{apply, bed};
 
+/// Both programs need the dynamic loader, which the image lacks, but no library.
+const LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
+
 const COMPOSE: &str = "\
 services:
   files:
     image: IMAGE
     command: /programs/rclone serve webdav /tmp --addr :80
-    volumes: ['PROGRAMS:/programs:ro']
+    volumes: ['PROGRAMS:/programs:ro', &loader 'LOADER:LOADER:ro']
   login:
     image: IMAGE
     command: >-
       /programs/oauth2-proxy --http-address=:4180 --upstream=static://202 --reverse-proxy
       --set-xauthrequest --htpasswd-file=/users --provider=github --client-id=a --client-secret=a
       --email-domain=* --cookie-secret=0123456789abcdef
-    volumes: ['PROGRAMS:/programs:ro', './users:/users:ro']
+    volumes: ['PROGRAMS:/programs:ro', *loader, './users:/users:ro']
 ";
 
 /// rclone cannot be told where a domain is, so it uses the node's address.
@@ -62,6 +65,7 @@ fn webdav_and_a_browser_work_behind_a_login() {
     );
     let compose = COMPOSE
         .replace("IMAGE", &bed.image("sleep:1"))
+        .replace("LOADER", LOADER)
         .replace("PROGRAMS", &programs);
     for (name, text) in [
         ("compose.yaml", compose.as_str()),

@@ -307,10 +307,10 @@ fn no_setup_serves_what_traefik_refuses() {
     project.write("hosts", "").unwrap();
     let container = |role: &str| {
         json!({
-            "image": bed.image("sleep:1"),
-            "command": format!("nc -ll -p 80 -e sh /serve.sh {role}"),
+            // Traefik takes the port from the image.
+            "image": bed.image("web:1"),
+            "entrypoint": format!("nc -ll -p 80 -e sh /serve.sh {role}"),
             "volumes": ["./serve.sh:/serve.sh:ro"],
-            "expose": [80],
             "init": true,
         })
     };

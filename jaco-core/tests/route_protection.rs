@@ -249,12 +249,18 @@ fn limited_token_cannot_reserve_a_domain_as_its_login_server() {
 }
 
 #[test]
-fn protected_login_server_gets_a_notice() {
-    let mut shop = spec(&[BEHIND_LOGIN, "domain: sso.test, WEB, allow: private"]);
+fn unusable_login_server_gets_a_notice() {
+    for keys in [
+        "WEB, allow: private",
+        "WEB, path: /other",
+        "redirect: 'https://b.test'",
+    ] {
+        let mut shop = spec(&[BEHIND_LOGIN, &format!("domain: sso.test, {keys}")]);
 
-    let notices = String::from_iter(login_servers::pin(&Cluster::of(1).state, &mut shop));
+        let notices = String::from_iter(login_servers::pin(&Cluster::of(1).state, &mut shop));
 
-    assert!(notices.contains("sso.test/check"), "{notices}");
+        assert!(notices.contains("sso.test/check"), "{keys}: {notices}");
+    }
 }
 
 #[test]

@@ -197,3 +197,47 @@ fn trial_uses_a_public_address_that_has_no_route() {
     assert_eq!(chosen.unwrap().to_string(), "203.0.113.8");
     assert_eq!(trial_address(&addresses[..2], [].iter()), None);
 }
+
+#[test]
+fn labels_of_a_proxy_count_when_its_profile_is_off() {
+    const OFF: &str = "profiles: [prod], ports: ['80:80', '443:443']";
+    let caddy = |labels: &str| format!("image: caddy-docker-proxy, {OFF}, labels: {{{labels}}}");
+
+    assert_withheld(
+        &caddy("caddy.default_bind: 100.64.0.1"),
+        SITE,
+        "default_bind",
+    );
+
+    let login = caddy("caddy: a.test, caddy.basic_auth.ann: '{SHA}a'");
+    let starter = behind(&login, SITE);
+    assert!(!starter.routes("a.test") || starter.text.contains("\n    basic_auth"));
+
+    let blocking = format!(
+        "image: traefik, {OFF}, command: ['--providers.docker', '--entrypoints.web.address=:80'], \
+         labels: {{traefik.http.routers.b.rule: 'Host(`a.test`) && PathPrefix(`/admin/`)', \
+         traefik.http.routers.b.service: noop@internal}}"
+    );
+    assert_withheld(&blocking, ROUTER, "");
+}
+
+#[test]
+fn unknown_or_empty_settings_withhold_a_route() {
+    let label = "labels: {com.github.nginx-proxy.nginx-proxy.ssl_verify_client: 'on'}";
+    assert_withheld(
+        "image: p",
+        &format!("{VIRTUAL_HOST}, {label}"),
+        "ssl_verify_client",
+    );
+
+    let router = "labels: {traefik.http.routers.a.rule: 'Host(`a.test`)', \
+                  traefik.http.routers.a.middlewares: '${UNSET}'}";
+    assert_withheld("image: p", router, "variable is not set");
+}
+
+#[test]
+fn web_port_on_one_address_is_left_out() {
+    let starter = behind("image: traefik, ports: ['100.64.0.3:443:443']", ROUTER);
+
+    assert!(starter.text.contains("ports: []"), "{}", starter.text);
+}

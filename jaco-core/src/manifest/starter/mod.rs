@@ -135,9 +135,17 @@ pub(crate) fn write(
     let deployment = head.lines().find_map(|it| it.strip_prefix("deployment: "));
     let deployment = deployment.and_then(deployment_name).unwrap_or_default();
     let mut logins = LoginSecrets::new(&deployment);
-    let inactive: Vec<_> = inactive.iter().map(StarterService::new).collect();
-    let proxies = Proxies::new(compose, services.iter().chain(&inactive).collect());
-    let mut routes = proxied_routes(&services, &proxies, &mut logins);
+    let off: Vec<_> = inactive.iter().map(StarterService::new).collect();
+    let proxies = Proxies::new(compose, services.iter().chain(&off).collect());
+
+    // Wherever the proxy runs, its own labels apply too.
+    let off_proxies = inactive.iter().map(StarterService::new);
+    let off_proxies = off_proxies.filter(|service| ProxyKind::of(service).is_some());
+    let active = compose.section("services").iter().map(StarterService::new);
+    let labelled: Vec<_> = active.chain(off_proxies).collect();
+
+    let mut routes = proxied_routes(&labelled, &proxies, &mut logins);
+    withhold_inactive(&mut routes, &off);
     let proxied: BTreeSet<&str> = routes.iter().map(|route| route.service).collect();
 
     let domain = choice.map(DomainChoice::domain);
@@ -227,6 +235,19 @@ fn proxied_routes<'a>(
     routes
 }
 
+/// Withholds the routes to services whose profiles are off.
+fn withhold_inactive(routes: &mut [StarterRoute<'_>], inactive: &[StarterService<'_>]) {
+    let names: BTreeSet<&str> = inactive.iter().map(|service| service.name).collect();
+
+    for route in routes
+        .iter_mut()
+        .filter(|route| names.contains(route.service))
+    {
+        let reason = "its profile is off".to_owned();
+        route.withheld.get_or_insert(Withheld::Unsupported(reason));
+    }
+}
+
 /// Adds a route for each service that has none and publishes port 80 or 443 itself.
 fn add_published_routes<'a>(
     routes: &mut Vec<StarterRoute<'a>>,
@@ -276,8 +297,8 @@ fn settings(
     let ports = service.node.items("ports");
     if !ports.is_empty() && !service.has_addresses() {
         text += "    ports: [] # with its network_mode it cannot publish any\n";
-    } else if service.web_ports().next().is_some() {
-        let others = ports.iter().filter(|port| web_port(port).is_none());
+    } else if ports.iter().any(takes_web_port) {
+        let others = ports.iter().filter(|port| !takes_web_port(port));
         let others: Vec<String> = others.map(|port| to_value(port).to_string()).collect();
         let _ = writeln!(
             text,
@@ -298,6 +319,14 @@ fn settings(
         let _ = writeln!(text, "      {}: {word}", scalar(&bind));
     }
     text
+}
+
+/// Returns true if an entry of `ports` publishes 80 or 443, even on an address that JACO rejects.
+fn takes_web_port(entry: &YamlNode) -> bool {
+    let short = entry.as_text().and_then(|text| text.rsplit(':').nth(1));
+    let long = entry.get("published").and_then(YamlNode::as_text);
+
+    web_port(entry).is_some() || matches!(short.or(long), Some("80" | "443"))
 }
 
 /// Returns the source of a volume entry if it is a relative bind.

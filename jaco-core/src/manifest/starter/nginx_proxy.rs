@@ -32,6 +32,17 @@ const KNOWN_MOUNTS: [&str; 8] = [
 /// The directories that a companion fills with certificates and challenges.
 const COMPANION_MOUNTS: [&str; 2] = ["/etc/nginx/certs", "/etc/nginx/vhost.d"];
 
+const LABELS: &str = "com.github.nginx-proxy.nginx-proxy.";
+/// The labels below [`LABELS`] that restrict nothing.
+const KNOWN_LABELS: [&str; 6] = [
+    "http2.enable",
+    "http3.enable",
+    "keepalive",
+    "loadbalance",
+    "non-get-redirect",
+    "trust-default-cert",
+];
+
 /// The settings that apply across services.
 pub(super) struct NginxProxy<'a> {
     /// The reason why no route can be trusted.
@@ -98,6 +109,20 @@ impl<'a> NginxProxy<'a> {
             let reason = "/etc/nginx/htpasswd may hold a password for it";
             settings.push(ProxySetting::Unconvertible(reason.to_owned()));
         }
+        let labels = service
+            .labels
+            .keys()
+            .filter_map(|key| key.strip_prefix(LABELS));
+        settings.extend(
+            labels
+                .filter(|name| !KNOWN_LABELS.contains(name))
+                .map(|name| {
+                    ProxySetting::Unconvertible(format!(
+                        "the label `{name:.100}` may restrict access"
+                    ))
+                }),
+        );
+
         let hsts = variable("HSTS").or(self.hsts);
         if let Some(value) = hsts.filter(|value| !matches!(*value, "" | "off")) {
             let header = ProxySetting::header(RESPONSE_HEADERS, "Strict-Transport-Security", value);

@@ -11,7 +11,7 @@ use crate::id::{DeploymentName, Domain};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 
 /// Records the owner of each login server in `spec`. While no deployment has a domain, its former
-/// owner is kept. Returns a notice for each server that is missing, protected or has a new
+/// owner is kept. Returns a notice for each server that is missing, unusable or has a new
 /// owner.
 pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> {
     if (spec.routes.iter()).all(|route| route.rules.auth_domain().is_none()) {
@@ -34,7 +34,7 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> 
     for owner in others.chain([&*spec]) {
         let domains = owner.routes.iter().map(|route| route.domain.clone());
         owners.extend(domains.map(|domain| (domain, owner.name.clone())));
-        notices.extend(spec.routes.iter().filter_map(|it| protected(owner, it)));
+        notices.extend(spec.routes.iter().filter_map(|it| unusable(owner, it)));
     }
 
     for rules in spec.routes.iter_mut().map(|route| &mut route.rules) {
@@ -62,20 +62,29 @@ fn unrouted(domain: &str) -> String {
     format!("no deployment routes {domain}, which forward_auth names, so requests get 503")
 }
 
-/// Returns a sentence if `owner` protects the URL that the `forward_auth` of `route` names.
-fn protected(owner: &DeploymentSpec, route: &RouteSpec) -> Option<String> {
+/// Returns a sentence if `owner` has the domain of the `forward_auth` of `route`, but does not
+/// pass requests for its URL to a service.
+fn unusable(owner: &DeploymentSpec, route: &RouteSpec) -> Option<String> {
     let domain = route.rules.auth_domain()?;
     let path = route.rules.forward_auth.as_ref()?.path.split('?').next()?;
-    let matching = (owner.routes.iter())
-        .filter(|server| server.domain.as_str() == domain && covers(&server.path, path));
-    let server = matching.max_by_key(|server| server.path.len())?;
+    let routes = owner.routes.iter();
+    let mut routes = routes
+        .filter(|server| server.domain.as_str() == domain)
+        .peekable();
+    routes.peek()?;
 
-    server.rules.is_protected().then(|| {
-        format!(
-            "{domain}{path}, which forward_auth names, is itself protected, so requests get 503; \
-             give that path a route without protection"
-        )
-    })
+    let matching = routes.filter(|server| covers(&server.path, path));
+    let reason = match matching.max_by_key(|server| server.path.len()) {
+        None => "matches no route",
+        Some(server) if server.rules.redirect.is_some() => "only redirects",
+        Some(server) if server.rules.is_protected() => "is itself protected",
+        Some(_) => return None,
+    };
+
+    Some(format!(
+        "{domain}{path}, which forward_auth names, {reason}, so requests get 503; give that path \
+         a route to the login server, without protection"
+    ))
 }
 
 /// Returns the reason why a route cannot reach the login server that it names by a domain.
@@ -91,7 +100,7 @@ pub(crate) fn problem(state: &ClusterState, route: &RouteSpec) -> Option<String>
              requests get 503 until this deployment is applied again",
             now.name
         )),
-        (Some(now), _) => protected(now, route),
+        (Some(now), _) => unusable(now, route),
     }
 }
 

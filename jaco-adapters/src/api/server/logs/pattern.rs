@@ -1,7 +1,7 @@
 //! Searches log lines for the pattern of `jaco logs --grep`.
 //!
 //! One line can take a second to search with a regular expression. Those searches therefore run on
-//! one other thread, on which callers take turns, and each call has a budget.
+//! other threads, one for each caller, and each call has a budget.
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use jaco_core::id::Identity;
 use jaco_core::view::logs::search_budget;
 use parking_lot::Mutex;
 use regex_lite::{Regex, RegexBuilder};
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::super::refuse;
@@ -22,9 +23,12 @@ const MAX_PATTERN_BYTES: usize = 1_000;
 const MAX_COMPILED_BYTES: usize = 32 << 10;
 /// Number of bytes that are searched at the start of each line.
 const MAX_SEARCHED_BYTES: usize = 16 << 10;
+/// Maximum number of callers that search at once. On a single thread, a caller with cheap lines
+/// would wait for one of another caller's expensive lines after each of them.
+const MAX_THREADS: u32 = 4;
 
 static CALLERS: LazyLock<Turns<Identity>> = LazyLock::new(Turns::default);
-static SEARCHING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+static SEARCHING: Semaphore = Semaphore::const_new(MAX_THREADS as usize);
 
 pub(super) enum LinePattern {
     /// Text without special characters, which is found in linear time.
@@ -89,7 +93,7 @@ impl LinePattern {
         }
 
         // The thread holds the turns, because it keeps running if the client disconnects.
-        let turns = (own_turn, SEARCHING.lock().await);
+        let turns = (own_turn, SEARCHING.acquire().await);
         let (regex, line) = (Arc::clone(regex), line.to_owned());
         let searched = tokio::task::spawn_blocking(move || {
             let start = Instant::now();
@@ -112,15 +116,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn expressions_wait_for_the_search_thread_and_words_do_not() {
+    async fn expressions_wait_for_a_search_thread_and_words_do_not() {
         let (word, expression) = (pattern("time-out"), pattern("time.out"));
-        let busy = SEARCHING.lock().await;
+        let busy = SEARCHING.acquire_many(MAX_THREADS).await;
 
         assert!(word.matches("a time-out").await.unwrap());
         let mut waiting = std::pin::pin!(expression.matches("a time out"));
         assert!(futures::poll!(&mut waiting).is_pending());
         drop(busy);
         assert!(waiting.await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn search_does_not_wait_for_the_line_of_another_caller() {
+        let _other = (
+            CALLERS.take(Identity::new("bob")).await,
+            SEARCHING.acquire().await,
+        );
+
+        assert!(pattern("time.out").matches("a time out").await.unwrap());
     }
 
     #[tokio::test]

@@ -212,6 +212,14 @@ impl<'a> Traefik<'a> {
                 .iter()
                 .any(|it| self.instance.may_require_certificates(it));
 
+        let middlewares = service.label(&format!("{ROUTERS}{name}.middlewares"));
+        let has_empty_name =
+            middlewares.is_some_and(|list| list.split(',').any(|name| name.trim().is_empty()));
+        if has_empty_name {
+            let reason = "a middleware has no name, perhaps because a variable is not set";
+            return Some(Withheld::Protected(reason.to_owned()));
+        }
+
         let reason = if may_require_certificates {
             "its TLS options may require client certificates".to_owned()
         } else if let Some(label) = unknown_label(service) {
