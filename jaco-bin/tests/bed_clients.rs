@@ -28,7 +28,7 @@ services:
     volumes: ['PROGRAMS:/programs:ro', *loader, './users:/users:ro']
 ";
 
-/// rclone cannot be told where a domain is, so it uses the node's address.
+/// rclone has no option to map a domain to an address, so it uses the node's address.
 const JACO: &str = "\
 deployment: files
 routes:

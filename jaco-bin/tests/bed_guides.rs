@@ -80,7 +80,10 @@ fn guide_commands_work() {
     let file = reader.folder.join("jaco.yaml");
     let begun = std::fs::read_to_string(&file).unwrap();
     let examples = blocks("jobs.md", "yaml");
-    let schedules = examples.iter().find(|it| it.contains("schedule:")).unwrap();
+    let schedules = examples
+        .iter()
+        .find(|example| example.contains("schedule:"))
+        .unwrap();
     let schedules = schedules.strip_prefix("services:\n").unwrap();
     std::fs::write(&file, format!("{begun}{schedules}")).unwrap();
     reader.types(host, "jaco apply jaco.yaml").unwrap();

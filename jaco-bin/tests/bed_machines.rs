@@ -355,8 +355,10 @@ fn reboot_is_no_crash(site: &Site<'_>) -> Result<()> {
     let crashes = || -> Result<usize> {
         // The other machine has a container that runs out of memory.
         let events = site.jaco(&["audit"])?;
-        let crashes = events.lines().filter(|it| it.contains("replica_crashed"));
-        Ok(crashes.filter(|it| !it.contains("hungry")).count())
+        let crashes = events
+            .lines()
+            .filter(|event| event.contains("replica_crashed"));
+        Ok(crashes.filter(|event| !event.contains("hungry")).count())
     };
     let before = crashes()?;
 

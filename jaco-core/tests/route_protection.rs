@@ -213,7 +213,7 @@ fn unusable_users_are_named() {
     let notices = htpasswd::notices(users);
     let names: Vec<&str> = notices
         .iter()
-        .filter_map(|it| it.split('"').nth(1))
+        .filter_map(|notice| notice.split('"').nth(1))
         .collect();
     assert_eq!(
         names,
@@ -298,7 +298,7 @@ fn settings_that_no_browser_would_match_are_refused() {
         ("domain: a.test, cors: 'https://b.test:443'", "without :443"),
         (
             "domain: a.test, cors: {origins: 'https://b.test', credentials: true, headers: ['*']}",
-            "no wildcard",
+            "as a wildcard",
         ),
         ("domain: 192.0.2.7, aliases: [www]", "fully qualified"),
     ] {

@@ -14,7 +14,7 @@ const VIRTUAL_HOST: &str = "environment: {VIRTUAL_HOST: a.test}";
 fn written(compose: &str) -> Starter {
     let sample = Sample::new("", compose);
     sample
-        .with_request(|it| starter(it, None, &sample))
+        .with_request(|request| starter(request, None, &sample))
         .unwrap()
 }
 
@@ -49,13 +49,15 @@ fn published_setups_expose_what_traefik_does() {
             .expect(setup.name);
         let is_open = |url: &&str| {
             let (host, path) = url.split_at(url.find('/').unwrap());
-            let matches = |it: &&RouteSpec| it.domain.as_str() == host && covers(&it.path, path);
+            let matches =
+                |route: &&RouteSpec| route.domain.as_str() == host && covers(&route.path, path);
             let route = spec
                 .routes
                 .iter()
                 .filter(matches)
-                .max_by_key(|it| it.path.len());
-            route.is_some_and(|it| it.service.as_str() == "app" && !it.rules.is_protected())
+                .max_by_key(|route| route.path.len());
+            route
+                .is_some_and(|route| route.service.as_str() == "app" && !route.rules.is_protected())
         };
 
         assert!(setup.served.iter().all(is_open), "{}\n{text}", setup.name);
@@ -240,4 +242,27 @@ fn web_port_on_one_address_is_left_out() {
     let starter = behind("image: traefik, ports: ['100.64.0.3:443:443']", ROUTER);
 
     assert!(starter.text.contains("ports: []"), "{}", starter.text);
+}
+
+#[test]
+fn first_value_of_a_repeated_flag_is_kept() {
+    let setups = traefik_setups::all();
+    let repeated = setups
+        .into_iter()
+        .find(|setup| setup.name.starts_with("repeated flag"));
+    let mut setup = repeated.unwrap();
+    setup.flags.reverse();
+
+    let text = written(&setup.compose(json!({"image": "a"}), json!({"image": "g"}))).text;
+
+    assert!(text.contains("allow: [192.0.2.0/24]"), "{text}");
+}
+
+#[test]
+fn host_of_a_tcp_router_is_withheld() {
+    let proxy = "image: traefik, ports: ['443:443'], \
+                 command: ['--providers.docker', '--entrypoints.websecure.address=:443'], \
+                 labels: {traefik.tcp.routers.raw.rule: 'HostSNI(`a.test`)'}";
+
+    assert_withheld(proxy, ROUTER, "not the rule of an HTTP router");
 }

@@ -27,7 +27,7 @@ pub struct TraefikSetup {
     pub refused: Vec<&'static str>,
 }
 
-/// Returns all set-ups.
+/// Returns the set-ups in the order of the file.
 pub fn all() -> Vec<TraefikSetup> {
     let sections = include_str!("traefik_setups.txt").split("\n== ");
     sections.skip(1).map(TraefikSetup::parse).collect()

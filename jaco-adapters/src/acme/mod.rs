@@ -304,7 +304,11 @@ async fn place(
     let address = domain.as_str().parse().ok();
     let names = [address.map_or_else(|| Identifier::Dns(domain.to_string()), Identifier::Ip)];
     let mut wanted = NewOrder::new(&names);
-    if address.is_some() && account.profiles().any(|it| it.name == ADDRESS_PROFILE) {
+    if address.is_some()
+        && account
+            .profiles()
+            .any(|profile| profile.name == ADDRESS_PROFILE)
+    {
         wanted = wanted.profile(ADDRESS_PROFILE);
     }
     if let Some(replaced) = replaced {

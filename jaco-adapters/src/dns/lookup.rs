@@ -71,7 +71,10 @@ impl UpstreamLookup {
         let mut zone = name.base_name();
         while zone.num_labels() > 1 {
             let answer = self.ask(&zone, RecordType::NS).await?;
-            let own = answer.answers.into_iter().filter(|it| it.name == zone);
+            let own = answer
+                .answers
+                .into_iter()
+                .filter(|record| record.name == zone);
             let servers = own.filter_map(|record| match record.data {
                 RData::NS(server) => Some(server.0),
                 _ => None,
@@ -117,7 +120,10 @@ impl HostLookup for UpstreamLookup {
 
         for _ in 0..MAX_ALIASES {
             let answer = self.ask(&name, RecordType::CNAME).await.ok()?;
-            let own = answer.answers.into_iter().find(|it| it.name == name);
+            let own = answer
+                .answers
+                .into_iter()
+                .find(|record| record.name == name);
             let Some(RData::CNAME(next)) = own.map(|record| record.data) else {
                 return target;
             };

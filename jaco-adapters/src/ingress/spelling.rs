@@ -33,7 +33,11 @@ pub(super) fn put(text: &mut Vec<u8>, name: &HeaderName) {
     let name = name.as_str();
     // The lengths rule out most names at once.
     let is_irregular = matches!(name.len(), 2 | 3 | 9..=11 | 17 | 20..=22 | 24);
-    if is_irregular && let Some(usual) = IRREGULAR.iter().find(|it| it.eq_ignore_ascii_case(name)) {
+    if is_irregular
+        && let Some(usual) = IRREGULAR
+            .iter()
+            .find(|spelling| spelling.eq_ignore_ascii_case(name))
+    {
         return text.extend_from_slice(usual.as_bytes());
     }
 

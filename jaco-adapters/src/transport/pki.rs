@@ -284,7 +284,7 @@ pub fn missing_issuer(pem: &str) -> Option<String> {
     let issuer = parsed.first()?.issuer();
     let is_present = parsed
         .iter()
-        .any(|it| it.subject().as_raw() == issuer.as_raw());
+        .any(|certificate| certificate.subject().as_raw() == issuer.as_raw());
     (!is_present).then(|| issuer.to_string())
 }
 

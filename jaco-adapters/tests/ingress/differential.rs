@@ -300,7 +300,7 @@ fn build(generated: &GeneratedRequest, tag: Option<&str>) -> Request<Full<Bytes>
         .headers
         .iter()
         .copied()
-        .chain(tag.map(|it| ("if-match", it)))
+        .chain(tag.map(|value| ("if-match", value)))
     {
         request = request.header(name, value);
     }

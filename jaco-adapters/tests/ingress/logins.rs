@@ -26,7 +26,8 @@ fn basic_auth_accepts_every_htpasswd_format() {
         3Bg43pp/Hv397hwWfT8mciHws9eE4sR/\n\
         marked:{PLAIN}secret\nlocked:*\noff:!\ndes:abNANd1rDfiNc\n\
         plain:secret\nunknown:$6$salt$hash\nempty:\n";
-    let upstream = Upstream::answering(|it| Some(ok(&it.header("x-forwarded-user").join(","))));
+    let upstream =
+        Upstream::answering(|request| Some(ok(&request.header("x-forwarded-user").join(","))));
     let mut policy = policy("basic_auth: {secret: users, realm: Shop}");
     let unloaded = rig(&upstream, policy.clone());
     assert_eq!(unloaded.get("/").status(), 503);

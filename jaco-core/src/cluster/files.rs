@@ -67,7 +67,7 @@ pub fn key(kind: FileKind, name: &str) -> String {
 
 /// Returns the cluster secrets and configs that a deployment uses, as `(kind, name)`.
 pub fn used(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str)> {
-    let logins = spec.routes.iter().flat_map(|it| &it.rules.basic_auth);
+    let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
     mounted(spec).chain(logins.map(|auth| (FileKind::Secret, auth.secret.as_str())))
 }
 

@@ -327,7 +327,7 @@ fn cors(view: View<'_>) -> Option<Cors> {
     }
     let mut names = options.headers.iter().chain(&options.expose);
     if options.credentials && names.any(|name| name == "*") {
-        let message = "with credentials, * is no wildcard to a browser; list the headers";
+        let message = "with credentials, browsers do not treat * as a wildcard; list the headers";
         return view.invalid(message.to_owned());
     }
     Some(Cors { origins, ..options })

@@ -299,7 +299,7 @@ fn resolve_login_servers(table: &mut RouteTable) {
     }
 }
 
-/// Makes all routes of a domain to a service remove the user headers that this service trusts.
+/// Protects the user headers that a service trusts on all routes of the domain to that service.
 fn guard_identity_headers(routes: &mut [Route]) {
     let mut trusted: BTreeMap<ServiceName, ForwardAuth> = BTreeMap::new();
     for route in &*routes {
@@ -437,7 +437,12 @@ fn mark_protected_siblings(routes: &mut [Route]) {
 
 /// Gives each service its own cookie if a domain has several with `sticky`.
 fn name_sticky_cookies(routes: &mut [Route]) {
-    let is_sticky = |route: &Route| route.policy.as_ref().is_some_and(|it| it.rules.sticky);
+    let is_sticky = |route: &Route| {
+        route
+            .policy
+            .as_ref()
+            .is_some_and(|policy| policy.rules.sticky)
+    };
     let sticky = routes.iter().filter(|route| is_sticky(route));
     let services: BTreeSet<&ServiceName> = sticky.map(|route| &route.service).collect();
     if services.len() < 2 {

@@ -383,7 +383,8 @@ fn routes(state: &ClusterState, deployment: &Deployment) -> Vec<Problem> {
 /// Reports the first route of a deployment that cannot reach its login server.
 fn login_server(state: &ClusterState, deployment: &Deployment) -> Option<Problem> {
     let mut routes = deployment.spec().routes.iter();
-    let (route, reason) = routes.find_map(|it| Some((it, login_servers::problem(state, it)?)))?;
+    let (route, reason) =
+        routes.find_map(|route| Some((route, login_servers::problem(state, route)?)))?;
 
     let name = &deployment.name;
     let topic = Topic::of(ProblemKind::ReplicaGivenUp, &format!("{name} forward_auth"));

@@ -190,11 +190,11 @@ fn limited_token_cannot_take_over_a_customers_host() {
 
     let domains = ["www.a.test", "*.a.test", "a.test"];
     let plain = [DeploymentName::new("shop")];
-    assert_eq!(domains.map(|it| may_route(&plain, it)), [false; 3]);
+    assert_eq!(domains.map(|domain| may_route(&plain, domain)), [false; 3]);
 
     let listed = ["shop".into(), Rights::domain_entry("a.test").into()];
     assert_eq!(
-        domains.map(|it| may_route(&listed, it)),
+        domains.map(|domain| may_route(&listed, domain)),
         [false, false, true]
     );
 }

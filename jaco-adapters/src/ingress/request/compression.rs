@@ -22,7 +22,7 @@ pub(super) fn accepted(head: &Parts) -> Option<Coding> {
     let site = head.headers.get(SEC_FETCH_SITE).map(HeaderValue::as_bytes);
     let has_credentials = [COOKIE, AUTHORIZATION]
         .iter()
-        .any(|it| head.headers.contains_key(it));
+        .any(|name| head.headers.contains_key(name));
     if !compression::is_allowed_for(head.method.as_str(), site, has_credentials) {
         return None;
     }

@@ -171,7 +171,11 @@ async fn forward(
         };
         let mut is_due: fn(RequestCheck) -> bool = |_| true;
 
-        if let Some(hold) = route.policy.as_ref().and_then(|it| it.hold_for(address)) {
+        if let Some(hold) = route
+            .policy
+            .as_ref()
+            .and_then(|policy| policy.hold_for(address))
+        {
             let screened = request.screen(table, route, rules, RequestCheck::precedes_hold);
             if let Some(response) = Box::pin(screened).await? {
                 return Ok(refusal(response, kind));
@@ -201,7 +205,7 @@ async fn forward(
     if upload.is_none() || head.version != Version::HTTP_11 {
         head.headers.remove(EXPECT);
     }
-    if coding.is_some() && (route.policy.as_ref()).is_none_or(|it| !it.rules.uncompressed) {
+    if coding.is_some() && (route.policy.as_ref()).is_none_or(|policy| !policy.rules.uncompressed) {
         compression::restart_download(&mut head.headers);
     }
     let mut exchange = Exchange {

@@ -73,7 +73,10 @@ impl RoutedRequest<'_> {
         let shared = &self.context.shared;
         let client = self.address.unwrap_or(self.client.ip);
 
-        for check in RequestCheck::ORDER.into_iter().filter(|it| is_due(*it)) {
+        for check in RequestCheck::ORDER
+            .into_iter()
+            .filter(|check| is_due(*check))
+        {
             let response = match check {
                 RequestCheck::AddressLists if !policy.admits(self.address) => {
                     return Err(ProxyError::Forbidden);
@@ -103,9 +106,14 @@ impl RoutedRequest<'_> {
                     rules.user = basic_auth::user(logins, policy, auth, headers, client).await?;
                     (rules.user.is_none()).then(|| responses::unauthorized(&auth.realm))
                 }
-                RequestCheck::Maintenance => policy.maintenance_for(self.address).map(|it| {
-                    responses::maintenance(&it.message, rules.html != HtmlPreference::Unwanted)
-                }),
+                RequestCheck::Maintenance => {
+                    policy.maintenance_for(self.address).map(|maintenance| {
+                        responses::maintenance(
+                            &maintenance.message,
+                            rules.html != HtmlPreference::Unwanted,
+                        )
+                    })
+                }
                 RequestCheck::BodySize
                     if let Some((upload, limit)) = self.upload.zip(policy.rules.max_body)
                         && !upload.limit(limit) =>

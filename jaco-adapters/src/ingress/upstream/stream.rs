@@ -51,7 +51,7 @@ impl UpstreamStream {
                 let read = stream.try_read(&mut [0]);
                 read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
             }
-            // Session tickets make the socket readable, but are no data.
+            // Session tickets make the socket readable, but do not count as data.
             Self::Tls(stream) => {
                 let mut cx = Context::from_waker(Waker::noop());
                 let read = Pin::new(stream).poll_read(&mut cx, &mut ReadBuf::new(&mut [0]));

@@ -268,7 +268,7 @@ fn repositories(config: &Config, link: &ClusterLink) -> NodeRepositories {
 /// True if the process logs JSON to its standard error.
 static LOGS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// Makes the ingress write its access log to standard error itself, which is faster than `tracing`.
+/// Sends the access log directly to standard error, which is faster than through `tracing`.
 pub(in crate::daemon) fn use_json_access_log() {
     LOGS_JSON.store(true, Ordering::Relaxed);
 }

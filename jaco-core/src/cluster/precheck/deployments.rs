@@ -183,7 +183,11 @@ fn check_shared_networks(state: &ClusterState, spec: &DeploymentSpec) -> Result<
 /// Rejects mounting a secret that the deployment had only for `basic_auth`. Its users may also open
 /// the routes of other deployments.
 fn check_login_secrets(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
-    let Some(current) = state.deployments.get(&spec.name).map(|it| it.spec()) else {
+    let Some(current) = state
+        .deployments
+        .get(&spec.name)
+        .map(|deployment| deployment.spec())
+    else {
         return Ok(());
     };
     let mounted: BTreeSet<(FileKind, &str)> = files::mounted(current).collect();

@@ -53,7 +53,10 @@ fn check_login_servers(
     current: Option<&DeploymentSpec>,
     rights: &Rights,
 ) -> Result<(), Error> {
-    let specs = state.deployments.values().map(|it| it.spec().as_ref());
+    let specs = state
+        .deployments
+        .values()
+        .map(|deployment| deployment.spec().as_ref());
     let mut known: BTreeSet<&str> = specs.chain([spec]).flat_map(domains).collect();
     known.extend(current.into_iter().flat_map(login_servers));
 
@@ -72,7 +75,9 @@ fn denied(message: String) -> Error {
 }
 
 fn login_servers(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
-    spec.routes.iter().filter_map(|it| it.rules.auth_domain())
+    spec.routes
+        .iter()
+        .filter_map(|route| route.rules.auth_domain())
 }
 
 fn domains(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
@@ -93,7 +98,9 @@ impl<'a> ForeignDomains<'a> {
     fn of(state: &'a ClusterState, rights: &Rights) -> Self {
         let others = state.deployments.values();
         let others = others.filter(|deployment| !rights.covers(&deployment.name));
-        let routes: Vec<&RouteSpec> = others.flat_map(|it| &it.spec().routes).collect();
+        let routes: Vec<&RouteSpec> = others
+            .flat_map(|deployment| &deployment.spec().routes)
+            .collect();
         let is_pattern = |route: &&&RouteSpec| match route.domain.as_str() {
             ANY_DOMAIN => route.rules.redirect.is_none(),
             domain => domain.starts_with("*."),
@@ -107,11 +114,11 @@ impl<'a> ForeignDomains<'a> {
         let customers = customers.flat_map(|host| [Some(host.to_owned()), wildcard_of(host)]);
 
         Self {
-            login_servers: (routes.iter().filter_map(|it| it.rules.auth_domain())).collect(),
+            login_servers: (routes.iter().filter_map(|route| route.rules.auth_domain())).collect(),
             patterns: (routes
                 .iter()
                 .filter(is_pattern)
-                .map(|it| it.domain.as_str()))
+                .map(|route| route.domain.as_str()))
             .collect(),
             customers: customers.flatten().collect(),
         }

@@ -96,7 +96,7 @@ pub(crate) fn public_port(node: &YamlNode, container: u16) -> Option<u16> {
 
     // An empty address comes from a variable, which may be set where the file runs.
     let has_empty_address = entry.text.starts_with(':')
-        || (node.get("host_ip")).is_some_and(|it| it.as_text().is_none_or(str::is_empty));
+        || (node.get("host_ip")).is_some_and(|address| address.as_text().is_none_or(str::is_empty));
     let is_public = !findings.has_violations() && !entry.is_local && !has_empty_address;
     let Range { first, last } = entry.container;
 

@@ -167,7 +167,7 @@ pub fn starter(
         findings.invalid_file(*file, message);
     }
 
-    match documents.and_then(|it| Some((it.compose?, it.off, it.variables))) {
+    match documents.and_then(|read| Some((read.compose?, read.off, read.variables))) {
         Some((compose, off, variables)) if !findings.has_violations() => {
             let has_base = request.compose_has_base_dir;
             let choices = BindOverrides::default();

@@ -129,7 +129,8 @@ impl<'a> NginxProxy<'a> {
             settings.push(header.unwrap_or_else(|| ProxySetting::dropped("HSTS")));
         }
         let method = variable("HTTPS_METHOD").filter(|method| *method != "redirect");
-        settings.extend(method.map(|it| ProxySetting::dropped(&format!("HTTPS_METHOD={it}"))));
+        settings
+            .extend(method.map(|value| ProxySetting::dropped(&format!("HTTPS_METHOD={value}"))));
 
         match variable("VIRTUAL_PROTO").unwrap_or_default() {
             "" | "http" | "grpc" => {}

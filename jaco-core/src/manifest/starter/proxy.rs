@@ -31,7 +31,7 @@ pub(super) struct ProxyContainer<'a> {
 /// A volume, config or secret in a container.
 pub(super) struct ProxyMount<'a> {
     pub(super) target: String,
-    /// The name of the volume, if it is one that Docker creates empty.
+    /// The name of the volume, if Docker creates it empty.
     pub(super) volume: Option<&'a str>,
 }
 
@@ -46,8 +46,12 @@ impl ProxyKind {
     }
 
     pub(super) fn of(service: &StarterService<'_>) -> Option<Self> {
-        let has_variable =
-            |prefix: &str| service.environment.keys().any(|it| it.starts_with(prefix));
+        let has_variable = |prefix: &str| {
+            service
+                .environment
+                .keys()
+                .any(|name| name.starts_with(prefix))
+        };
         let has_flag = |prefix: &str| {
             let mut words = service.command();
             words.any(|word| word.to_ascii_lowercase().starts_with(prefix))
@@ -84,7 +88,10 @@ impl<'a> Proxies<'a> {
     pub(super) fn find(&self, kind: ProxyKind) -> Result<Option<ProxyContainer<'a>>, String> {
         let mut found = self.of_kind(Some(kind));
         let Some(proxy) = found.next() else {
-            return match self.of_kind(None).find(|it| it.may_be_proxy()) {
+            return match self
+                .of_kind(None)
+                .find(|container| container.may_be_proxy())
+            {
                 Some(unknown) => Err(unknown.reason("may be the proxy, but its image is unknown")),
                 None => Ok(None),
             };
@@ -107,7 +114,7 @@ impl<'a> Proxies<'a> {
         let others = self
             .services
             .iter()
-            .filter(|it| it.name != proxy.service.name);
+            .filter(|service| service.name != proxy.service.name);
         let mut others = others.map(|service| service.node);
 
         others.any(|other| {
@@ -120,7 +127,7 @@ impl<'a> Proxies<'a> {
         let services = self
             .services
             .iter()
-            .filter(move |it| ProxyKind::of(it) == kind);
+            .filter(move |service| ProxyKind::of(service) == kind);
         services.map(|&service| ProxyContainer {
             compose: self.compose,
             service,
@@ -147,7 +154,7 @@ impl<'a> ProxyContainer<'a> {
 
         let networks = self.compose.section("networks").iter();
         let mut options = networks.flat_map(|network| network.value.section("driver_opts"));
-        if !self.service.has_addresses() || options.any(|it| &*it.key == BINDING_OPTION) {
+        if !self.service.has_addresses() || options.any(|option| &*option.key == BINDING_OPTION) {
             return None;
         }
         (node.items("ports").iter()).find_map(|entry| public_port(entry, port))
@@ -175,8 +182,16 @@ impl<'a> ProxyContainer<'a> {
     pub(super) fn mounts(self) -> Vec<ProxyMount<'a>> {
         let node = self.service.node;
         let is_plain = |name: &&str| {
-            let declared = self.compose.get("volumes").and_then(|it| it.get(name));
-            declared.is_some_and(|it| it.get("external").or(it.get("driver_opts")).is_none())
+            let declared = self
+                .compose
+                .get("volumes")
+                .and_then(|volumes| volumes.get(name));
+            declared.is_some_and(|volume| {
+                volume
+                    .get("external")
+                    .or(volume.get("driver_opts"))
+                    .is_none()
+            })
         };
         let volumes = node.items("volumes").iter().map(|volume| ProxyMount {
             target: volume_target(volume).unwrap_or_default(),

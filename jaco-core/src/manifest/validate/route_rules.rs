@@ -96,7 +96,8 @@ pub(super) fn note_opened_paths(routes: &[RouteEntry], findings: &Findings) {
     }
 
     for route in routes {
-        let mut guarded = services(route).filter_map(|it| protected.get(&(&*route.domain, it)));
+        let mut guarded =
+            services(route).filter_map(|service| protected.get(&(&*route.domain, service)));
         if let Some(message) = guarded.find_map(|paths| opening(route, paths)) {
             findings.notice(route.entry.at, &route.entry.path, message);
         }
@@ -110,7 +111,7 @@ fn opening(route: &RouteEntry, protected: &BTreeMap<&str, &RouteEntry>) -> Optio
     let (other, reason) = match outer {
         Some(outer) => (outer, "a rule does not extend to longer paths"),
         None if route.strip_path && !route.path.is_empty() => {
-            let mut others = protected.values().filter(|it| it.path != route.path);
+            let mut others = protected.values().filter(|other| other.path != route.path);
             let other = others.next().filter(|other| other.port == route.port)?;
             (other, "strip_path lets it reach every path of the service")
         }
@@ -129,7 +130,13 @@ fn opening(route: &RouteEntry, protected: &BTreeMap<&str, &RouteEntry>) -> Optio
 
 fn services(route: &RouteEntry) -> impl Iterator<Item = &str> {
     let own = route.service.iter().map(|service| &*service.value);
-    own.chain(route.rules.canary.iter().map(|it| it.service.as_str()))
+    own.chain(
+        route
+            .rules
+            .canary
+            .iter()
+            .map(|canary| canary.service.as_str()),
+    )
 }
 
 /// Returns a key that restricts access in `outer` more than its counterpart in `inner`.

@@ -21,7 +21,7 @@ impl HtmlPreference {
                 let mut parts = item.split(';').map(str::trim);
                 let is_named = parts
                     .next()
-                    .is_some_and(|it| it.eq_ignore_ascii_case(media_type));
+                    .is_some_and(|listed| listed.eq_ignore_ascii_case(media_type));
                 let weight = parts.find_map(|parameter| parameter.strip_prefix("q="));
                 is_named && weight.is_none_or(|weight| weight.parse() != Ok(0.0_f32))
             })
@@ -34,8 +34,8 @@ impl HtmlPreference {
         }
     }
 
-    /// Returns true if a page may replace a body of this type. Only a browser loses one that a
-    /// program could parse.
+    /// Returns true if a page may replace a body of this type. JSON and XML are replaced only
+    /// for a browser.
     pub fn replaces(self, content_type: &str) -> bool {
         let media_type = content_type.split(';').next().unwrap_or_default().trim();
         let is_data = media_type.ends_with("json") || media_type.ends_with("xml");

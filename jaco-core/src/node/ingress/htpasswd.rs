@@ -124,7 +124,7 @@ pub fn notices_of(spec: &DeploymentSpec, blobs: &BTreeMap<String, Vec<u8>>) -> V
         let text = String::from_utf8_lossy(bytes);
         let mut found = unusable_lines(&text);
         if entry_for(&text, "").is_none() && found.is_empty() {
-            found.push("it lists no user, so nobody can log in".to_owned());
+            found.push("it lists no user, so every login fails".to_owned());
         }
         all.extend(
             found
@@ -155,7 +155,10 @@ fn password(field: &str) -> Result<PasswordEntry<'_>, &'static str> {
 
     let stored = if let Some(digest) = hash.strip_prefix("{SHA}") {
         StoredPassword::Sha1(digest)
-    } else if let Some(plain) = field.strip_prefix("{PLAIN}").filter(|it| !it.is_empty()) {
+    } else if let Some(plain) = field
+        .strip_prefix("{PLAIN}")
+        .filter(|rest| !rest.is_empty())
+    {
         StoredPassword::Plain(plain)
     } else if hash.starts_with(['$', '{']) {
         return modular_hash(hash);
@@ -180,7 +183,7 @@ fn password(field: &str) -> Result<PasswordEntry<'_>, &'static str> {
 
 /// Parses a hash of the form `$id$…`.
 fn modular_hash(text: &str) -> Result<PasswordEntry<'_>, &'static str> {
-    let is_within = |number: &str, most: u32| number.parse().is_ok_and(|it: u32| it <= most);
+    let is_within = |number: &str, most: u32| number.parse().is_ok_and(|value: u32| value <= most);
 
     match text.split('$').collect::<Vec<_>>()[..] {
         ["", "2a" | "2b" | "2y", _, hash] if hash.len() != 53 => Err(INCOMPLETE),
@@ -207,7 +210,8 @@ fn modular_hash(text: &str) -> Result<PasswordEntry<'_>, &'static str> {
 
 /// Returns true for a realm and an MD5 digest.
 fn is_htdigest(field: &str) -> bool {
-    let is_digest = |text: &str| text.len() == 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_digest =
+        |text: &str| text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     field
         .split_once(':')
         .is_some_and(|(_, rest)| is_digest(rest))
@@ -222,7 +226,7 @@ fn is_des(text: &str) -> bool {
     };
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'/');
 
-    // The last digit holds only four bits, so most words of this length are no hashes.
+    // The last digit holds only four bits, so most words of this length cannot be hashes.
     digits.is_some_and(|digits| digits.bytes().all(is_digit))
         && text.ends_with(|last| ".26AEIMQUYcgkosw".contains(last))
 }

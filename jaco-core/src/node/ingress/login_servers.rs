@@ -34,7 +34,11 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> 
     for owner in others.chain([&*spec]) {
         let domains = owner.routes.iter().map(|route| route.domain.clone());
         owners.extend(domains.map(|domain| (domain, owner.name.clone())));
-        notices.extend(spec.routes.iter().filter_map(|it| unusable(owner, it)));
+        notices.extend(
+            spec.routes
+                .iter()
+                .filter_map(|route| unusable(owner, route)),
+        );
     }
 
     for rules in spec.routes.iter_mut().map(|route| &mut route.rules) {
@@ -105,6 +109,9 @@ pub(crate) fn problem(state: &ClusterState, route: &RouteSpec) -> Option<String>
 }
 
 fn live_specs(state: &ClusterState) -> impl Iterator<Item = &DeploymentSpec> {
-    let live = state.deployments.values().filter(|it| !it.deleting);
+    let live = state
+        .deployments
+        .values()
+        .filter(|deployment| !deployment.deleting);
     live.map(|deployment| deployment.spec().as_ref())
 }

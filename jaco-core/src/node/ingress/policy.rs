@@ -267,7 +267,7 @@ pub fn is_forged_identity(auth: &ForwardAuth, name: &str) -> bool {
 /// Returns true if the authentication server must not see a client's header `name`.
 pub fn is_hidden_from_auth(auth: &ForwardAuth, name: &str) -> bool {
     let mut original = ORIGINAL_REQUEST_HEADERS.iter();
-    original.any(|it| is_same_header(it, name)) || is_forged_identity(auth, name)
+    original.any(|known| is_same_header(known, name)) || is_forged_identity(auth, name)
 }
 
 /// Compares header names as many applications do, with `_` equal to `-`.
@@ -287,7 +287,8 @@ pub fn sticky_cookie(replica: &ReplicaId, path: &str, is_tls: bool) -> String {
 /// Returns the values of the sticky cookies. Each service of a domain sets its own.
 fn sticky_tokens<'a>(lines: impl Iterator<Item = &'a str>) -> impl Iterator<Item = u64> {
     let cookies = lines.flat_map(|line| line.split(';'));
-    let values = cookies.filter_map(|it| it.trim().strip_prefix(STICKY_COOKIE)?.split_once('='));
+    let values =
+        cookies.filter_map(|cookie| cookie.trim().strip_prefix(STICKY_COOKIE)?.split_once('='));
     let tokens = values.filter_map(|(_, value)| u64::from_str_radix(value, 16).ok());
     tokens.take(32)
 }

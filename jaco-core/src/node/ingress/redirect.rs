@@ -50,7 +50,10 @@ pub fn status(redirect: &Redirect, method: &str) -> u16 {
 /// stays as it is. `authority` is the host of the request, with its port if it has one.
 pub fn with_prefix(location: &str, authority: &str, prefix: &str) -> Option<String> {
     let schemes = ["https://", "http://", "//"];
-    let (origin, target) = match schemes.iter().find_map(|it| location.strip_prefix(it)) {
+    let (origin, target) = match schemes
+        .iter()
+        .find_map(|scheme| location.strip_prefix(scheme))
+    {
         Some(rest) => {
             let (site, target) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
             let origin = &location[..location.len() - target.len()];

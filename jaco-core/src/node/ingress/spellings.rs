@@ -35,7 +35,7 @@ pub(super) fn dots(segment: &str) -> Option<usize> {
     while !rest.is_empty() {
         let escaped = rest
             .get(..3)
-            .is_some_and(|it| it.eq_ignore_ascii_case("%2e"));
+            .is_some_and(|escape| escape.eq_ignore_ascii_case("%2e"));
         rest = if escaped {
             &rest[3..]
         } else {

@@ -145,7 +145,7 @@ fn unfolded(value: &[u8]) -> Result<HeaderValue, Http1Error> {
 #[derive(Default)]
 struct DeclaredFraming {
     length: Option<u64>,
-    /// The number of times that a length is given.
+    /// The number of lengths in the head.
     lengths: usize,
     /// True if a length is not a number, or differs from another one.
     has_bad_length: bool,

@@ -101,8 +101,8 @@ impl<'a> Caddy<'a> {
                     _ => (site.iter().chain(own))
                         .fold(route(service, address, *proxy), |route, it| route.with(it)),
                 });
-                let found =
-                    found.map(|it| it.withhold(self.obstacle.clone().map(Withheld::Protected)));
+                let found = found
+                    .map(|route| route.withhold(self.obstacle.clone().map(Withheld::Protected)));
                 routes.extend(found.take(MAX_ROUTES - routes.len()));
             }
         }
@@ -227,6 +227,9 @@ fn upstreams(text: &str) -> Option<(bool, Option<u16>)> {
     words.try_fold((false, None), |(uses_tls, port), word| match word {
         "https" => Some((true, port)),
         "http" | "h2c" => Some((uses_tls, port)),
-        number => Some((uses_tls, Some(number.parse().ok().filter(|it| *it > 0)?))),
+        number => Some((
+            uses_tls,
+            Some(number.parse().ok().filter(|port| *port > 0)?),
+        )),
     })
 }

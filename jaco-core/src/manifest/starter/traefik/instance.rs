@@ -152,7 +152,9 @@ impl<'a> TraefikInstance<'a> {
         let is_default =
             |entry: &&String| self.entry_option(entry, "asdefault").is_some_and(is_true);
         let defaults: Vec<String> = defined.iter().filter(is_default).cloned().collect();
-        let choices = [defaults, defined].into_iter().find(|it| !it.is_empty());
+        let choices = [defaults, defined]
+            .into_iter()
+            .find(|names| !names.is_empty());
         choices.unwrap_or_else(|| vec![PLAIN_ENTRY_POINTS[0].to_owned()])
     }
 

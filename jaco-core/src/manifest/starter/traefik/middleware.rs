@@ -173,7 +173,9 @@ impl<'a> Definition<'a> {
         let login = match (self.take("users"), self.take("usersfile")) {
             (users, None) => logins.with_users(&self.name, &Vec::from_iter(names(users)), realm),
             (None, Some(file)) => {
-                let mut proxies = services.iter().filter(|it| it.image_name() == "traefik");
+                let mut proxies = services
+                    .iter()
+                    .filter(|service| service.image_name() == "traefik");
                 let path = proxies.find_map(|proxy| proxy.host_path(file))?;
                 logins.with_file(&self.name, &path, realm)
             }
@@ -255,7 +257,7 @@ impl<'a> Definition<'a> {
             "expose": list("accesscontrolexposeheaders"),
             "credentials": self.is_on("accesscontrolallowcredentials"),
         });
-        if let Some(seconds) = self.take("accesscontrolmaxage").filter(|it| *it != "0") {
+        if let Some(seconds) = self.take("accesscontrolmaxage").filter(|age| *age != "0") {
             cors["max_age"] = json!(format!("{seconds}s"));
         }
 

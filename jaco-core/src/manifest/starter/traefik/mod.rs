@@ -63,7 +63,11 @@ impl<'a> Traefik<'a> {
         let found = proxies.find(ProxyKind::Traefik);
         let proxy = found.clone().ok().flatten();
         let instance = proxy.map(TraefikInstance::new).unwrap_or_default();
-        let enabled = || services.iter().filter(|it| instance.is_enabled(it));
+        let enabled = || {
+            services
+                .iter()
+                .filter(|service| instance.is_enabled(service))
+        };
 
         Self {
             obstacle: found.err().or_else(|| instance.obstacle()),
@@ -104,7 +108,8 @@ impl<'a> Traefik<'a> {
         // A router that redirects to HTTPS serves nothing if another one has the domain.
         let served: BTreeSet<_> = routes.iter().map(|route| route.domain.clone()).collect();
         let redirects = redirects.into_iter().map(|it| it.route);
-        let alone = redirects.filter(|it| it.domain.is_some() && !served.contains(&it.domain));
+        let alone =
+            redirects.filter(|route| route.domain.is_some() && !served.contains(&route.domain));
         let reason = "its router only redirects to HTTPS, where no router serves it";
         let unserved = (self.instance.is_known()).then(|| Withheld::Unsupported(reason.to_owned()));
         routes.extend(alone.map(|route| route.withhold(unserved.clone())));
@@ -126,7 +131,7 @@ impl<'a> Traefik<'a> {
                 .iter()
                 .any(|entry| self.instance.is_public(entry, true));
 
-        // On the port for HTTPS, a TCP router takes its hosts away from the HTTP routers.
+        // On the port for HTTPS, a TCP router may take its hosts away from the HTTP routers.
         let hosts = rule
             .split('`')
             .filter(|host| takes_https && is_domain(host));
@@ -160,7 +165,9 @@ impl<'a> Traefik<'a> {
         let last = Vec::from_iter(backend.settings.into_iter().chain(unexpanded));
 
         let tls = format!("{ROUTERS}{name}.tls");
-        let asks_for_tls = service.labels_below(&tls).any(|(_, it)| it.text != "false");
+        let asks_for_tls = service
+            .labels_below(&tls)
+            .any(|(_, label)| label.text != "false");
         let has_tls = asks_for_tls || entry_points.iter().any(|entry| instance.has_tls(entry));
         let withheld = self.obstacle(service, name, &entry_points).or_else(|| {
             let is_public = |entry: &String| instance.is_public(entry, asks_for_tls);
@@ -210,7 +217,7 @@ impl<'a> Traefik<'a> {
         let may_require_certificates = options.is_some_and(|options| options != "default")
             || entry_points
                 .iter()
-                .any(|it| self.instance.may_require_certificates(it));
+                .any(|entry| self.instance.may_require_certificates(entry));
 
         let middlewares = service.label(&format!("{ROUTERS}{name}.middlewares"));
         let has_empty_name =
