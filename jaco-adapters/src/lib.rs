@@ -22,6 +22,8 @@ pub mod docker;
 #[cfg(target_os = "linux")]
 pub mod ingress;
 #[cfg(target_os = "linux")]
+pub mod journal;
+#[cfg(target_os = "linux")]
 pub mod log_archive;
 #[cfg(target_os = "linux")]
 pub mod mail;

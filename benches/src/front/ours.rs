@@ -2,11 +2,12 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use jaco_adapters::ingress::{AccessLogOutput, HyperIngress, IngressLimits, IngressSettings};
+use jaco_adapters::journal::Journal;
 use jaco_adapters::seal::AesSealer;
 use jaco_adapters::system::use_small_pages;
 use jaco_adapters::transport::pki;
@@ -18,6 +19,9 @@ use jaco_core::node::ingress::{PortRoute, Route, RouteTable, Upstream};
 use jaco_core::ports::{IngressProxy, Sealer};
 use jaco_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
 use super::{Front, HOST, PLAIN, Ports, certificate, run, write};
 
@@ -39,6 +43,8 @@ pub struct Ours {
     pub others: usize,
     /// Enables the access log, which goes to standard error.
     pub logged: bool,
+    /// The socket of a journal, which gets the access log instead.
+    pub journal: Option<PathBuf>,
     /// Enables metrics per route.
     pub metered: bool,
 }
@@ -58,6 +64,7 @@ impl Ours {
             backend,
             others: 0,
             logged: false,
+            journal: None,
             metered: false,
         })
     }
@@ -194,7 +201,10 @@ pub fn start_with(ours: &Ours, limits: IngressLimits) -> Result<HyperIngress> {
         limits,
         ..IngressSettings::new(at(ours.http), at(ours.https), Arc::new(sealer()))
     };
-    let log = AccessLogOutput::Json(Box::new(io::stderr()));
+    let log = match ours.journal {
+        Some(_) => AccessLogOutput::Events,
+        None => AccessLogOutput::Json(Box::new(io::stderr())),
+    };
     Ok(HyperIngress::start_with_log(settings, log)?)
 }
 
@@ -218,7 +228,10 @@ pub fn one_worker() -> io::Result<tokio::runtime::Runtime> {
 pub fn serve(file: &Path) -> Result<()> {
     use_small_pages();
     let ours: Ours = serde_json::from_str(&std::fs::read_to_string(file)?)?;
-    if ours.logged {
+    if let Some(socket) = &ours.journal {
+        let journal = Journal::open(socket.clone())?.with_filter(EnvFilter::new("info"));
+        tracing_subscriber::registry().with(journal).init();
+    } else if ours.logged {
         tracing_subscriber::fmt()
             .json()
             .flatten_event(true)

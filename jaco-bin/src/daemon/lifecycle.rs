@@ -15,8 +15,8 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use super::config::{self, Config};
 use super::control_plane::Daemon;
-use super::journal::{self, Journal};
 use super::supervisor::Supervisor;
+use super::wiring::journal::{self, Journal};
 use super::wiring::{SystemClock, manager};
 use super::{exit, identity, stalled, wiring};
 

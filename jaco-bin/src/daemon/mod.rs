@@ -10,7 +10,6 @@ mod drive;
 mod exit;
 mod identity;
 pub(crate) mod installed;
-mod journal;
 pub mod lifecycle;
 mod member;
 pub mod recover;

@@ -3,12 +3,15 @@
 //! Every proxy has one worker and the same backend, an nginx that responds from memory. A load
 //! generator drives each in turn for a few seconds per round, so that noise on the machine affects
 //! all of them. All write an access log, and JACO also counts requests, as `jacod` does by
-//! default. It runs a second time without both.
+//! default. It also runs as `jaco-quiet`, without both, and as `jaco-unit`, which logs in the
+//! journal's protocol, as under systemd.
+//!
 //! `JACO_BENCH_LOADS=http,tcp` selects loads, and `JACO_BENCH_PEERS=nginx,baseline` peers.
 //! `JACO_BENCH_BASELINE` is the path of another build of
 //! this program, whose ingress then runs too.
 
 use std::fmt::Write as _;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -96,28 +99,36 @@ async fn clean_up_on_signal(files: PathBuf) {
 
 /// Starts all proxies, JACO's first.
 fn fronts(files: &Path, backend: u16) -> Result<Vec<Front>> {
-    let logged = Ours {
-        logged: true,
-        metered: true,
-        ..Ours::new(backend)?
+    let logged = |journal: Option<PathBuf>| -> Result<Ours> {
+        Ok(Ours {
+            logged: true,
+            journal,
+            metered: true,
+            ..Ours::new(backend)?
+        })
     };
+
     let mut fronts = vec![
-        logged.start("jaco", files)?,
+        logged(None)?.start("jaco", files)?,
+        logged(Some(start_journal(files)?))?.start("jaco-unit", files)?,
         Ours::new(backend)?.start("jaco-quiet", files)?,
         nginx(files, backend, 0)?,
         haproxy(files, backend)?,
         caddy(files, backend)?,
     ];
     if let Some(program) = std::env::var_os("JACO_BENCH_BASELINE") {
-        let ports = Ours::new(backend)?;
-        let logged = Ours {
-            logged: true,
-            metered: true,
-            ..ports
-        };
-        fronts.push(logged.start_from(program.as_ref(), "baseline", files)?);
+        fronts.push(logged(None)?.start_from(program.as_ref(), "baseline", files)?);
     }
     Ok(fronts)
+}
+
+/// Starts a thread that receives journal entries and discards them. Returns its socket.
+fn start_journal(files: &Path) -> Result<PathBuf> {
+    let path = files.join("journal");
+    let socket = UnixDatagram::bind(&path)?;
+
+    std::thread::spawn(move || while socket.recv(&mut [0; 1_024]).is_ok() {});
+    Ok(path)
 }
 
 /// The measurements of one proxy, by round.

@@ -19,6 +19,7 @@ pub(super) use host::{
 pub(super) use jaco_adapters::acme::read_certificate;
 pub(super) use jaco_adapters::api::server::MANIFEST_PERMITS;
 pub(super) use jaco_adapters::backup::Backup;
+pub(super) use jaco_adapters::journal;
 pub(super) use jaco_adapters::netlink::{has_bridge_netfilter, mesh_mtu};
 pub(super) use jaco_adapters::raft::StoppedMember;
 pub(super) use jaco_adapters::seal::archive::{open as open_archive, seal as seal_archive};

@@ -20,13 +20,18 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-pub(super) const SOCKET: &str = "/run/systemd/journal/socket";
+/// The socket at which systemd's journal listens.
+pub const SOCKET: &str = "/run/systemd/journal/socket";
 /// Maximum length of a value in bytes, so that an entry fits in a datagram.
 const MAX_VALUE_BYTES: usize = 32 << 10;
 /// Maximum size of the entries that wait for the journal, in bytes.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
+/// The priority of the access log. The journal's rate limit counts this one separately, so a flood
+/// of requests cannot suppress audit events or the daemon's own messages.
+const REQUEST_PRIORITY: &str = "7";
 
-pub(super) struct Journal {
+/// A layer of `tracing` that sends each event as one entry.
+pub struct Journal {
     /// A socket whose sends never block.
     socket: UnixDatagram,
     path: PathBuf,
@@ -41,9 +46,12 @@ struct JournalBacklog {
 }
 
 impl Journal {
-    /// Fails if no journal listens at `path`. The sockets stay unconnected, so that they outlast a
-    /// restart of the journal.
-    pub(super) fn open(path: PathBuf) -> io::Result<Self> {
+    /// Opens the sockets. They stay unconnected, so that they outlast a restart of the journal.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no journal listens at `path`.
+    pub fn open(path: PathBuf) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         socket.set_nonblocking(true)?;
         match socket.send_to(&[], &path) {
@@ -125,8 +133,15 @@ impl<S: Subscriber> Layer<S> for Journal {
         let mut entry = JournalEntry::default();
         event.record(&mut entry);
 
-        entry.put("MESSAGE", &format!("{}{}", entry.message, entry.details));
-        entry.put("PRIORITY", priority(*metadata.level()));
+        let is_request = entry.message == "request";
+        let priority = if is_request {
+            REQUEST_PRIORITY
+        } else {
+            priority(*metadata.level())
+        };
+
+        entry.put("MESSAGE", &[&*entry.message, &entry.details].concat());
+        entry.put("PRIORITY", priority);
         entry.put("SYSLOG_IDENTIFIER", "jacod");
         entry.put("TARGET", metadata.target());
         if let Some((file, line)) = metadata.file().zip(metadata.line()) {
@@ -134,7 +149,7 @@ impl<S: Subscriber> Layer<S> for Journal {
             entry.put("CODE_LINE", &line.to_string());
         }
 
-        self.send(entry.datagram, entry.message == "request");
+        self.send(entry.datagram, is_request);
     }
 }
 
@@ -149,7 +164,6 @@ fn priority(level: Level) -> &'static str {
     }
 }
 
-#[derive(Default)]
 struct JournalEntry {
     datagram: Vec<u8>,
     message: String,
@@ -157,11 +171,25 @@ struct JournalEntry {
     details: String,
 }
 
+impl Default for JournalEntry {
+    /// Reserves room for a usual line of the access log.
+    fn default() -> Self {
+        Self {
+            datagram: Vec::with_capacity(768),
+            message: String::new(),
+            details: String::with_capacity(256),
+        }
+    }
+}
+
 impl JournalEntry {
     fn put(&mut self, name: &str, value: &str) {
         let value = &value[..value.floor_char_boundary(MAX_VALUE_BYTES)];
 
-        self.datagram.extend(name.as_bytes());
+        self.datagram.extend(name.bytes().map(|byte| match byte {
+            b'.' => b'_',
+            _ => byte.to_ascii_uppercase(),
+        }));
         self.datagram.push(b'\n');
         self.datagram.extend((value.len() as u64).to_le_bytes());
         self.datagram.extend(value.as_bytes());
@@ -171,22 +199,22 @@ impl JournalEntry {
 
 impl Visit for JournalEntry {
     fn record_str(&mut self, field: &Field, value: &str) {
-        let name = field.name().trim_start_matches("r#");
+        let name = field.name().strip_prefix("r#").unwrap_or(field.name());
         if name == "message" {
             return value.clone_into(&mut self.message);
         }
-        self.put(&name.to_ascii_uppercase().replace('.', "_"), value);
+        self.put(name, value);
 
         // The message of an audit event is JSON, and must remain so.
         if name == "subsystem" {
             return;
         }
         let is_word = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
-        let _ = if is_word {
-            write!(self.details, " {name}={value}")
+        if is_word {
+            self.details.extend([" ", name, "=", value]);
         } else {
-            write!(self.details, " {name}={value:?}")
-        };
+            let _ = write!(self.details, " {name}={value:?}");
+        }
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
@@ -237,6 +265,15 @@ mod tests {
         assert_eq!(fields["SUBSYSTEM"], "runtime");
         assert_eq!(fields["LOOP"], "images");
         assert_eq!(fields["PRIORITY"], "4");
+    }
+
+    #[test]
+    fn requests_do_not_share_the_rate_limit_of_audit_events() {
+        let request = received(|| tracing::info!(subsystem = "ingress", "request"));
+        let audit = received(|| tracing::info!(subsystem = "audit", "apply"));
+
+        assert_eq!(request["PRIORITY"], "7");
+        assert_eq!(audit["PRIORITY"], "5");
     }
 
     #[test]
