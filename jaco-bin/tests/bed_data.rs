@@ -213,6 +213,8 @@ fn exec_forward_and_volumes_work_across_nodes() {
         used["cpu_millis"].as_u64() > Some(0) && used["memory_bytes"].as_u64() > Some(0)
     })
     .unwrap();
+    let table = host.jaco_text(&["top"]).unwrap();
+    assert!(table.contains("five-minute averages"), "{table}");
 
     // Every access is in the audit log.
     poll_ok(SOON, "the events", || {

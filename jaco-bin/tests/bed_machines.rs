@@ -222,8 +222,17 @@ fn released_package_is_upgraded(site: &Site<'_>) -> Result<()> {
         "the container restarted"
     );
 
-    site.jaco(&["down", &format!("root@{}", machine.name()), "--yes"])?;
+    down_names_the_password_of_backups(site)?;
     machine.shell("test ! -e /sys/class/net/jaco-wg").map(drop)
+}
+
+fn down_names_the_password_of_backups(site: &Site<'_>) -> Result<()> {
+    let host = format!("root@{}", site.second().name());
+    let (code, output, errors) = site.laptop.jaco(&["down", &host, "--yes"], "");
+
+    ensure!(code == 0, "{output}{errors}");
+    ensure!(errors.contains("only the password"), "{output}{errors}");
+    Ok(())
 }
 
 fn new_cluster_has_no_finding(site: &Site<'_>) -> Result<()> {

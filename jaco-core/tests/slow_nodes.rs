@@ -5,6 +5,7 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::{NodeCondition, NodeReport};
+use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::id::NodeName;
 use jaco_core::node::dns::zones;
 use jaco_core::node::engine_watch::EngineWatch;
@@ -169,6 +170,92 @@ fn replica_is_forgotten_once_another_takes_its_place() {
 }
 
 #[test]
+fn replica_is_kept_if_its_node_returns_before_another_serves() {
+    for silence in LOSSES {
+        let mut cluster = running("", "services: {web: {image: w}}\n");
+        let old = only(&cluster, "web");
+
+        silence(&mut cluster, &old.node);
+        cluster.schedule();
+        assert_eq!(replicas(&cluster, "web").len(), 2);
+
+        bring_back(&mut cluster, &old.node);
+        converge(&mut cluster, |_| {});
+        assert_eq!(only(&cluster, "web").id, old.id);
+    }
+}
+
+/// Returns a cluster in which the job `web` of `compose` has started.
+fn with_running_job(compose: &str) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    apply(&mut cluster, "", compose).unwrap();
+    cluster.schedule();
+
+    for job in replicas(&cluster, "web") {
+        observe(&mut cluster, &job, ReplicaState::Running);
+    }
+    cluster
+}
+
+#[test]
+fn job_behind_a_slow_engine_runs_once() {
+    for mode in ["replicated-job", "global-job"] {
+        let mut cluster = with_running_job(&GLOBAL.replace("global", mode));
+        let before = replicas(&cluster, "web");
+
+        slow_down(&mut cluster, &before[0].node, 70);
+        cluster.schedule();
+
+        assert_eq!(replicas(&cluster, "web"), before, "{mode}");
+    }
+}
+
+#[test]
+fn pinned_job_outlasts_the_silence_of_its_node() {
+    for silence in LOSSES {
+        let compose = PINNED.replace("deploy: {", "deploy: {mode: replicated-job, ");
+        let mut cluster = with_running_job(&compose);
+        let before = only(&cluster, "web");
+
+        silence(&mut cluster, &before.node);
+        cluster.schedule();
+
+        assert_eq!(only(&cluster, "web"), before);
+    }
+}
+
+#[test]
+fn one_off_runs_outlast_a_slow_engine() {
+    let mut cluster = running("services: [{name: web, schedule: '0 0 1 1 *'}]\n", PINNED);
+    let run_now = || Command::RunNow {
+        deployment: "shop".into(),
+        service: "web".into(),
+    };
+    cluster.must(run_now());
+    cluster.must(Command::OneOff {
+        deployment: "shop".into(),
+        service: "web".into(),
+        wanted: OneOffRequest::default(),
+        attendant: "n2".into(),
+    });
+    cluster.schedule();
+    let runs: Vec<_> = cluster.state.replicas().cloned().collect();
+    for run in &runs {
+        observe(&mut cluster, run, ReplicaState::Running);
+    }
+
+    slow_down(&mut cluster, &"n1".into(), 70);
+    cluster.schedule();
+
+    assert_eq!(cluster.state.replicas().count(), 2);
+    let refusal = cluster.apply(run_now()).unwrap_err();
+    assert!(
+        refusal.to_string().contains("must not overlap"),
+        "{refusal}"
+    );
+}
+
+#[test]
 fn names_avoid_a_silent_node_while_another_serves() {
     let mut cluster = running("", GLOBAL);
     let silent = replicas(&cluster, "web").remove(0);
@@ -233,4 +320,50 @@ fn update_continues_when_a_node_returns_without_its_container() {
 
     assert_eq!(outcome(&cluster), WaitOutcome::Steady);
     assert!(replicas(&cluster, "web").iter().all(|it| it.revision == 2));
+}
+
+#[test]
+fn only_replica_keeps_its_route_while_its_daemon_is_silent() {
+    for (compose, upstreams) in [(PINNED, 1), (GLOBAL, 2)] {
+        let compose = compose.replace("image: w", "image: w, ports: ['81:80']");
+        let mut cluster = running(ROUTE, &compose);
+
+        lose(&mut cluster, &"n1".into());
+        cluster.schedule();
+
+        assert_eq!(routed(&cluster, &"n2".into()).len(), upstreams);
+        let ports = ingress::table(&cluster.state, &"n2".into()).ports;
+        assert_eq!(ports.values().next().unwrap().upstreams.len(), upstreams);
+    }
+}
+
+#[test]
+fn failed_check_behind_a_slow_engine_restarts_nothing() {
+    let mut cluster = running("", PINNED);
+    let before = only(&cluster, "web");
+
+    slow_down(&mut cluster, &before.node, 10);
+    observe(&mut cluster, &before, ReplicaState::Degraded);
+    cluster.schedule();
+    assert_eq!(only(&cluster, "web").generation, before.generation);
+
+    bring_back(&mut cluster, &before.node);
+    cluster.schedule();
+    assert_eq!(only(&cluster, "web").generation, before.generation + 1);
+}
+
+#[test]
+fn silence_of_a_node_grants_no_further_restart() {
+    let compose = "services: {web: {image: w, restart: 'no'}}\n";
+    let mut cluster = running("", compose);
+    let failed = only(&cluster, "web");
+    observe(&mut cluster, &failed, ReplicaState::Failed);
+
+    lose(&mut cluster, &failed.node);
+    cluster.schedule();
+    assert_eq!(only(&cluster, "web").id, failed.id);
+
+    apply(&mut cluster, "", compose).unwrap();
+    cluster.schedule();
+    assert_ne!(only(&cluster, "web").node, failed.node);
 }

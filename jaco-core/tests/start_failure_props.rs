@@ -40,6 +40,30 @@ fn failed_start_is_retried_only_as_a_new_generation() {
 }
 
 #[test]
+fn unanswered_start_is_repeated_before_it_counts() {
+    let mut cluster = Cluster::of(1);
+    cluster.deploy(agent("a")).unwrap();
+    cluster.schedule();
+    let desired = containers::desired(&cluster.state, &NodeName::new("n1"));
+    let wanted = &desired[&ReplicaId::new("d-agent-n1")];
+    let mut local = LocalReportInputs::default();
+
+    for state in [
+        ReplicaState::Pending,
+        ReplicaState::Pending,
+        ReplicaState::Failed,
+    ] {
+        assert!(report::may_start(wanted, &local, cluster.now));
+        let error = RuntimeError::Unreachable("no response within 10 s".to_owned());
+        local.note_refusal(&wanted.replica, error);
+
+        let seen = report::changes(&desired, &local, cluster.now);
+        assert_eq!(seen[0].observation.state, state);
+    }
+    assert!(!report::may_start(wanted, &local, cluster.now));
+}
+
+#[test]
 fn failed_start_is_reported_with_its_code() {
     let mut cluster = Cluster::of(1);
     cluster.deploy(agent("a")).unwrap();

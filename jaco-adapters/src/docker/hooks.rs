@@ -13,7 +13,7 @@ use jaco_core::manifest::spec::Hook;
 use jaco_core::ports::RuntimeError;
 
 use super::convert::environment;
-use super::engine::{DockerEngine, SHORT_TIMEOUT};
+use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT, no_answer};
 use super::error::DockerFailure;
 
 /// Maximum length of the hook output quoted in an error.
@@ -71,6 +71,8 @@ pub(super) async fn check_health(
 }
 
 /// Returns the exit status of a command, and the end of its output.
+///
+/// A container can be killed for a failure, so a slow engine gets the long timeout.
 async fn execute(
     engine: &DockerEngine,
     container: &str,
@@ -79,7 +81,7 @@ async fn execute(
 ) -> Result<(Option<i64>, String), RuntimeError> {
     let docker = engine.client().await?.docker;
     let exec = engine
-        .within(SHORT_TIMEOUT, docker.create_exec(container, config(hook)))
+        .within(LONG_TIMEOUT, docker.create_exec(container, config(hook)))
         .await?;
     let options = StartExecOptions::default();
     let output = tokio::time::timeout(deadline, async {
@@ -88,16 +90,21 @@ async fn execute(
             StartExecResults::Detached => Ok(String::new()),
         }
     })
-    .await
-    .map_err(|_| {
-        let seconds = deadline.as_secs();
-        RuntimeError::Refused(format!("{} did not finish within {seconds} s", name(hook)))
-    })?
-    .map_err(DockerFailure::from)?;
+    .await;
     let ended = engine
-        .within(SHORT_TIMEOUT, docker.inspect_exec(&exec.id))
+        .within(LONG_TIMEOUT, docker.inspect_exec(&exec.id))
         .await?;
-    Ok((ended.exit_code, output))
+
+    match output {
+        Ok(output) => Ok((ended.exit_code, output.map_err(DockerFailure::from)?)),
+        // The engine has not started the command, so the delay is its own.
+        Err(_) if ended.pid.unwrap_or(0) == 0 => Err(no_answer(deadline).into()),
+        Err(_) => Err(RuntimeError::Refused(format!(
+            "{} did not finish within {} s",
+            name(hook),
+            deadline.as_secs()
+        ))),
+    }
 }
 
 fn config(hook: &Hook) -> ExecConfig {

@@ -14,7 +14,11 @@ const TTL: Duration = Duration::from_secs(10);
 
 /// The last inspection of each container, by ID.
 #[derive(Debug, Default)]
-pub(super) struct InspectionCache(Mutex<HashMap<String, Inspection>>);
+pub(super) struct InspectionCache {
+    current: Mutex<HashMap<String, Inspection>>,
+    /// The result of the last complete observation, however old.
+    previous: Mutex<Vec<ObservedContainer>>,
+}
 
 #[derive(Debug)]
 struct Inspection {
@@ -25,14 +29,14 @@ struct Inspection {
 
 impl InspectionCache {
     pub(super) fn get(&self, id: &str) -> Option<ObservedContainer> {
-        self.0.lock().get(id)?.seen.clone()
+        self.current.lock().get(id)?.seen.clone()
     }
 
     /// Records that an inspection begins, and returns the time to pass to [`Self::finish`].
     pub(super) fn begin(&self, id: &str) -> Instant {
         let began = Instant::now();
         let inspection = Inspection { began, seen: None };
-        self.0.lock().insert(id.to_owned(), inspection);
+        self.current.lock().insert(id.to_owned(), inspection);
         began
     }
 
@@ -42,18 +46,29 @@ impl InspectionCache {
         let is_stable = seen.status == ContainerStatus::Running
             && seen.health != Some(HealthStatus::Unchecked)
             && seen.error.is_empty();
-        let mut all = self.0.lock();
+        let mut all = self.current.lock();
         if let Some(inspection) = all.get_mut(&seen.id).filter(|it| it.began == began) {
             inspection.seen = is_stable.then(|| seen.clone());
         }
     }
 
+    /// Stores a complete observation for [`Self::last_seen_running`].
+    pub(super) fn remember(&self, seen: &[ObservedContainer]) {
+        *self.previous.lock() = seen.to_vec();
+    }
+
+    pub(super) fn last_seen_running(&self, id: &str) -> Option<ObservedContainer> {
+        let previous = self.previous.lock();
+        let seen = previous.iter().find(|seen| seen.id == id)?;
+        (seen.status == ContainerStatus::Running).then(|| seen.clone())
+    }
+
     pub(super) fn invalidate(&self, id: &str) {
-        self.0.lock().remove(id);
+        self.current.lock().remove(id);
     }
 
     pub(super) fn expire(&self, now: Instant) {
-        self.0.lock().retain(|_, it| now < it.began + TTL);
+        self.current.lock().retain(|_, it| now < it.began + TTL);
     }
 }
 

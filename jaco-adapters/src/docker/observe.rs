@@ -23,6 +23,8 @@ use super::inspections::InspectionCache;
 
 /// Default value of a health check's `retries`.
 const DEFAULT_RETRIES: i64 = 3;
+/// The start of the output of a health check that the engine was too slow to start.
+const CHECK_NOT_STARTED: &str = "timed out starting health check";
 
 /// Time for which an engine that answers a ping is assumed to be unchanged. The engine starts four
 /// programs to describe itself.
@@ -107,6 +109,8 @@ pub(super) async fn observe(
         .try_collect()
         .await?;
     seen.sort_by(|a, b| (&a.replica, &a.id).cmp(&(&b.replica, &b.id)));
+
+    cache.remember(&seen);
     Ok(seen)
 }
 
@@ -118,9 +122,8 @@ async fn inspect(
     summary: ContainerSummary,
 ) -> Result<Option<ObservedContainer>, DockerFailure> {
     let id = summary.id.clone().unwrap_or_default();
-    if is_listed_as(&summary, ContainerStateStatusEnum::RUNNING)
-        && let Some(seen) = cache.get(&id)
-    {
+    let is_running = is_listed_as(&summary, ContainerStateStatusEnum::RUNNING);
+    if is_running && let Some(seen) = cache.get(&id) {
         return Ok(Some(seen));
     }
     let (began, paused) = (cache.begin(&id), ContainerStateStatusEnum::PAUSED);
@@ -137,6 +140,10 @@ async fn inspect(
         // An engine that hangs on a paused container still lists it.
         Err(DockerFailure::Unreachable(reason)) if is_listed_as(&summary, paused) => {
             Ok(Some(from_summary(summary, reason)))
+        }
+        // One container that hangs must not keep the node from restarting the others.
+        Err(failure @ DockerFailure::Unreachable(_)) if is_running => {
+            cache.last_seen_running(&id).map(Some).ok_or(failure)
         }
         Err(failure) => Err(failure),
     }
@@ -170,20 +177,31 @@ fn observed(container: ContainerInspectResponse) -> ObservedContainer {
     );
     let check = config.healthcheck.unwrap_or_default();
     ObservedContainer {
-        health: seen
-            .health
-            .map(|health| since_pause(health, &state, &check)),
+        health: seen.health.map(|health| corrected(health, &state, &check)),
         ..seen
     }
 }
 
-/// Corrects the health after a pause. The engine reports a container as unhealthy from its pause
-/// until the next successful check, but only `retries` consecutive failures should count as
-/// unhealthy.
-fn since_pause(health: HealthStatus, state: &ContainerState, check: &HealthConfig) -> HealthStatus {
+/// Corrects the engine's verdict, so that only `retries` consecutive failures count as unhealthy.
+///
+/// The engine also reports a container as unhealthy from its pause until the next successful check,
+/// and counts the checks that it was too slow to start.
+fn corrected(health: HealthStatus, state: &ContainerState, check: &HealthConfig) -> HealthStatus {
     let retries = check.retries.filter(|retries| *retries > 0);
-    let streak = state.health.as_ref().and_then(|it| it.failing_streak);
-    if health == HealthStatus::Unhealthy && streak < Some(retries.unwrap_or(DEFAULT_RETRIES)) {
+    let retries = retries.unwrap_or(DEFAULT_RETRIES);
+    let history = state.health.as_ref();
+    let streak = history.and_then(|history| history.failing_streak);
+
+    let results = history.and_then(|history| history.log.as_deref());
+    let has_skipped_check = results
+        .unwrap_or_default()
+        .iter()
+        .rev()
+        .take(usize::try_from(retries).unwrap_or(usize::MAX))
+        .filter_map(|result| result.output.as_deref())
+        .any(|output| output.starts_with(CHECK_NOT_STARTED));
+
+    if health == HealthStatus::Unhealthy && (streak < Some(retries) || has_skipped_check) {
         return HealthStatus::Unchecked;
     }
     health
@@ -339,6 +357,26 @@ mod tests {
         assert_eq!(health(1, Some(1)), Some(HealthStatus::Unhealthy));
         assert_eq!(health(2, None), Some(HealthStatus::Unchecked));
         assert_eq!(health(3, Some(0)), Some(HealthStatus::Unhealthy));
+    }
+
+    #[test]
+    fn check_that_the_engine_did_not_start_is_no_failure() {
+        let health = |outputs: [&str; 4]| {
+            let log = outputs.map(|output| serde_json::json!({"Output": output}));
+            let health = serde_json::json!({"Status": "unhealthy", "FailingStreak": 4, "Log": log});
+            let container = serde_json::json!({"State": {"Status": "running", "Health": health}});
+            observed(serde_json::from_value(container).unwrap()).health
+        };
+        let skipped = "timed out starting health check for container c1";
+
+        assert_eq!(
+            health(["no", "no", skipped, "no"]),
+            Some(HealthStatus::Unchecked)
+        );
+        assert_eq!(
+            health([skipped, "no", "no", "no"]),
+            Some(HealthStatus::Unhealthy)
+        );
     }
 
     #[test]

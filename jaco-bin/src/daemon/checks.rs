@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use futures::future::join_all;
+use futures::future::{join_all, select_ok};
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::node::checks::{self, Check, CheckOutcome, Tables};
 use jaco_core::node::firewall::LocalFirewallInputs;
@@ -60,8 +60,10 @@ impl SelfCheck for MemberChecks {
         // The fallback MTU is irrelevant: without the interface, every echo fails.
         checks::fit(&mut wanted, wiring::mesh_mtu().await.unwrap_or(mesh::MTU));
         let bridges = &bridges::interfaces(&state);
-        let rows = wanted.iter().map(|check| async move {
-            let seen = self.seen(check, bridges).await;
+        let outcomes = join_all(wanted.iter().map(|check| self.seen(check, bridges))).await;
+
+        // Round trips are measured last, since the other checks would prolong them.
+        let rows = wanted.iter().zip(outcomes).map(|(check, seen)| async move {
             let mut row = checks::row(node, check, &seen);
 
             if let Check::Echo { address, .. } = check
@@ -83,9 +85,10 @@ impl MemberChecks {
         let timed = (0..ROUND_TRIPS).map(|_| async {
             let sent_at = Instant::now();
             let echoed = self.probe.echo(to, checks::SMALL_PROBE_BYTES).await;
-            echoed.ok().map(|()| sent_at.elapsed())
+            echoed.map(|()| sent_at.elapsed())
         });
-        join_all(timed).await.into_iter().flatten().min()
+        let (first, _) = select_ok(timed.map(Box::pin)).await.ok()?;
+        Some(first)
     }
 
     async fn seen(&self, check: &Check, bridges: &BTreeMap<Scope, String>) -> CheckOutcome {

@@ -1,11 +1,11 @@
 //! Stateless replicas on a lost node.
 //!
 //! A node counts as lost while its daemon or its engine is silent, and its containers may be
-//! serving all the while. A replica therefore keeps its record until another takes its place. If
+//! serving all the while. A replica therefore keeps its record until a replacement serves. If
 //! the node returns first, the replica continues in the same container.
 //!
 //! If only the engine is slow, the daemon knows that the containers were not stopped. They then
-//! keep their traffic until a replacement serves.
+//! keep their traffic in the meantime, and a job is not started a second time.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::kept_data::keeps_data;
 use super::node::NodeCondition;
 use super::state::ClusterState;
 use crate::id::NodeName;
-use crate::manifest::spec::{ServiceKind, ServiceSpec};
+use crate::manifest::spec::ServiceSpec;
 
 /// The name of the host problem that a node reports while its engine times out.
 pub(crate) const SLOW_ENGINE: &str = "slow_engine";
@@ -25,6 +25,11 @@ pub(crate) fn has_slow_engine(state: &ClusterState, node: &NodeName) -> bool {
     let reachable = node.filter(|node| node.condition == NodeCondition::Reachable);
     let report = reachable.and_then(|node| node.report.as_ref());
     report.is_some_and(|report| report.host.contains_key(SLOW_ENGINE))
+}
+
+/// Returns true for a started replica whose engine times out, and has therefore not stopped it.
+pub(crate) fn runs_behind_slow_engine(state: &ClusterState, replica: &Replica) -> bool {
+    replica.is_started() && has_slow_engine(state, &replica.node)
 }
 
 /// Returns true for a retired replica that a slow engine has not stopped, while its service is
@@ -48,18 +53,16 @@ pub(crate) fn is_last_resort(
         && !peers.any(|peer| peer.is_serving())
 }
 
-/// Returns true for a replica of a stateless service that had a container when its node was lost.
+/// Returns true for a stateless replica that had a container when its node was lost.
 pub(crate) fn is_stranded(
     state: &ClusterState,
     deployment: &Deployment,
     replica: &Replica,
 ) -> bool {
-    let is_stateless = |service: &ServiceSpec| {
-        service.kind == ServiceKind::Service
-            && !keeps_data(state, &deployment.name, &replica.service, service)
-    };
+    let is_stateless =
+        |service: &ServiceSpec| !keeps_data(state, &deployment.name, &replica.service, service);
 
-    replica.phase == Phase::Active
+    !replica.service.is_one_off()
         && replica.is_started()
         && state.is_lost(&replica.node)
         && deployment.service_of(replica).is_some_and(is_stateless)

@@ -306,7 +306,13 @@ fn guard_identity_headers(routes: &mut [Route]) {
         if let Some(policy) = &route.policy
             && let Some(auth) = &policy.rules.forward_auth
         {
-            trusted.insert(route.service.clone(), auth.clone());
+            trusted
+                .entry(route.service.clone())
+                .and_modify(|all| {
+                    all.headers.retain(|name| !auth.headers.contains(name));
+                    all.headers.extend_from_slice(&auth.headers);
+                })
+                .or_insert_with(|| auth.clone());
         }
     }
 
@@ -358,8 +364,12 @@ fn add_routes(
 ) {
     for route in &deployment.spec().routes {
         let frontend = Frontend::Route(&route.domain, &route.path);
-        let serving = upstreams.behind(frontend, (&route.service, route.port));
+        let backend = (&route.service, route.port);
+        let mut serving = upstreams.behind(frontend, backend);
         let awaits_replica = serving.is_empty() && is_being_replaced(deployment, &route.service);
+        if serving.is_empty() && !awaits_replica && route.rules.canary.is_none() {
+            serving = upstreams.on_silent_nodes(frontend, backend);
+        }
 
         table
             .domains
@@ -496,12 +506,17 @@ fn add_ports(table: &mut RouteTable, deployment: &Deployment, upstreams: &Deploy
     for (name, service) in &deployment.spec().services {
         for port in &service.ports {
             let frontend = Frontend::Port(port.host, port.protocol);
+            let mut serving = upstreams.behind(frontend, (name, port.container));
+            if serving.is_empty() {
+                serving = upstreams.on_silent_nodes(frontend, (name, port.container));
+            }
+
             let route = PortRoute {
                 deployment: deployment.name.clone(),
                 service: name.clone(),
                 proxy_protocol: port.proxy_protocol,
                 is_local: port.is_local,
-                upstreams: upstreams.behind(frontend, (name, port.container)),
+                upstreams: serving,
             };
             table.ports.insert((port.host, port.protocol), route);
         }

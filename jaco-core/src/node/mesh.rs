@@ -154,12 +154,14 @@ pub fn mtu(paths: impl Iterator<Item = (IpAddr, u32)>) -> u16 {
 
 /// Returns true if, according to the state, node `from` can reach the replicas on node `to`.
 pub fn reaches(state: &ClusterState, from: &NodeName, to: &NodeName) -> bool {
-    let meshed = |name: &NodeName| {
-        let node = state.nodes.get(name)?;
-        node.report.as_ref()?.mesh.as_ref()?;
-        Some(node.condition)
-    };
-    from == to || meshed(from).is_some() && meshed(to) == Some(NodeCondition::Reachable)
+    let condition = state.nodes.get(to).map(|node| node.condition);
+    from == to || connects(state, from, to) && condition == Some(NodeCondition::Reachable)
+}
+
+/// Returns true if both nodes have reported their end of the mesh.
+pub(crate) fn connects(state: &ClusterState, from: &NodeName, to: &NodeName) -> bool {
+    let end = |name: &NodeName| state.nodes.get(name)?.report.as_ref()?.mesh.as_ref();
+    end(from).is_some() && end(to).is_some()
 }
 
 /// Returns the address at which to dial a replica: its first address or, if it uses the host

@@ -23,6 +23,8 @@ use crate::ports::container_runtime::{
 use crate::time::Timestamp;
 
 const HOST_RESTARTED: &str = "the container stopped because its host restarted";
+/// The number of consecutive starts without Docker's response that count as one failure.
+const MAX_UNANSWERED_STARTS: u32 = 3;
 
 /// The operation that the node is currently performing for a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,18 +78,22 @@ pub struct StartRefusal {
     placed_at: Timestamp,
     generation: u64,
     error: RuntimeError,
+    /// The number of consecutive starts of this generation that have failed.
+    attempts: u32,
 }
 
 /// The former name of [`StartRefusal`].
 pub use StartRefusal as Refusal;
 
 impl LocalReportInputs {
-    /// Records that Docker rejected a replica's start.
+    /// Records that Docker rejected a replica's start, or did not respond to it.
     pub fn note_refusal(&mut self, replica: &Replica, error: RuntimeError) {
+        let earlier = self.last_refusal(replica);
         let refusal = StartRefusal {
             placed_at: replica.placed_at,
             generation: replica.generation,
             error,
+            attempts: earlier.map_or(1, |refusal| refusal.attempts.saturating_add(1)),
         };
         self.refused.insert(replica.id.clone(), refusal);
     }
@@ -99,12 +105,22 @@ impl LocalReportInputs {
             .is_some_and(|newest| *newest >= revision)
     }
 
-    /// Returns Docker's error if it rejected this placement and generation of the replica.
+    /// Returns Docker's error if the replica has failed to start. A start without a response is
+    /// repeated first, so that a slow engine does not use up the only run of a job.
     fn refusal(&self, replica: &Replica) -> Option<&RuntimeError> {
+        let refusal = self.last_refusal(replica)?;
+        let is_repeated = matches!(refusal.error, RuntimeError::Unreachable(_))
+            && refusal.attempts < MAX_UNANSWERED_STARTS;
+
+        (!is_repeated).then_some(&refusal.error)
+    }
+
+    /// Returns the last failed start of this placement and generation of the replica.
+    fn last_refusal(&self, replica: &Replica) -> Option<&StartRefusal> {
         let refusal = self.refused.get(&replica.id)?;
         let same =
             (refusal.placed_at, refusal.generation) == (replica.placed_at, replica.generation);
-        same.then_some(&refusal.error)
+        same.then_some(refusal)
     }
 }
 

@@ -263,7 +263,8 @@ pub enum HealthStatus {
     Starting,
     Healthy,
     Unhealthy,
-    /// No check has run since the container was paused. The engine reports this as unhealthy.
+    /// No check has run since the container was paused, or since the engine became too slow to
+    /// start one. The engine reports this as unhealthy.
     Unchecked,
 }
 

@@ -8,6 +8,7 @@ use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::one_off::OneOff;
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::id::ServiceName;
 use crate::time::Timestamp;
 
@@ -85,11 +86,13 @@ fn expires_at(one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
     (is_attended && replica.has_ended()).then(|| replica.seen_at + ORPHAN_TTL)
 }
 
-/// Returns true for a scheduled run whose record is kept while its node is lost, since its
-/// container will still exist when the node returns.
+/// Returns true for a run whose record is kept while its node is lost, since its container will
+/// still exist when the node returns. An attached client waits only for a slow engine.
 fn is_kept(state: &ClusterState, one_off: &OneOff, replica: &Replica) -> bool {
     let is_member = state.nodes.contains_key(&replica.node);
-    one_off.attendant.is_none() && !replica.is_stopped() && is_member
+    let is_awaited = one_off.attendant.is_none() || runs_behind_slow_engine(state, replica);
+
+    is_awaited && !replica.is_stopped() && is_member
 }
 
 fn is_over(

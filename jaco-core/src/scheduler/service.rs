@@ -7,10 +7,10 @@ use std::sync::Arc;
 use super::deployment_plan::{DeploymentPlan, MAX_STEPS, is_gone};
 use super::placement::{place, place_at};
 use super::{barrier, relocate, restart};
-use crate::cluster::deployment::Replica;
+use crate::cluster::deployment::{Replica, ReplicaState};
 use crate::cluster::node::NodeStatus;
-use crate::cluster::stranded::{has_slow_engine, is_last_resort, is_stranded};
-use crate::manifest::spec::Placement;
+use crate::cluster::stranded::{is_last_resort, is_stranded, runs_behind_slow_engine};
+use crate::manifest::spec::{Placement, ServiceKind};
 
 pub(super) use view::ServiceView;
 
@@ -46,6 +46,12 @@ pub(super) fn plan<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
     let stays = |replica: &&&Arc<Replica>| !outgoing.iter().any(|out| out.id == replica.id);
     let staying: Vec<_> = view.all_active().filter(stays).copied().collect();
     for replica in &staying {
+        // A slow engine fails health checks, and could not start another container.
+        if replica.state() == ReplicaState::Degraded && runs_behind_slow_engine(plan.state, replica)
+        {
+            continue;
+        }
+
         let spec = plan.deployment.service_of(replica).unwrap_or(view.spec);
         let is_relocated = relocate::is_due(replica, spec, &staying)
             && view.may_relocate(replica)
@@ -154,7 +160,7 @@ fn make_room(view: &ServiceView<'_>, plan: &mut DeploymentPlan<'_, '_>) {
 }
 
 /// Drops the replicas on lost nodes. Returns the number that wait for their node instead, because
-/// starting on an empty volume elsewhere would lose data, and those that stay until they have a
+/// starting elsewhere would lose data or run a job twice, and those that stay until they have a
 /// replacement.
 fn drop_lost_replicas<'a>(
     view: &ServiceView<'a>,
@@ -165,8 +171,10 @@ fn drop_lost_replicas<'a>(
     for replica in &view.lost {
         let node = plan.state.nodes.get(&replica.node);
         let will_return = node.is_some_and(|node| node.drain.is_none());
+        let must_wait = will_return && view.must_not_run_again(replica)
+            || node.is_some() && view.survives_node_loss(replica);
 
-        if waiting < open && node.is_some() && view.survives_node_loss(replica) {
+        if waiting < open && must_wait {
             waiting += 1;
         } else if will_return && is_stranded(plan.state, plan.deployment, replica) {
             stranded.push(*replica);
@@ -177,19 +185,21 @@ fn drop_lost_replicas<'a>(
     (waiting, stranded)
 }
 
-/// Drops the stranded replicas that have a replacement. Behind a slow engine, that must be one that
-/// already serves.
+/// Drops the stranded replicas that have a replacement. For one that was serving, that must be one
+/// that already serves: if the node returns first, it has the only container that works.
 fn drop_replaced(
     view: &ServiceView<'_>,
     stranded: Vec<&Arc<Replica>>,
     unfilled: usize,
     plan: &mut DeploymentPlan<'_, '_>,
 ) {
-    let serving = view.all_active().filter(|replica| replica.is_serving());
+    let serving = view
+        .all_active()
+        .filter(|replica| view.counts_toward_target(replica));
     let unserved = view.wanted.saturating_sub(serving.count());
 
     for (index, replica) in stranded.into_iter().enumerate() {
-        let still_serves = replica.is_serving() && has_slow_engine(plan.state, &replica.node);
+        let still_serves = replica.is_serving() && view.spec.kind == ServiceKind::Service;
         let needed = if still_serves { unserved } else { unfilled };
         if index >= needed {
             plan.forget(replica);

@@ -99,8 +99,15 @@ pub fn of_network(state: &ClusterState, checked: &NetworkCheck) -> Vec<Finding> 
             measured.as_millis(),
             round_trip::MAX_ROUND_TRIP.as_millis()
         );
-        let advice = "move the nodes closer together; until then, keep the distant one from \
-                      voting with `jaco node label <node> jaco.voter=false`";
+        let mut pair = [node, other]
+            .into_iter()
+            .filter_map(|name| state.nodes.get(&NodeName::new(name)));
+        let advice = if pair.all(|member| may_vote(member)) {
+            "move the nodes closer together; until then, keep the distant one from voting with \
+             `jaco node label <node> jaco.voter=false`"
+        } else {
+            "move the nodes closer together"
+        };
         findings.push(Finding::on(node, problem, advice));
     }
     findings

@@ -1,4 +1,4 @@
-//! Tests stopping a container when the engine misbehaves.
+//! Tests stopping and observing a container when the engine misbehaves.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,13 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::*;
+use crate::docker::inspections::InspectionCache;
+use crate::docker::observe::observe;
 
-/// The fake engine's response to a stop request.
+/// The fake engine's response to a request about one container.
 #[derive(Clone, Copy)]
-enum StopBehaviour {
+enum StubBehaviour {
+    Answers,
     Refuses,
     Disconnects,
     Hangs,
@@ -22,7 +25,7 @@ struct Stub {
 }
 
 impl Stub {
-    fn start(name: &str, behaviour: StopBehaviour) -> (Self, Lifecycle) {
+    fn start(name: &str, behaviour: StubBehaviour) -> (Self, Lifecycle) {
         let folder = std::env::temp_dir().join(format!("jaco-stub-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let socket = folder.join("docker.sock");
@@ -56,7 +59,7 @@ fn lifecycle(socket: &Path, folder: &Path) -> Lifecycle {
     }
 }
 
-async fn answer(stream: UnixStream, behaviour: StopBehaviour) {
+async fn answer(stream: UnixStream, behaviour: StubBehaviour) {
     let mut stream = BufReader::new(stream);
     let mut first = String::new();
     if stream.read_line(&mut first).await.is_err() {
@@ -68,9 +71,11 @@ async fn answer(stream: UnixStream, behaviour: StopBehaviour) {
     }
     let (status, body) = match behaviour {
         _ if first.contains("/version") => ("200 OK", r#"{"ApiVersion":"1.41"}"#),
-        StopBehaviour::Refuses => ("500 Internal Server Error", r#"{"message":"no"}"#),
-        StopBehaviour::Disconnects => return,
-        StopBehaviour::Hangs => std::future::pending().await,
+        _ if first.contains("/containers/json") => ("200 OK", r#"[{"Id":"a","State":"running"}]"#),
+        StubBehaviour::Answers => ("200 OK", r#"{"Id":"a","State":{"Status":"running"}}"#),
+        StubBehaviour::Refuses => ("500 Internal Server Error", r#"{"message":"no"}"#),
+        StubBehaviour::Disconnects => return,
+        StubBehaviour::Hangs => std::future::pending().await,
     };
     let length = body.len();
     let head = format!(
@@ -87,20 +92,39 @@ const BRIEF: StopTiming = StopTiming {
 
 #[tokio::test]
 async fn hanging_stop_times_out() {
-    let (_stub, lifecycle) = Stub::start("mute", StopBehaviour::Hangs);
+    let (_stub, lifecycle) = Stub::start("mute", StubBehaviour::Hangs);
     lifecycle.stop("any", BRIEF).await.unwrap();
 }
 
 #[tokio::test]
 async fn rejected_stop_allows_forced_removal() {
-    let (_stub, lifecycle) = Stub::start("refusing", StopBehaviour::Refuses);
+    let (_stub, lifecycle) = Stub::start("refusing", StubBehaviour::Refuses);
     let timing = StopTiming::of(None);
     lifecycle.stop("any", timing).await.unwrap();
 }
 
 #[tokio::test]
 async fn stop_fails_when_connection_is_lost() {
-    let (_stub, lifecycle) = Stub::start("gone", StopBehaviour::Disconnects);
+    let (_stub, lifecycle) = Stub::start("gone", StubBehaviour::Disconnects);
     let timing = StopTiming::of(None);
     lifecycle.stop("any", timing).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn unanswered_inspection_repeats_the_last_one() {
+    let cache = InspectionCache::default();
+    let observed = async |name, behaviour| {
+        let (_stub, lifecycle) = Stub::start(name, behaviour);
+        cache.invalidate("a");
+        observe(&lifecycle.engine, &"cluster".into(), &cache).await
+    };
+
+    observed("unknown", StubBehaviour::Disconnects)
+        .await
+        .unwrap_err();
+    let before = observed("fine", StubBehaviour::Answers).await.unwrap();
+    let after = observed("stuck", StubBehaviour::Disconnects).await.unwrap();
+
+    assert_eq!(after.len(), 1);
+    assert_eq!(after, before);
 }

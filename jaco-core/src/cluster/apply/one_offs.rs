@@ -10,6 +10,7 @@ use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::one_off::{MAX_ONE_OFFS, OneOff, OneOffRequest};
 use crate::cluster::state::ClusterState;
+use crate::cluster::stranded::runs_behind_slow_engine;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::schedule::Concurrency;
@@ -159,7 +160,11 @@ fn add_run(
     // A stateful run is never considered lost: the next run would have to wait for its node anyway.
     let is_lost = |run: &OneOff| {
         let replica = deployment.replicas.get(&run.replica);
-        !run.spec.is_stateful() && replica.is_some_and(|replica| state.is_lost(&replica.node))
+        !run.spec.is_stateful()
+            && replica.is_some_and(|replica| {
+                let still_runs = state.has_format_2() && runs_behind_slow_engine(state, replica);
+                state.is_lost(&replica.node) && !still_runs
+            })
     };
     let ids = |runs: &mut dyn Iterator<Item = &&Arc<OneOff>>| -> Vec<ReplicaId> {
         runs.map(|run| run.replica.clone()).collect()

@@ -83,6 +83,22 @@ impl<'a> DeploymentUpstreams<'a> {
         Arc::new(upstreams)
     }
 
+    /// Returns the replicas that served when their nodes became unreachable. A daemon with a slow
+    /// disk is silent too, so they are worth a try if a service has no others.
+    pub(super) fn on_silent_nodes(
+        &self,
+        frontend: Frontend<'_>,
+        backend: ServicePort<'_>,
+    ) -> Arc<Vec<Upstream>> {
+        let silent = self.deployment.replicas_of(backend.0).filter(|replica| {
+            replica.is_serving() && mesh::connects(self.state, self.node, &replica.node)
+        });
+        let upstreams =
+            silent.filter_map(|replica| self.upstream(replica, Some(frontend), backend));
+
+        Arc::new(upstreams.collect())
+    }
+
     /// Returns the serving replicas of a service that has no frontend of its own.
     pub(super) fn of_service(&self, backend: ServicePort<'_>) -> Arc<Vec<Upstream>> {
         let mut upstreams = Vec::new();
@@ -106,31 +122,38 @@ impl<'a> DeploymentUpstreams<'a> {
         self.earlier.get(&revision)?.get(&frontend).copied()
     }
 
-    /// Adds the serving replicas of a service. `port` is the default if their revision specifies no
-    /// other.
+    /// Adds the serving replicas of a service.
     fn add(
         &self,
         upstreams: &mut Vec<Upstream>,
         frontend: Option<Frontend<'_>>,
-        (service, port): ServicePort<'_>,
+        backend: ServicePort<'_>,
     ) {
         let reached = |replica: &&Arc<Replica>| {
             (replica.is_serving() || is_last_resort(self.state, self.deployment, replica))
                 && mesh::reaches(self.state, self.node, &replica.node)
                 && !is_avoided(self.state, self.deployment, replica)
         };
-        let replicas = self.deployment.replicas_of(service).filter(reached);
-        upstreams.extend(replicas.filter_map(|replica| {
-            let own = frontend.and_then(|it| self.backend(replica.revision, it));
-            let own = own.filter(|(name, _)| *name == service);
-            let port = own.map_or(port, |(_, port)| port);
-            let address = mesh::dial_address(self.state, self.deployment, replica)?;
-            Some(Upstream {
-                replica: replica.id.clone(),
-                address: SocketAddrV4::new(address, port),
-                local: replica.node == *self.node,
-            })
-        }));
+        let replicas = self.deployment.replicas_of(backend.0).filter(reached);
+        upstreams.extend(replicas.filter_map(|replica| self.upstream(replica, frontend, backend)));
+    }
+
+    /// Returns a replica as an upstream. `port` is the default if its revision specifies no other.
+    fn upstream(
+        &self,
+        replica: &Replica,
+        frontend: Option<Frontend<'_>>,
+        (service, port): ServicePort<'_>,
+    ) -> Option<Upstream> {
+        let own = frontend.and_then(|frontend| self.backend(replica.revision, frontend));
+        let own = own.filter(|(name, _)| *name == service);
+        let port = own.map_or(port, |(_, port)| port);
+        let address = mesh::dial_address(self.state, self.deployment, replica)?;
+        Some(Upstream {
+            replica: replica.id.clone(),
+            address: SocketAddrV4::new(address, port),
+            local: replica.node == *self.node,
+        })
     }
 }
 

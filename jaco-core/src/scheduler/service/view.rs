@@ -9,12 +9,13 @@ use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::kept_data;
 use crate::cluster::lost_volumes::has_lost_output;
 use crate::cluster::state::ClusterState;
-use crate::cluster::stranded::has_slow_engine;
+use crate::cluster::stranded::{has_slow_engine, runs_behind_slow_engine};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
 use crate::scheduler::converged;
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
 use crate::scheduler::placement::is_misplaced;
+use crate::scheduler::restart::is_exhausted;
 use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
 
@@ -331,6 +332,15 @@ impl<'a> ServiceView<'a> {
         self.keeps_data || self.is_final(replica)
     }
 
+    /// Returns true for a job that still runs behind a slow engine, and for a current replica that
+    /// has failed without restarts left.
+    pub(super) fn must_not_run_again(&self, replica: &Replica) -> bool {
+        if replica.state() == ReplicaState::Failed {
+            return is_exhausted(replica, self.spec) && !self.update.replaces(replica);
+        }
+        self.spec.kind == ServiceKind::Job && runs_behind_slow_engine(self.state, replica)
+    }
+
     /// Returns true for a finished job that does not need to run again.
     fn is_final(&self, replica: &Replica) -> bool {
         replica.is_done(self.spec) && !self.update.replaces(replica)
@@ -350,7 +360,7 @@ impl<'a> ServiceView<'a> {
 
     /// Returns true for a serving replica, and for a finished job, which would run again if
     /// removed.
-    fn counts_toward_target(&self, replica: &Replica) -> bool {
+    pub(super) fn counts_toward_target(&self, replica: &Replica) -> bool {
         replica.is_serving() || replica.is_done(self.spec)
     }
 
