@@ -233,8 +233,8 @@ fn unknown_or_empty_settings_withhold_a_route() {
     );
 
     let router = "labels: {traefik.http.routers.a.rule: 'Host(`a.test`)', \
-                  traefik.http.routers.a.middlewares: '${UNSET}'}";
-    assert_withheld("image: p", router, "variable is not set");
+                  traefik.http.routers.a.middlewares: '${UNSET:-}'}";
+    assert_withheld("image: p", router, "variable is empty");
 }
 
 #[test]
@@ -265,4 +265,68 @@ fn host_of_a_tcp_router_is_withheld() {
                  labels: {traefik.tcp.routers.raw.rule: 'HostSNI(`a.test`)'}";
 
     assert_withheld(proxy, ROUTER, "not the rule of an HTTP router");
+}
+
+const TRAEFIK: &str = "image: traefik, ports: ['80:80'], command: [--providers.docker]";
+const NGINX: &str = "image: nginx-proxy, ports: ['80:80']";
+
+fn with_item(keys: &str, item: &str) -> String {
+    format!("{}, '{item}']", keys.strip_suffix(']').unwrap())
+}
+
+#[test]
+fn unset_variable_opens_no_route() {
+    for label in ["entrypoints", "middlewares"] {
+        let app = with_item(
+            ROUTER,
+            &format!("traefik.http.routers.a.{label}=${{unset}}"),
+        );
+        assert_withheld(TRAEFIK, &app, "${unset}");
+    }
+    for (flag, reason) in [
+        ("address=${ip}:80", "private"),
+        ("http.middlewares=${unset}", "${unset}"),
+    ] {
+        let proxy = with_item(TRAEFIK, &format!("--entrypoints.http.{flag}"));
+        assert_withheld(&proxy, ROUTER, reason);
+    }
+    let app = "environment: {VIRTUAL_HOST: a.test, NETWORK_ACCESS: '${unset}'}";
+    assert_withheld(NGINX, app, "${unset}");
+
+    assert!(behind(&with_item(TRAEFIK, "--log.level=${unset}"), ROUTER).routes("a.test"));
+}
+
+#[test]
+fn settings_outside_of_volumes_and_flags_count_too() {
+    let secret = "secrets: [{source: users, target: /etc/nginx/htpasswd/a.test}]";
+    let caddy = "image: caddy-docker-proxy, ports: ['80:80']";
+
+    for (proxy, keys, app, reason) in [
+        (NGINX, secret, VIRTUAL_HOST, "htpasswd"),
+        (NGINX, "environment: {OTHER: 1}", VIRTUAL_HOST, "OTHER"),
+        (
+            TRAEFIK,
+            "profiles: [prod], env_file: a.env",
+            ROUTER,
+            "env_file",
+        ),
+        (TRAEFIK, "networks: [front]", ROUTER, "shares no network"),
+        (caddy, "command: run", SITE, "`run`"),
+    ] {
+        assert_withheld(&format!("{proxy}, {keys}"), app, reason);
+    }
+    assert_withheld(TRAEFIK, &format!("deploy: {{{ROUTER}}}"), "swarm");
+
+    let read = format!("{TRAEFIK}, env_file: [{{path: a.env, required: false}}]");
+    assert!(behind(&read, ROUTER).routes("a.test"));
+}
+
+#[test]
+fn port_that_a_network_keeps_private_gets_no_route() {
+    let starter = written(
+        "services: {app: {image: a, ports: ['80:80']}}\nnetworks: {default: {driver_opts: \
+         {com.docker.network.bridge.host_binding_ipv4: 127.0.0.1}}}",
+    );
+
+    assert!(String::from_iter(starter.withheld_routes()).contains("one address only"));
 }

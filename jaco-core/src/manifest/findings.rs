@@ -57,9 +57,20 @@ pub(crate) struct Findings {
     /// The total size of everything read or copied so far.
     spent: Cell<Size>,
     is_stopped: Cell<bool>,
+    /// Set if an unset variable is shown in the settings of proxies, instead of as a notice.
+    pub(crate) shows_unset_variables: bool,
 }
 
 impl Findings {
+    /// Creates the findings of `jaco init`. It may lack the variables of production, and an empty
+    /// list of entry points or middlewares would look like a public route.
+    pub(crate) fn for_starter() -> Self {
+        Self {
+            shows_unset_variables: true,
+            ..Self::default()
+        }
+    }
+
     /// Charges data that is read or copied to the size budget. Returns `None` once it is exceeded.
     #[must_use]
     pub(crate) fn charge_budget(&self, size: Size, at: At) -> Option<()> {

@@ -1,5 +1,7 @@
 //! Interpolates a YAML tree, with errors that point into the original file.
 
+use std::collections::BTreeMap;
+
 use super::variables::FileVariables;
 use crate::error::Span;
 use crate::manifest::findings::Findings;
@@ -72,10 +74,31 @@ impl Filler<'_> {
         Some(value)
     }
 
+    /// Interpolates a text, and writes each of the `unset` variables as `${NAME}`.
+    fn with_placeholders(&self, text: &str, unset: &[String], at: At) -> String {
+        let placeholders: BTreeMap<&str, String> = unset
+            .iter()
+            .map(|name| (name.as_str(), format!("${{{name}}}")))
+            .collect();
+        let filled = interpolate(text, |name| {
+            let placeholder = placeholders.get(name).map(String::as_str);
+            placeholder.or_else(|| self.value(name, at))
+        });
+
+        filled.map_or_else(|_| text.to_owned(), |filled| filled.text)
+    }
+
     fn scalar(&self, text: &str, at: At, path: &Path<'_>) -> Option<String> {
         self.findings
             .charge_budget(Size::items(text.matches('$').count()), at)?;
         match interpolate(text, |name| self.value(name, at)) {
+            Ok(filled)
+                if self.findings.shows_unset_variables
+                    && !filled.unset.is_empty()
+                    && is_read_by_proxies(path) =>
+            {
+                Some(self.with_placeholders(text, &filled.unset, at))
+            }
             Ok(filled) => {
                 for name in filled
                     .unset
@@ -156,4 +179,15 @@ fn index(offset: u32) -> usize {
 
 fn number(value: usize) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
+}
+
+/// Returns true for a label, an argument or a variable of a service.
+fn is_read_by_proxies(path: &Path<'_>) -> bool {
+    let is_setting =
+        |path: &Path<'_>| matches!(path, Path::Key(_, "command" | "environment" | "labels"));
+
+    match path {
+        Path::Key(parent, _) | Path::Index(parent, _) => is_setting(path) || is_setting(parent),
+        Path::Root => false,
+    }
 }

@@ -147,7 +147,7 @@ pub fn starter(
     domain: Option<&str>,
     files: &dyn ProjectFiles,
 ) -> Result<Starter, Report> {
-    let findings = Findings::default();
+    let findings = Findings::for_starter();
     let files = &RecordingFiles::new(files, &request.jaco.name, &request.compose.name);
     let documents = documents(request, files, &findings, &mut Vec::new());
 

@@ -24,7 +24,7 @@ use std::net::{IpAddr, Ipv4Addr};
 pub use self::domain::DomainChoice;
 use self::logins::LoginSecrets;
 pub use self::logins::StarterSecret;
-use self::proxy::{Proxies, ProxyKind};
+use self::proxy::{Proxies, ProxyKind, binds_one_address};
 use self::route::{StarterRoute, TRIAL, Withheld};
 use self::service::{StarterService, volume_source};
 pub use self::text::deployment_name;
@@ -154,7 +154,7 @@ pub(crate) fn write(
         routes.insert(0, chosen);
     }
     if proxied.is_empty() {
-        add_published_routes(&mut routes, &services, domain);
+        add_published_routes(&mut routes, compose, &services, domain);
     }
     if let Some(domain) = domain.filter(|_| routes.is_empty()) {
         routes = domain::guess(&services, domain);
@@ -207,7 +207,7 @@ fn proxied_routes<'a>(
 ) -> Vec<StarterRoute<'a>> {
     let traefik = traefik::Traefik::new(services, proxies, logins);
     let caddy = caddy::Caddy::new(services, proxies, logins);
-    let nginx_proxy = nginx_proxy::NginxProxy::new(services, proxies);
+    let nginx_proxy = nginx_proxy::NginxProxy::new(proxies);
     // With chained proxies, the application's own route is listed first so that it wins.
     let mut services: Vec<&StarterService<'a>> = services.iter().collect();
     services.sort_by_cached_key(|service| service.web_ports().next().is_some());
@@ -215,11 +215,24 @@ fn proxied_routes<'a>(
         let reason = "the labels describe more routes than fit into jaco.yaml".to_owned();
         vec![StarterRoute::new(service, "", 80).withhold(Withheld::Unsupported(reason))]
     };
+    let kinds = [ProxyKind::Traefik, ProxyKind::Caddy, ProxyKind::NginxProxy];
+    let containers = kinds.map(|kind| (kind, proxies.find(kind).ok().flatten()));
+
     let mut routes = Vec::new();
     for service in services {
-        let mut own = traefik.routes(service);
-        own.extend(caddy.routes(service));
-        own.extend(nginx_proxy.routes(service));
+        let mut own = Vec::new();
+        for (kind, container) in containers {
+            let mut declared = match kind {
+                ProxyKind::Traefik => traefik.routes(service),
+                ProxyKind::Caddy => caddy.routes(service),
+                ProxyKind::NginxProxy => nginx_proxy.routes(service),
+            };
+            if let Some(proxy) = container {
+                proxy.withhold_unreachable(service, &mut declared);
+            }
+            own.append(&mut declared);
+        }
+
         own.sort_by(|a, b| (&a.domain, &a.path).cmp(&(&b.domain, &b.path)));
         routes.append(&mut own);
         if routes.len() >= MAX_ROUTES {
@@ -251,6 +264,7 @@ fn withhold_inactive(routes: &mut [StarterRoute<'_>], inactive: &[StarterService
 /// Adds a route for each service that has none and publishes port 80 or 443 itself.
 fn add_published_routes<'a>(
     routes: &mut Vec<StarterRoute<'a>>,
+    compose: &YamlNode,
     services: &[StarterService<'a>],
     domain: Option<&str>,
 ) {
@@ -275,6 +289,8 @@ fn add_published_routes<'a>(
         });
         let reason = if is_local {
             Some("the compose file publishes the port on the loopback address only")
+        } else if binds_one_address(compose) {
+            Some("a network publishes its ports on one address only")
         } else {
             ProxyKind::of(service).map(|_| "it is a proxy, which may trust the ingress's address")
         };

@@ -7,7 +7,6 @@ use super::proxy::{Proxies, ProxyContainer, ProxyKind, ProxyMount};
 use super::route::{StarterRoute, Withheld};
 use super::service::{StarterService, last_number};
 use crate::id::is_domain;
-use crate::manifest::merge::volume_target;
 
 /// The clients that `NETWORK_ACCESS=internal` admits, unless `network_internal.conf` is replaced.
 const INTERNAL: [&str; 5] = [
@@ -31,6 +30,26 @@ const KNOWN_MOUNTS: [&str; 8] = [
 ];
 /// The directories that a companion fills with certificates and challenges.
 const COMPANION_MOUNTS: [&str; 2] = ["/etc/nginx/certs", "/etc/nginx/vhost.d"];
+
+/// The prefixes of the proxy's variables that restrict nothing, or are converted.
+const KNOWN_VARIABLES: [&str; 16] = [
+    "ACME_",
+    "DEBUG",
+    "DEFAULT_",
+    "DHPARAM_",
+    "DISABLE_ACCESS_LOGS",
+    "DOCKER_",
+    "ENABLE_HTTP",
+    "ENABLE_IPV6",
+    "HSTS",
+    "HTTPS_",
+    "HTTP_PORT",
+    "LOG_",
+    "RESOLVERS",
+    "SSL_POLICY",
+    "TRUST_",
+    "TZ",
+];
 
 const LABELS: &str = "com.github.nginx-proxy.nginx-proxy.";
 /// The labels below [`LABELS`] that restrict nothing.
@@ -56,19 +75,14 @@ pub(super) struct NginxProxy<'a> {
 }
 
 impl<'a> NginxProxy<'a> {
-    pub(super) fn new(services: &[StarterService<'a>], proxies: &Proxies<'a>) -> Self {
-        let is_mounted = |path: &str| {
-            let volumes = services.iter().flat_map(|it| it.node.items("volumes"));
-            let mut targets = volumes.filter_map(volume_target);
-            targets.any(|target| target.starts_with(path))
-        };
+    pub(super) fn new(proxies: &Proxies<'a>) -> Self {
         let found = proxies.find(ProxyKind::NginxProxy);
         let proxy = found.clone().ok().flatten();
 
         Self {
             obstacle: found.err().or_else(|| check(proxy?, proxies).err()),
-            has_passwords: is_mounted("/etc/nginx/htpasswd"),
-            has_own_networks: is_mounted("/etc/nginx/network_internal.conf"),
+            has_passwords: proxies.is_mounted("/etc/nginx/htpasswd"),
+            has_own_networks: proxies.is_mounted("/etc/nginx/network_internal.conf"),
             hsts: proxy.and_then(|proxy| proxy.service.environment.get("HSTS").copied()),
         }
     }
@@ -104,6 +118,10 @@ impl<'a> NginxProxy<'a> {
                 ProxySetting::key("allow", &json!(INTERNAL)).filter(|_| !self.has_own_networks);
             let reason = "network_internal.conf lists the addresses that may reach it";
             settings.push(allow.unwrap_or_else(|| ProxySetting::Unconvertible(reason.to_owned())));
+        } else if let Some(value) = variable("NETWORK_ACCESS").filter(|value| *value != "external")
+        {
+            let reason = format!("NETWORK_ACCESS is `{value:.100}`, which may restrict access");
+            settings.push(ProxySetting::Unconvertible(reason));
         }
         if self.has_passwords {
             let reason = "/etc/nginx/htpasswd may hold a password for it";
@@ -149,7 +167,7 @@ impl<'a> NginxProxy<'a> {
     }
 }
 
-/// Checks that the proxy is public, and has no file that could restrict a site.
+/// Checks that the proxy is public, and has no file or variable that could restrict a site.
 fn check(proxy: ProxyContainer<'_>, proxies: &Proxies<'_>) -> Result<(), String> {
     let port = |name: &str| last_number(proxy.service.environment.get(name)?);
     proxy.check_public(
@@ -166,10 +184,16 @@ fn check(proxy: ProxyContainer<'_>, proxies: &Proxies<'_>) -> Result<(), String>
         is_key_pair || is_generated || KNOWN_MOUNTS.iter().any(|known| target.starts_with(known))
     };
     let mount = proxy.mounts().into_iter().find(|mount| !is_known(mount));
+    let mut variables = proxy.service.environment.keys().copied();
+    let variable =
+        variables.find(|name| !KNOWN_VARIABLES.iter().any(|known| name.starts_with(known)));
 
-    match mount
-        .map(|mount| mount.target)
-        .or(proxy.service.command().next().map(str::to_owned))
+    match mount.map(|mount| mount.target).or(proxy
+        .service
+        .command()
+        .next()
+        .or(variable)
+        .map(str::to_owned))
     {
         Some(unknown) => Err(proxy.unknown(&unknown)),
         None => Ok(()),

@@ -1,5 +1,6 @@
 //! Finds the container of a proxy, and reads what all proxies have: ports, flags and mounts.
 
+use super::route::{StarterRoute, Withheld};
 use super::service::{StarterService, volume_source};
 use crate::manifest::compose::public_port;
 use crate::manifest::merge::volume_target;
@@ -7,6 +8,8 @@ use crate::manifest::yaml::{YamlNode, to_value};
 
 /// The option of a network that limits its published ports to one address.
 const BINDING_OPTION: &str = "com.docker.network.bridge.host_binding_ipv4";
+/// The keys whose effect is not visible. The files are read only for a service whose profile is on.
+const UNREAD_KEYS: [&str; 3] = ["env_file", "label_file", "volumes_from"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProxyKind {
@@ -102,8 +105,8 @@ impl<'a> Proxies<'a> {
             Err(second.reason("is a second proxy, and either may serve this route"))
         } else if has("build") || has("entrypoint") || proxy.service.image_name() != kind.image() {
             Err(proxy.reason("is not the official image as it is, and may have other settings"))
-        } else if has("volumes_from") {
-            Err(proxy.reason("has volumes_from, which may bring other settings"))
+        } else if let Some(key) = UNREAD_KEYS.into_iter().find(|key| has(key)) {
+            Err(proxy.reason(&format!("has {key}, which may bring other settings")))
         } else {
             Ok(Some(proxy))
         }
@@ -121,6 +124,17 @@ impl<'a> Proxies<'a> {
             let mut sources = other.items("volumes").iter().filter_map(volume_source);
             sources.any(|source| source == volume) || !other.items("volumes_from").is_empty()
         })
+    }
+
+    /// Returns true if any service has a volume, config or secret at or below `path`.
+    pub(super) fn is_mounted(&self, path: &str) -> bool {
+        let compose = self.compose;
+        let mut mounts = self
+            .services
+            .iter()
+            .flat_map(|&service| ProxyContainer { compose, service }.mounts());
+
+        mounts.any(|mount| mount.target.starts_with(path))
     }
 
     fn of_kind(&self, kind: Option<ProxyKind>) -> impl Iterator<Item = ProxyContainer<'a>> {
@@ -145,6 +159,25 @@ impl<'a> ProxyContainer<'a> {
         self.reason(&format!("has `{setting:.100}`, which may restrict access"))
     }
 
+    /// Withholds the routes to `service` if the proxy cannot connect to it.
+    pub(super) fn withhold_unreachable(
+        self,
+        service: &StarterService<'_>,
+        routes: &mut [StarterRoute<'_>],
+    ) {
+        let networks = self.service.networks().zip(service.networks());
+        if !networks.is_some_and(|(own, other)| own.is_disjoint(&other)) {
+            return;
+        }
+
+        for route in routes {
+            if route.service == service.name && !route.keys.has("redirect") {
+                let reason = self.reason("shares no network with it");
+                route.withheld.get_or_insert(Withheld::Protected(reason));
+            }
+        }
+    }
+
     /// Returns the host port at which any client reaches the container's `port`.
     pub(super) fn public_port(self, port: u16) -> Option<u16> {
         let node = self.service.node;
@@ -152,9 +185,7 @@ impl<'a> ProxyContainer<'a> {
             return Some(port);
         }
 
-        let networks = self.compose.section("networks").iter();
-        let mut options = networks.flat_map(|network| network.value.section("driver_opts"));
-        if !self.service.has_addresses() || options.any(|option| &*option.key == BINDING_OPTION) {
+        if !self.service.has_addresses() || binds_one_address(self.compose) {
             return None;
         }
         (node.items("ports").iter()).find_map(|entry| public_port(entry, port))
@@ -235,4 +266,12 @@ impl<'a> ProxyContainer<'a> {
                 numbers.any(|number| number.parse() == Ok(port))
             })
     }
+}
+
+/// Returns true if a network limits its published ports to one address.
+pub(super) fn binds_one_address(compose: &YamlNode) -> bool {
+    let networks = compose.section("networks").iter();
+    let mut options = networks.flat_map(|network| network.value.section("driver_opts"));
+
+    options.any(|option| &*option.key == BINDING_OPTION)
 }

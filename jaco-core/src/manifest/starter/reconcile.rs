@@ -12,6 +12,7 @@ pub(super) fn reconcile(mut routes: Vec<StarterRoute<'_>>) -> Vec<StarterRoute<'
         let reason = guarded.iter().find_map(|other| gap(route, other));
         route.withheld = reason.map(Withheld::Unsupported);
     }
+    withhold_diverted(&mut routes);
     withhold_bypasses(&mut routes);
     routes.sort_by_key(|route| route.withheld.is_some());
     // The same host usually has a router for HTTP and one for HTTPS.
@@ -22,6 +23,42 @@ pub(super) fn reconcile(mut routes: Vec<StarterRoute<'_>>) -> Vec<StarterRoute<'
     });
     note_priorities(&mut routes);
     routes
+}
+
+/// Withholds each route that would get requests which the proxy passes to another service. That
+/// service may be a login proxy in front of this one.
+fn withhold_diverted(routes: &mut [StarterRoute<'_>]) {
+    for index in 0..routes.len() {
+        if let Some(other) = routes.iter().find(|other| diverts(other, &routes[index])) {
+            let service = other.service;
+            let reason = format!("a router with a higher priority sends requests to `{service}`");
+            routes[index]
+                .withheld
+                .get_or_insert(Withheld::Unsupported(reason));
+        }
+    }
+}
+
+fn diverts(other: &StarterRoute<'_>, route: &StarterRoute<'_>) -> bool {
+    // Only the routers of Traefik have a priority.
+    let competes = other.priority > route.priority
+        && route.priority != 0
+        && other.service != route.service
+        && share_hosts(route, other)
+        && !route.keys.has("redirect");
+    let is_inside = route.path.starts_with(&other.path);
+
+    if other.is_conditional {
+        return competes && (is_inside || other.path.starts_with(&route.path));
+    }
+
+    // The ingress also prefers an exact domain to a wildcard.
+    let is_wider = route.domain != other.domain
+        && route
+            .domain
+            .as_ref()
+            .is_some_and(|domain| domain.starts_with('*'));
+    competes && other.withheld.is_none() && is_inside && !is_wider
 }
 
 /// Adds a comment to each route whose requests Traefik passes to a router with a shorter path.

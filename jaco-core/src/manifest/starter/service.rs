@@ -1,6 +1,6 @@
 //! The parts of a compose service that proxies read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::manifest::compose::{tcp_port, web_port};
 use crate::manifest::merge::volume_target;
@@ -64,6 +64,23 @@ impl<'a> StarterService<'a> {
             let key = key.strip_prefix(prefix)?;
             Some((key, label.suffix(key.len())))
         })
+    }
+
+    /// Returns true if a label under `deploy` starts with `prefix`.
+    pub(super) fn has_deploy_label(&self, prefix: &str) -> bool {
+        let deploy = self.node.get("deploy").into_iter();
+        let mut labels = deploy.flat_map(|deploy| pairs(deploy, "labels"));
+
+        labels.any(|(key, _)| key.to_ascii_lowercase().starts_with(prefix))
+    }
+
+    /// Returns the keys of the service's networks, or `None` if it has a `network_mode`.
+    pub(super) fn networks(&self) -> Option<BTreeSet<&'a str>> {
+        let mut names: BTreeSet<&str> = pairs(self.node, "networks").map(|(key, _)| key).collect();
+        if names.is_empty() {
+            names.insert("default");
+        }
+        self.node.get("network_mode").is_none().then_some(names)
     }
 
     /// Returns the name of the service's image, without its registry, owner and tag.

@@ -2,7 +2,7 @@
 valid: true
 ignored: [name]
 routes:
-  chat.example.org: web:4000
+  # The route to `web` is commented out, because it would also get the requests for /push.
   chat.example.org/socket: push:4001
 networks: {internal: {internal: true}}
 x-app: &app

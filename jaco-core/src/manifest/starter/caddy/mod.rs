@@ -122,7 +122,11 @@ fn check(proxy: ProxyContainer<'_>) -> Result<(), String> {
     let flags = (proxy.service.command())
         .filter(|word| word.starts_with('-') && !word.contains("-ingress-networks"));
 
-    let unknown = variables.chain(flags).next();
+    // Any other subcommand reads a Caddyfile instead of the labels.
+    let first = proxy.service.command().next();
+    let subcommand = first.filter(|word| *word != "docker-proxy" && !word.starts_with('-'));
+
+    let unknown = variables.chain(flags).chain(subcommand).next();
     unknown.map_or(Ok(()), |setting| Err(proxy.unknown(setting)))
 }
 

@@ -131,6 +131,17 @@ impl<'a> TraefikInstance<'a> {
             .is_none_or(is_true)
     }
 
+    /// Returns true if the service has labels for a swarm, and Traefik is not part of one.
+    pub(super) fn ignores_labels_of(&self, service: &StarterService<'_>) -> bool {
+        let is_in_swarm = self.provider_option("swarmmode").is_some_and(is_true)
+            || self
+                .options
+                .keys()
+                .any(|key| key.starts_with("providers.swarm"));
+
+        self.is_known() && !is_in_swarm && service.has_deploy_label("traefik.")
+    }
+
     /// Returns true if the service certainly meets the provider's constraints.
     pub(super) fn meets_constraints(&self, service: &StarterService<'_>) -> bool {
         let Some(constraint) = self.provider_option("constraints") else {

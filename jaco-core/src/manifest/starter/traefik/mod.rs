@@ -186,6 +186,7 @@ impl<'a> Traefik<'a> {
             let route = StarterRoute::to(backend.container, &alternative.domain(), backend.port);
             let route = StarterRoute {
                 priority: priority.unwrap_or(rule.len().try_into().unwrap_or(i64::MAX)),
+                is_conditional: unsupported.is_some() && withheld.is_none(),
                 ..route.below(prefix)
             };
             let mut candidate = Candidate {
@@ -223,14 +224,16 @@ impl<'a> Traefik<'a> {
         let has_empty_name =
             middlewares.is_some_and(|list| list.split(',').any(|name| name.trim().is_empty()));
         if has_empty_name {
-            let reason = "a middleware has no name, perhaps because a variable is not set";
+            let reason = "a middleware has no name, perhaps because a variable is empty";
             return Some(Withheld::Protected(reason.to_owned()));
         }
 
         let reason = if may_require_certificates {
             "its TLS options may require client certificates".to_owned()
         } else if let Some(label) = unknown_label(service) {
-            format!("the label `traefik.http.{label:.100}` may restrict access")
+            format!("the label `traefik.{label:.100}` may restrict access")
+        } else if self.instance.ignores_labels_of(service) {
+            "Traefik reads the labels under `deploy` only in a swarm".to_owned()
         } else if self.conflicts.contains(name) {
             format!("another container defines the router `{name:.100}` differently")
         } else if !self.instance.meets_constraints(service) {
@@ -310,19 +313,24 @@ fn without_rule<'a>(service: &StarterService<'a>) -> Option<StarterRoute<'a>> {
     })
 }
 
-/// Returns a label below `traefik.http` that is not understood. If Traefik does not know it either,
-/// it ignores the entire container.
+/// Returns a label below `traefik` that is not understood. If Traefik does not know it either, it
+/// ignores the entire container.
 fn unknown_label<'a>(service: &'a StarterService<'_>) -> Option<&'a str> {
-    let mut keys = service.labels_below("traefik.http.").map(|(key, _)| key);
+    let mut keys = service.labels_below("traefik.").map(|(key, _)| key);
 
-    keys.find(|key| match key.splitn(3, '.').collect::<Vec<_>>()[..] {
-        ["routers", _, option] => {
+    keys.find(|key| match key.splitn(4, '.').collect::<Vec<_>>()[..] {
+        ["http", "routers", _, option] => {
             let is_harmless =
                 option.starts_with("tls.domains") || option.starts_with("observability");
             !is_harmless && !ROUTER_OPTIONS.contains(&option)
         }
-        ["middlewares" | "services", _, _] => false,
-        _ => true,
+        ["http", "middlewares" | "services", _, _]
+        | [
+            "docker" | "swarm",
+            "allownonrunning" | "lbswarm" | "network",
+        ] => false,
+        ["http" | "docker" | "swarm", ..] => true,
+        _ => false,
     })
 }
 
