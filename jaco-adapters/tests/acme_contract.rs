@@ -1,6 +1,7 @@
 //! Tests ordering from a real CA: Pebble on loopback, configured to treat every challenge as valid.
 
 use std::fs;
+use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -14,6 +15,9 @@ use jaco_core::ports::CertificateAuthority;
 use jaco_testkit::bed::{SOON, poll_until};
 use jaco_testkit::contract::certificate_authority::{World, suite};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use tempfile::TempDir;
 
 /// A Pebble process that is killed on drop.
@@ -138,4 +142,36 @@ async fn authority_satisfies_contract() {
         unknown_credentials,
     };
     suite(&authority, &world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_response_is_a_brief_failure() {
+    let dir = TempDir::new().unwrap();
+    make_certificates(dir.path());
+    let leaf = CertificateDer::from_pem_file(dir.path().join("cert.pem")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(dir.path().join("key.pem")).unwrap();
+    let config = ServerConfig::builder()
+        .with_no_client_auth()
+        .with_single_cert(vec![leaf], key);
+    let session = ServerConnection::new(Arc::new(config.unwrap())).unwrap();
+
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        let mut tls = StreamOwned::new(session, listener.accept().unwrap().0);
+        assert!(tls.read(&mut [0; 4_096]).unwrap() > 0);
+        tls.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{")
+            .unwrap();
+    });
+
+    let lookup = Arc::new(UpstreamLookup::new(Vec::new(), Duration::from_secs(1)));
+    let authority = AcmeAuthority::new(Some(&dir.path().join("root.pem")), lookup).unwrap();
+    let account = AccountKey {
+        directory: format!("https://localhost:{port}/dir"),
+        contact: None,
+    };
+    let refusal = authority.register(&account).await.unwrap_err();
+
+    assert!(refusal.reason.contains("incomplete response"), "{refusal}");
+    assert!(refusal.retry_at.is_some());
 }

@@ -5,6 +5,8 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::precheck::check_revision;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::node::ingress::policy::is_forged_identity;
+use jaco_core::node::ingress::redirect::PrefixedSite;
 use jaco_core::node::ingress::{htpasswd, login_servers, table};
 use jaco_core::view;
 use jaco_testkit::builders::Cluster;
@@ -96,6 +98,8 @@ fn login_server_does_not_follow_its_domain() {
 
     assert!(apply(&mut cluster).contains("no deployment routes sso.test"));
     cluster.deploy(named("login", "sso.test")).unwrap();
+    cluster.settle();
+    assert!(!has_server(&cluster));
     assert_eq!(apply(&mut cluster), "");
     assert!(has_server(&cluster));
 
@@ -110,7 +114,7 @@ fn login_server_does_not_follow_its_domain() {
             .note
             .as_ref()
             .unwrap()
-            .contains("from deployment login to blog")
+            .contains("deployment blog and not to login")
     );
 
     assert!(apply(&mut cluster).contains("blog replaces login"));
@@ -305,4 +309,66 @@ fn settings_that_no_browser_would_match_are_refused() {
         let refused = Project::default().refused(&jaco(&[&format!("{keys}, WEB")]), COMPOSE);
         assert!(refused.contains(reason), "{refused}");
     }
+}
+
+#[test]
+fn limited_token_skips_no_rule_through_forward_auth() {
+    let mut cluster = Cluster::of(1);
+    let mut login = spec(&["domain: sso.test, WEB, rate_limit: 1/m"]);
+    login.name = "login".into();
+    cluster.deploy(login).unwrap();
+    let check = |cluster: &Cluster, route: &str| {
+        check_revision(&cluster.state, &spec(&[route]), &token("shop", &[]))
+    };
+
+    let error = check(&cluster, BEHIND_LOGIN).unwrap_err();
+    assert!(error.message.contains("skip the rate_limit"), "{error}");
+
+    cluster.deploy(spec(&[BEHIND_LOGIN])).unwrap();
+    check(&cluster, BEHIND_LOGIN).unwrap();
+    check(&cluster, &BEHIND_LOGIN.replace("check", "other")).unwrap_err();
+}
+
+#[test]
+fn user_headers_of_all_logins_are_removed_on_each_route() {
+    let login = |path: &str, header: &str| {
+        let auth = format!("{{url: 'http://auth:80/', headers: [{header}]}}");
+        format!("domain: a.test, WEB, path: {path}, forward_auth: {auth}")
+    };
+    let table = served(&[
+        "domain: a.test, WEB",
+        &login("/a", "X-A"),
+        &login("/b", "X-B"),
+    ]);
+
+    for path in ["/", "/a", "/b"] {
+        let policy = table.find("a.test", path).unwrap().policy.as_ref().unwrap();
+        let auth = policy.service_auth.as_ref().unwrap();
+        assert!(is_forged_identity(auth, "x-a") && is_forged_identity(auth, "x-b"));
+    }
+}
+
+#[test]
+fn redirect_keeps_tls_and_hides_the_port_of_the_service() {
+    let table = served(&["domain: a.test, service: web, port: 8443, path: /wiki"]);
+    let route = table.find("a.test", "/wiki").unwrap();
+    let location = |origin: &str, sent| PrefixedSite::new(origin.to_owned(), route).location(sent);
+
+    for (origin, sent) in [
+        ("https://a.test", "https://a.test:8443/dir/"),
+        ("https://a.test", "https://a.test:8443/wiki/dir/"),
+        ("https://a.test", "http://a.test/dir/"),
+        ("http://a.test", "https://a.test/dir/"),
+    ] {
+        assert_eq!(location(origin, sent).unwrap(), "https://a.test/wiki/dir/");
+    }
+    assert_eq!(location("https://a.test", "https://b.test:8443/"), None);
+}
+
+#[test]
+fn salt_that_cannot_be_checked_is_named() {
+    let notices = |salt: &str| htpasswd::notices(&format!("ada:$6${salt}${}\n", "a".repeat(86)));
+
+    assert!(notices("my.salt").is_empty());
+    assert!(notices("my_salt")[0].contains("salt"));
 }

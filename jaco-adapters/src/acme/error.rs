@@ -78,7 +78,8 @@ pub(super) fn refusal(stage: Stage, error: &Error, seen: &LastProblem) -> Refusa
     let retry_at = retry_at.and_then(since_epoch);
     let too_many = status == Some(http::StatusCode::TOO_MANY_REQUESTS);
     Refusal {
-        rate_limited: is_problem(error, "rateLimited") || too_many,
+        // Let's Encrypt also uses this type for the 503 with which it sheds load.
+        rate_limited: too_many || is_problem(error, "rateLimited") && !is_temporary,
         unknown_account: is_problem(error, "accountDoesNotExist"),
         retry_at: retry_at.map(|since| Timestamp::default() + since),
         ..own(stage, reason)
@@ -134,6 +135,11 @@ fn chain(error: &Error) -> String {
 mod tests {
     use super::*;
 
+    fn problem(kind: &str) -> Error {
+        let text = format!(r#"{{"type": "urn:ietf:params:acme:error:{kind}", "detail": "no"}}"#);
+        Error::Api(serde_json::from_str(&text).expect("a problem"))
+    }
+
     #[test]
     fn retry_after_accepts_seconds_and_dates() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
@@ -163,21 +169,15 @@ mod tests {
 
         let reset = Error::Other(CaUnreachable("connection reset".to_owned()).into());
         assert_eq!(pause(&reset, 200), Some(Duration::from_secs(1)));
-        assert_eq!(
-            pause(&Error::Str("busy"), 503),
-            Some(Duration::from_secs(1))
-        );
+        for busy in [Error::Str("busy"), problem("rateLimited")] {
+            assert_eq!(pause(&busy, 503), Some(Duration::from_secs(1)));
+        }
         assert_eq!(pause(&Error::Str("no"), 403), None);
         assert_eq!(pause(&Error::Str("slow down"), 429), None);
     }
 
     #[test]
     fn rate_limit_is_a_distinct_error() {
-        let problem = |kind: &str| {
-            let text =
-                format!("{{\"type\":\"urn:ietf:params:acme:error:{kind}\",\"detail\":\"no\"}}");
-            Error::Api(serde_json::from_str(&text).expect("a problem"))
-        };
         let seen = LastProblem::default();
         assert!(refusal(Stage::Order, &problem("rateLimited"), &seen).rate_limited);
         let other = refusal(Stage::Order, &problem("malformed"), &seen);

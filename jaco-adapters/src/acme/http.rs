@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::Limited;
-use hyper::body::Incoming;
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper_util::client::legacy::connect::dns::Name;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jaco_core::ports::HostLookup;
@@ -21,7 +20,7 @@ use tower::Service;
 use super::error::{CaUnreachable, LastProblem};
 use crate::transport::web::{self, Schemes, WebClient};
 
-/// Maximum time to wait for the response headers.
+/// Maximum time to wait for a complete response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size limit for a response, larger than any certificate chain or problem document.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
@@ -56,17 +55,32 @@ impl HttpClient for AcmeHttpClient {
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
         let seen = self.seen.clone();
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.pooled.request(request));
-        Box::pin(async move {
-            let answer = answer
-                .await
-                .map_err(|_| other(CaUnreachable("request to the CA timed out".to_owned())))?;
-            let (head, body) = answer.map_err(|error| failed(&error))?.into_parts();
+        let answer = self.pooled.request(request);
+        let complete = async move {
+            let (head, body) = answer.await.map_err(|error| failed(&error))?.into_parts();
             seen.record(&head);
-            let body: Limited<Incoming> = Limited::new(body, MAX_RESPONSE_BYTES);
+
+            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+            let body = Full::new(body.map_err(incomplete)?.to_bytes());
             Ok(BytesResponse::from(Response::from_parts(head, body)))
+        };
+
+        Box::pin(async move {
+            tokio::time::timeout(REQUEST_TIMEOUT, complete)
+                .await
+                .map_err(|_| other(CaUnreachable("request to the CA timed out".to_owned())))?
         })
     }
+}
+
+/// Converts an error in the body of a response.
+fn incomplete(error: Box<dyn std::error::Error + Send + Sync>) -> Error {
+    if error.is::<LengthLimitError>() {
+        return other(error);
+    }
+    other(CaUnreachable(format!(
+        "incomplete response from the CA: {error}"
+    )))
 }
 
 /// Converts a client error, using its innermost cause. The outer errors add no information.

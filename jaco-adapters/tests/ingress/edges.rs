@@ -20,6 +20,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use super::rules::{blob, request, rig, with_policy};
 use super::support::{
     Authority, Rig, TlsClient, Upstream, Wire, get, ok, post, sealer, secure, speak,
+    speak_with_window,
 };
 
 fn responding(response: &'static str) -> Upstream {
@@ -65,6 +66,45 @@ fn json_error_is_replaced_only_for_a_browser() {
     assert_eq!(page.text(), "<p>Sorry");
     assert_eq!(page.header("vary"), ["Accept"]);
     assert!(page.header("content-disposition").is_empty());
+}
+
+#[test]
+fn unread_error_responses_share_their_page() {
+    let (authority, upstream, rig) = (Authority::new(), Upstream::text("one"), Rig::new());
+    let page = blob(&"x".repeat(1 << 20));
+    let mut policy = policy("allow: 192.0.2.1");
+    policy.rules.error_pages.insert("4xx".into(), "hash".into());
+    policy.blobs.insert("hash".into(), Arc::clone(&page));
+    let route = with_policy(&[&upstream], policy);
+    rig.add("a.test", Route { tls: true, ..route });
+    with_certificate(&rig, &authority, "a.test", 1);
+    let owners = Arc::strong_count(&page);
+
+    speak_with_window(&rig, &authority, 1_024, async |mut sender| {
+        let mut unread = Vec::new();
+        for _ in 0..8 {
+            let request = Request::get("https://a.test/").header("accept", "text/html");
+            let request = request.body(Empty::<Bytes>::new()).unwrap();
+            unread.push(sender.send_request(request).await.unwrap());
+        }
+
+        assert_eq!(Arc::strong_count(&page), owners + unread.len());
+    });
+}
+
+#[test]
+fn not_modified_varies_like_the_compressed_response() {
+    let upstream = responding("304 Not Modified\r\nETag: \"1\"\r\n\r\n");
+    let rig = Rig::single(&upstream);
+    let mut client = rig.client();
+
+    client.send(&request(
+        "Accept-Encoding: gzip\r\nIf-None-Match: \"1\"\r\n",
+    ));
+
+    let response = client.bodiless();
+    assert_eq!(response.header("etag"), ["\"1\""]);
+    assert_eq!(response.header("vary"), ["Accept-Encoding"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -12,6 +12,7 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use jaco_adapters::ingress::IngressLimits;
 use jaco_core::id::Domain;
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::support::{
     Authority, Body, DEADLINE, Rig, Upstream, large, ok, secure, speak, speak_with_window,
@@ -94,6 +95,51 @@ fn regression_over_a_hundred_headers_pass_over_http2() {
         assert_eq!(response.headers()["x-199"], "199");
     });
     assert_eq!(upstream.request().header("x-199"), ["199"]);
+}
+
+#[test]
+fn oversized_cookies_get_431_and_keep_the_connection() {
+    let authority = Authority::new();
+    let upstream = Upstream::text("one");
+    let rig = rig(&authority, &upstream, IngressLimits::default());
+
+    speak(&rig, &authority, |mut sender| async move {
+        for (cookies, status) in [(18, 431), (1, 200)] {
+            let mut request = request("GET", "/", empty());
+            for number in 0..cookies {
+                let cookie = format!("c{number}={}", "x".repeat(4_000));
+                request
+                    .headers_mut()
+                    .append("cookie", cookie.parse().unwrap());
+            }
+
+            assert_eq!(sender.send_request(request).await.unwrap().status(), status);
+        }
+    });
+}
+
+#[test]
+fn upload_can_end_after_an_early_refusal() {
+    let authority = Authority::new();
+    let upstream = Upstream::text("one");
+    let rig = rig(&authority, &upstream, IngressLimits::default());
+
+    speak(&rig, &authority, |mut sender| async move {
+        let discard_ends = Instant::now() + Duration::from_secs(2);
+        let (chunks, body) = tokio::sync::mpsc::channel(1);
+        let body = StreamBody::new(ReceiverStream::new(body)).boxed_unsync();
+        let upload = Request::post("https://unrouted.test/").body(body).unwrap();
+        let response = sender.send_request(upload).await.unwrap();
+        assert_eq!(response.status(), StatusCode::NOT_FOUND);
+
+        // A reset of the stream would arrive before this response, and close the channel.
+        let other = sender.send_request(request("GET", "/", empty())).await;
+        assert_eq!(text(other.unwrap()).await, "one");
+        for _ in 0..4 {
+            let sent = chunks.send(Ok(Frame::data(Bytes::from("more")))).await;
+            assert!(sent.is_ok() || Instant::now() >= discard_ends);
+        }
+    });
 }
 
 #[test]

@@ -269,8 +269,10 @@ fn compression_is_skipped_where_it_would_harm() {
         assert!(is_unchanged(response), "{headers}");
     }
     let html = page("Content-Type: text/html");
-    let cross_site = format!("{accept}Sec-Fetch-Site: cross-site\r\nCookie: a=b\r\n");
-    assert!(is_unchanged(Rig::single(&html).ask(&request(&cross_site))));
+    for credentials in ["Cookie: a=b", "Authorization: Basic YTpi"] {
+        let cross_site = format!("{accept}Sec-Fetch-Site: cross-site\r\n{credentials}\r\n");
+        assert!(is_unchanged(Rig::single(&html).ask(&request(&cross_site))));
+    }
     assert!(is_unchanged(Rig::single(&html).get("/")));
     let disabled = rig(&html, policy("compress: false"));
     assert!(is_unchanged(disabled.ask(&request(accept))));

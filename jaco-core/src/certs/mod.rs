@@ -16,7 +16,7 @@ mod preflight;
 mod renewal;
 pub mod retries;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,16 +172,29 @@ pub fn plan_with_zones(
     let due = idle.filter_map(|certificate| {
         let action = next(state, settings, zones, certificate, now);
         if demand.find(&certificate.domain).is_some() {
-            Some((true, next_on_demand(certificate, action, now)?))
+            Some((true, certificate, next_on_demand(certificate, action, now)?))
         } else {
             let action = action.filter(|it| is_expiry(it) || is_routed(state, certificate));
-            Some((false, action?))
+            Some((false, certificate, action?))
         }
     });
     let mut due: Vec<_> = due.collect();
-    // The cluster's own domains go before those of its customers.
-    due.sort_by_key(|(is_on_demand, _)| *is_on_demand);
-    for (_, action) in due {
+    due.sort_by_key(|(is_on_demand, ..)| *is_on_demand);
+
+    // The cluster's own domains go before those of its customers, and deployments take turns.
+    let mut turns: BTreeMap<&str, usize> = BTreeMap::new();
+    for certificate in busy.iter().filter_map(|domain| state.certs.get(domain)) {
+        *turns.entry(certificate.deployment.as_str()).or_default() += 1;
+    }
+    let mut queue = Vec::new();
+    for (is_on_demand, certificate, action) in due {
+        let turn = turns.entry(certificate.deployment.as_str()).or_default();
+        queue.push(((is_on_demand, *turn), action));
+        *turn += 1;
+    }
+    queue.sort_by_key(|(position, _)| *position);
+
+    for (_, action) in queue {
         let Some(action) = with_account(state, action, &mut registering) else {
             continue;
         };

@@ -15,6 +15,7 @@ use jaco_core::cluster::certs::{AccountKey, CertStep, Environment, Issued, Renew
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
 use jaco_core::node::ingress;
+use jaco_core::ports::certificate_authority::Refusal;
 use jaco_core::time::Timestamp;
 use jaco_core::view::cert;
 use jaco_core::view::status::status;
@@ -290,6 +291,38 @@ fn concurrent_orders_are_limited() {
         .cloned()
         .collect();
     assert_eq!(plan(&cluster.state, &settings(), &busy, cluster.now), []);
+}
+
+#[test]
+fn deployments_take_turns_with_their_orders() {
+    let mut cluster = shop();
+    let names: Vec<String> = (0..30).map(|number| format!("d{number}.test")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    cluster.deploy(spec("many", &names)).unwrap();
+    let busy = names[..7].iter().map(|&name| name.into()).collect();
+
+    let next = plan(&cluster.state, &settings(), &busy, cluster.now);
+
+    assert_eq!(next.len(), 1);
+    assert_eq!(next[0].domain(), Some(&domain()));
+}
+
+#[test]
+fn placed_order_outlasts_a_busy_ca() {
+    let now = Timestamp(1_000_000);
+    let pause = |retry_after: Option<Duration>| {
+        let refusal = Refusal {
+            rate_limited: true,
+            retry_at: retry_after.map(|wait| now + wait),
+            ..Refusal::new(Stage::Order, "busy")
+        };
+        retries::poll_pause(&refusal, now)
+    };
+
+    assert_eq!(pause(Some(Duration::ZERO)), Some(Duration::from_secs(5)));
+    assert_eq!(pause(Some(2 * MINUTE)), Some(2 * MINUTE));
+    assert_eq!(pause(Some(DAY)), None);
+    assert_eq!(pause(None), None);
 }
 
 #[test]

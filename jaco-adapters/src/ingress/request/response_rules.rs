@@ -24,8 +24,8 @@ pub(super) struct ResponseRules {
     is_tls: bool,
     pub(super) html: HtmlPreference,
     origin: Option<HeaderValue>,
-    /// The request's authority and the route's path, if the service's redirects need that prefix.
-    pub(super) stripped: Option<(String, String)>,
+    /// The client's view of the route, if the service's redirects need its prefix.
+    pub(super) stripped: Option<redirect::PrefixedSite>,
     /// Cookies to set: the sticky one, and those of the authentication server.
     pub(super) cookies: Vec<HeaderValue>,
     /// The user that basic authentication has identified.
@@ -102,10 +102,10 @@ impl ResponseRules {
     }
 
     fn restore_prefix(&self, headers: &mut HeaderMap) {
-        if let Some((authority, prefix)) = &self.stripped
+        if let Some(site) = &self.stripped
             && let Some(location) = headers.get(LOCATION)
             && let Ok(location) = std::str::from_utf8(location.as_bytes())
-            && let Some(location) = redirect::with_prefix(location, authority, prefix)
+            && let Some(location) = site.location(location)
         {
             change_headers(headers, [("location", location)]);
         }

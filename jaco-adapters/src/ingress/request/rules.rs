@@ -67,7 +67,7 @@ impl RoutedRequest<'_> {
             self.was_tls,
         )));
         if policy.rules.prefix_redirects {
-            rules.stripped = Some((self.authority(), route.path.clone()));
+            rules.stripped = Some(redirect::PrefixedSite::new(self.origin(), route));
         }
 
         let shared = &self.context.shared;

@@ -164,9 +164,9 @@ impl CertIssuer {
             }
             Ok(None) => return tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
             // The order remains valid, and the plan ends it if the CA stays down.
-            Err(refusal) if let Some(pause) = retries::pause_after(&refusal, 1, clock.now()) => {
+            Err(refusal) if let Some(pause) = retries::poll_pause(&refusal, clock.now()) => {
                 tracing::warn!(subsystem = "acme", %domain, %refusal, "failed to poll order");
-                return tokio::time::sleep(pause.max(certs::ORDER_RETRY_AFTER)).await;
+                return tokio::time::sleep(pause).await;
             }
             Err(refusal) => {
                 self.drop_unknown_account(&order.account, &refusal).await;

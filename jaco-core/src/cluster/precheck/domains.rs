@@ -42,7 +42,8 @@ pub(super) fn check(
         );
         return Err(denied(message));
     }
-    check_login_servers(state, spec, current, rights)
+    check_login_servers(state, spec, current, rights)?;
+    check_skipped_rules(state, spec, rights)
 }
 
 /// Checks that each new `forward_auth` names a domain that has a route, or that the token lists.
@@ -68,6 +69,44 @@ fn check_login_servers(
              first, or use a token for all deployments"
         ))),
     }
+}
+
+/// Checks that no `forward_auth` leads past the rules of another deployment's route, which do not
+/// apply to such a request. A URL that is already a login server is meant for that.
+fn check_skipped_rules(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    rights: &Rights,
+) -> Result<(), Error> {
+    let mut accepted = BTreeSet::new();
+    let mut with_rules = BTreeSet::new();
+    for deployment in state.deployments.values() {
+        for route in &deployment.spec().routes {
+            accepted.extend(login_url(route));
+
+            let rules = &route.rules;
+            let has_rules = rules.rate_limit.is_some() || !rules.request_headers.is_empty();
+            if has_rules && !rights.covers(&deployment.name) {
+                with_rules.insert(route.domain.as_str());
+            }
+        }
+    }
+
+    for url @ (domain, _) in spec.routes.iter().filter_map(login_url) {
+        if with_rules.contains(domain) && !accepted.contains(&url) && !rights.lists_domain(domain) {
+            return Err(denied(format!(
+                "forward_auth would skip the rate_limit or request_headers of \"{domain}\"; apply \
+                 it once with a token for all deployments"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the domain and the path of a route's login server.
+fn login_url(route: &RouteSpec) -> Option<(&str, &str)> {
+    let rules = &route.rules;
+    Some((rules.auth_domain()?, &rules.forward_auth.as_ref()?.path))
 }
 
 fn denied(message: String) -> Error {

@@ -184,11 +184,15 @@ fn password(field: &str) -> Result<PasswordEntry<'_>, &'static str> {
 /// Parses a hash of the form `$id$…`.
 fn modular_hash(text: &str) -> Result<PasswordEntry<'_>, &'static str> {
     let is_within = |number: &str, most: u32| number.parse().is_ok_and(|value: u32| value <= most);
+    let is_salt_character = |byte: u8| byte.is_ascii_alphanumeric() || b"./+=,-".contains(&byte);
 
     match text.split('$').collect::<Vec<_>>()[..] {
         ["", "2a" | "2b" | "2y", _, hash] if hash.len() != 53 => Err(INCOMPLETE),
         ["", "apr1" | "1", _, hash] if hash.len() != 22 => Err(INCOMPLETE),
         ["", "5" | "6", .., hash] if !matches!(hash.len(), 43 | 86) => Err(INCOMPLETE),
+        ["", "5" | "6", .., salt, _] if !salt.bytes().all(is_salt_character) => {
+            Err("the salt has a character that is not supported; use `htpasswd -B`")
+        }
         ["", "apr1", salt, hash] => Ok(PasswordEntry::Stored(StoredPassword::Apr1 { salt, hash })),
         ["", "1", salt, hash] => Ok(PasswordEntry::Md5Crypt { salt, hash }),
         ["", "2a" | "2b" | "2y", cost, _] if is_within(cost, MAX_BCRYPT_COST) => {

@@ -11,8 +11,8 @@ use crate::id::{DeploymentName, Domain};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
 
 /// Records the owner of each login server in `spec`. While no deployment has a domain, its former
-/// owner is kept. Returns a notice for each server that is missing, unusable or has a new
-/// owner.
+/// owner is kept, or else only `spec` itself may become the owner. Returns a notice for each server
+/// that is missing, unusable or has a new owner.
 pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> {
     if (spec.routes.iter()).all(|route| route.rules.auth_domain().is_none()) {
         return BTreeSet::new();
@@ -48,7 +48,7 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> 
         let (now, before) = (owners.get(domain), former.get(domain).copied());
         notices.extend(match (now, before) {
             (None, _) => Some(unrouted(domain)),
-            (Some(now), Some(before)) if now != before => Some(format!(
+            (Some(now), Some(before)) if now != before && *before != spec.name => Some(format!(
                 "deployment {now} replaces {before} as the login server at {domain}"
             )),
             _ => None,
@@ -56,14 +56,17 @@ pub fn pin(state: &ClusterState, spec: &mut DeploymentSpec) -> BTreeSet<String> 
 
         // An older leader would reject the field.
         if state.supports_format_2() {
-            rules.auth_owner = now.or(before).cloned();
+            rules.auth_owner = Some(now.or(before).unwrap_or(&spec.name).clone());
         }
     }
     notices
 }
 
 fn unrouted(domain: &str) -> String {
-    format!("no deployment routes {domain}, which forward_auth names, so requests get 503")
+    format!(
+        "no deployment routes {domain}, which forward_auth names, so requests get 503; apply the \
+         login server, and then this deployment again"
+    )
 }
 
 /// Returns a sentence if `owner` has the domain of the `forward_auth` of `route`, but does not
@@ -100,7 +103,7 @@ pub(crate) fn problem(state: &ClusterState, route: &RouteSpec) -> Option<String>
     match (live_specs(state).find(has_domain), &route.rules.auth_owner) {
         (None, _) => Some(unrouted(domain)),
         (Some(now), Some(before)) if now.name != *before => Some(format!(
-            "{domain}, which forward_auth names, has moved from deployment {before} to {}, so \
+            "{domain}, which forward_auth names, belongs to deployment {} and not to {before}, so \
              requests get 503 until this deployment is applied again",
             now.name
         )),

@@ -2,7 +2,7 @@
 //!
 //! Invariant (`tests/route_rules_props.rs`): no request changes the host that it is redirected to.
 
-use super::covers;
+use super::{Route, covers};
 use crate::manifest::route_rules::Redirect;
 
 /// The parts of a request that a redirect can keep.
@@ -46,36 +46,74 @@ pub fn status(redirect: &Redirect, method: &str) -> u16 {
     }
 }
 
-/// Returns the `Location` of a service with the `prefix` that the route stripped, or `None` if it
-/// stays as it is. `authority` is the host of the request, with its port if it has one.
-pub fn with_prefix(location: &str, authority: &str, prefix: &str) -> Option<String> {
-    let schemes = ["https://", "http://", "//"];
-    let (origin, target) = match schemes
-        .iter()
-        .find_map(|scheme| location.strip_prefix(scheme))
-    {
-        Some(rest) => {
-            let (site, target) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-            let origin = &location[..location.len() - target.len()];
-            is_same_site(site, authority).then_some((origin, target))?
-        }
-        None => location.starts_with('/').then_some(("", location))?,
-    };
+/// The URL at which a client reaches a service whose route strips a prefix.
+#[derive(Clone, Debug)]
+pub struct PrefixedSite {
+    origin: String,
+    prefix: String,
+    service_port: Option<u16>,
+}
 
-    match target.split(['?', '#']).next()? {
-        "" => Some(format!("{origin}{prefix}/{target}")),
-        // A service that reads `X-Forwarded-Prefix` has already added it.
-        path if covers(prefix, path) => None,
-        _ => Some(format!("{origin}{prefix}{target}")),
+impl PrefixedSite {
+    /// Describes a request to `route` at an origin such as `https://example.com`.
+    pub fn new(origin: String, route: &Route) -> Self {
+        Self {
+            origin,
+            prefix: route.path.clone(),
+            service_port: route
+                .upstreams
+                .first()
+                .map(|upstream| upstream.address.port()),
+        }
+    }
+
+    /// Returns the `Location` of the service as the client needs it, or `None` if it is relative or
+    /// leads to another site.
+    pub fn location(&self, location: &str) -> Option<String> {
+        let mut schemes = ["https://", "http://", "//"].into_iter();
+        let (origin, target) = match schemes.find_map(|scheme| location.strip_prefix(scheme)) {
+            Some(rest) => {
+                let target = &rest[rest.find(['/', '?', '#']).unwrap_or(rest.len())..];
+                let origin = &location[..location.len() - target.len()];
+                (self.origin_for(origin)?, target)
+            }
+            None => location.starts_with('/').then_some(("", location))?,
+        };
+
+        let prefix = &self.prefix;
+        Some(match target.split(['?', '#']).next()? {
+            "" => format!("{origin}{prefix}/{target}"),
+            // A service that reads `X-Forwarded-Prefix` has already added it.
+            path if covers(prefix, path) => format!("{origin}{target}"),
+            _ => format!("{origin}{prefix}{target}"),
+        })
+    }
+
+    /// Returns the origin for the client if `redirected` means this site. Servers such as nginx
+    /// write the scheme and the port at which they listen themselves.
+    fn origin_for<'a>(&'a self, redirected: &'a str) -> Option<&'a str> {
+        let (host, port) = host_and_port(redirected)?;
+        let (own_host, own_port) = host_and_port(&self.origin)?;
+        let leads_to_ingress = [own_port, 80, 443].contains(&port);
+        let is_same_site = host.eq_ignore_ascii_case(own_host)
+            && (leads_to_ingress || Some(port) == self.service_port);
+
+        let drops_tls = self.origin.starts_with("https:") && redirected.starts_with("http:");
+        let origin = if leads_to_ingress && !drops_tls {
+            redirected
+        } else {
+            &self.origin
+        };
+        is_same_site.then_some(origin)
     }
 }
 
-/// Returns true if the authority in a redirect leads back to the ingress that got the request.
-fn is_same_site(redirected: &str, requested: &str) -> bool {
-    let (host, port) = redirected.split_once(':').unwrap_or((redirected, "443"));
-    let (own_host, own_port) = requested.split_once(':').unwrap_or((requested, "443"));
+/// Splits an origin. Either default port counts as 443.
+fn host_and_port(origin: &str) -> Option<(&str, u16)> {
+    let (_, authority) = origin.split_once("//")?;
+    let (host, port) = authority.split_once(':').unwrap_or((authority, "443"));
 
-    host.eq_ignore_ascii_case(own_host) && [own_port, "80", "443"].contains(&port)
+    Some((host, port.parse().ok()?))
 }
 
 /// Returns true if a request for exactly the stripped prefix is redirected to add a slash. Only a
