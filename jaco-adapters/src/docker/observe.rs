@@ -8,7 +8,9 @@ use bollard::models::{
     ContainerInspectResponse, ContainerState, ContainerStateStatusEnum, ContainerSummary,
     HealthConfig, HealthStatusEnum, SystemInfo,
 };
-use bollard::query_parameters::{InspectContainerOptions, ListContainersOptionsBuilder};
+use bollard::query_parameters::{
+    InspectContainerOptions, ListContainersOptionsBuilder, TopOptions,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
@@ -25,6 +27,10 @@ use super::inspections::InspectionCache;
 const DEFAULT_RETRIES: i64 = 3;
 /// The start of the output of a health check that the engine was too slow to start.
 const CHECK_NOT_STARTED: &str = "timed out starting health check";
+/// The same for a check that took too long. Engine 20.10 also uses it if the check never started.
+const CHECK_TIMED_OUT: &str = "Health check exceeded timeout";
+/// Time in which a working containerd lists the processes of a container.
+const PROCESS_LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time for which an engine that answers a ping is assumed to be unchanged. The engine starts four
 /// programs to describe itself.
@@ -130,7 +136,15 @@ async fn inspect(
     let inspection = docker.inspect_container(&id, None::<InspectContainerOptions>);
     match engine.within(SHORT_TIMEOUT, inspection).await {
         Ok(container) => {
-            let seen = observed(container);
+            let has_timed_out = has_check_timed_out(&container);
+            let mut seen = observed(container);
+            if has_timed_out
+                && seen.health == Some(HealthStatus::Unhealthy)
+                && has_stalled(docker, cache, &id).await
+            {
+                seen.health = Some(HealthStatus::Unchecked);
+            }
+
             cache.finish(began, &seen);
             Ok(Some(seen))
         }
@@ -147,6 +161,28 @@ async fn inspect(
         }
         Err(failure) => Err(failure),
     }
+}
+
+fn has_check_timed_out(container: &ContainerInspectResponse) -> bool {
+    let last_output = || {
+        let health = container.state.as_ref()?.health.as_ref()?;
+        health.log.as_ref()?.last()?.output.as_deref()
+    };
+    last_output().is_some_and(|output| output.starts_with(CHECK_TIMED_OUT))
+}
+
+/// Returns true if containerd does not respond for a container, or did not earlier in this streak
+/// of failed checks. The node's own checks then determine the health.
+async fn has_stalled(docker: &Docker, cache: &InspectionCache, id: &str) -> bool {
+    let before = cache.last_seen_running(id).and_then(|seen| seen.health);
+    if before == Some(HealthStatus::Unchecked) {
+        return true;
+    }
+
+    let listed = docker.top_processes(id, None::<TopOptions>);
+    tokio::time::timeout(PROCESS_LIST_TIMEOUT, listed)
+        .await
+        .is_err()
 }
 
 fn is_listed_as(summary: &ContainerSummary, status: ContainerStateStatusEnum) -> bool {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use jaco_core::ports::container_runtime::HealthStatus;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -9,10 +10,17 @@ use super::*;
 use crate::docker::inspections::InspectionCache;
 use crate::docker::observe::observe;
 
+/// A container whose health checks have timed out.
+const TIMED_OUT: &str = r#"{"Id": "a", "State": {"Status": "running", "Health": {
+    "Status": "unhealthy", "FailingStreak": 3,
+    "Log": [{"Output": "Health check exceeded timeout (3s)"}]}}}"#;
+
 /// The fake engine's response to a request about one container.
 #[derive(Clone, Copy)]
 enum StubBehaviour {
     Answers,
+    /// Answers whatever does not need containerd.
+    Stalls,
     Refuses,
     Disconnects,
     Hangs,
@@ -72,7 +80,8 @@ async fn answer(stream: UnixStream, behaviour: StubBehaviour) {
     let (status, body) = match behaviour {
         _ if first.contains("/version") => ("200 OK", r#"{"ApiVersion":"1.41"}"#),
         _ if first.contains("/containers/json") => ("200 OK", r#"[{"Id":"a","State":"running"}]"#),
-        StubBehaviour::Answers => ("200 OK", r#"{"Id":"a","State":{"Status":"running"}}"#),
+        StubBehaviour::Stalls if first.contains("/top") => std::future::pending().await,
+        StubBehaviour::Answers | StubBehaviour::Stalls => ("200 OK", TIMED_OUT),
         StubBehaviour::Refuses => ("500 Internal Server Error", r#"{"message":"no"}"#),
         StubBehaviour::Disconnects => return,
         StubBehaviour::Hangs => std::future::pending().await,
@@ -127,4 +136,21 @@ async fn unanswered_inspection_repeats_the_last_one() {
 
     assert_eq!(after.len(), 1);
     assert_eq!(after, before);
+}
+
+#[tokio::test]
+async fn check_that_times_out_in_containerd_is_no_failure() {
+    let cache = InspectionCache::default();
+
+    for (behaviour, health) in [
+        (StubBehaviour::Answers, HealthStatus::Unhealthy),
+        (StubBehaviour::Stalls, HealthStatus::Unchecked),
+        (StubBehaviour::Answers, HealthStatus::Unchecked),
+    ] {
+        let (_stub, lifecycle) = Stub::start("stalled", behaviour);
+        cache.invalidate("a");
+
+        let seen = observe(&lifecycle.engine, &"cluster".into(), &cache).await;
+        assert_eq!(seen.unwrap()[0].health, Some(health));
+    }
 }

@@ -93,7 +93,7 @@ pub(super) async fn handle(
     if !kind.http2 && (unread.is_some() || context.in_flight.is_shutting_down()) {
         // hyper closes the connection if the request body was not fully read, so announce that.
         headers::end_connection(&mut response);
-    } else if let Some(upload) = unread.filter(|_| !kind.grpc || !response.status().is_success()) {
+    } else if let Some(upload) = unread.filter(|_| !response.status().is_success()) {
         tokio::task::spawn_local(upload.discard());
     }
 
