@@ -85,8 +85,11 @@ fn disk_that_returns_during_a_restore_keeps_its_data() {
     transcript::run(&bed, &project, AFTER_THE_RETURN);
 }
 
+/// The service has no network, because the restore would re-create it while Docker is stopping.
+/// Docker can then keep half of a network, whose bridge it never creates again.
 const BEFORE_THE_LOSS: &str = "
 node-1$ jaco volume store $DATA.store; project shop \"backup: '0 0 1 1 *'\"
+node-1$ sed -i 's/db: {/&network_mode: none, /' compose.yaml
 node-1$ jaco apply jaco.yaml --wait; inside 'echo old >table'; jaco volume snapshot shop
 node-1$ inside 'echo new >table'
 ";

@@ -301,9 +301,16 @@ fn short_limits() -> IngressLimits {
 #[test]
 fn stalled_http2_stream_is_reset_alone() {
     let authority = Authority::new();
-    let upstream = Upstream::answering(|_| Some(ok(&"x".repeat(16 << 20))));
+    let upstream = Upstream::answering(|request| match request.first() {
+        "GET /paused HTTP/1.1" => Some("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\na".to_owned()),
+        _ => Some(ok(&"x".repeat(16 << 20))),
+    });
     let rig = rig(&authority, &upstream, short_limits());
     speak(&rig, &authority, |mut sender| async move {
+        // Without an open response, the connection would be idle whenever a sleep takes too long.
+        let paused = sender.send_request(request("GET", "/paused", empty()));
+        let _paused = paused.await.unwrap();
+
         let stuck = sender
             .send_request(request("GET", "/", empty()))
             .await
