@@ -185,8 +185,8 @@ fn drop_lost_replicas<'a>(
     (waiting, stranded)
 }
 
-/// Drops the stranded replicas that have a replacement. For one that was serving, that must be one
-/// that already serves: if the node returns first, it has the only container that works.
+/// Drops the stranded replicas that have a replacement. A serving replica stays until its
+/// replacement serves: if the node returns first, it has the only container that works.
 fn drop_replaced(
     view: &ServiceView<'_>,
     stranded: Vec<&Arc<Replica>>,
