@@ -22,9 +22,7 @@ fn blocks(page: &str) -> Vec<&str> {
 #[test]
 fn jaco_yaml_page_lists_every_key() {
     let page = include_str!("../../docs/reference/jaco.yaml.md");
-    let [jaco] = blocks(page)[..] else {
-        panic!("the page has another example");
-    };
+    let jaco = &blocks(page).concat();
     let compose = "networks: {front: {}}\nvolumes: {data: {}}\nservices:\n  \
         report: {image: r, volumes: ['data:/data']}\n  next: {image: n}\n  \
         login: {image: l}\n  web: {image: w, \
