@@ -206,14 +206,19 @@ impl RaftShared {
     fn has_lost_majority(&self) -> bool {
         let metrics = self.metrics();
         let silent = metrics.last_quorum_acked.map(|at| at.elapsed());
-        let alone = metrics.membership_config.voter_ids().count() <= 1;
-        !alone && silent.is_some_and(|silent| silent > LEASE)
+        !has_one_voter(&metrics) && silent.is_some_and(|silent| silent > LEASE)
     }
 
     /// Returns the index that must be applied before a consistent read. Works only on the leader.
     pub(super) async fn read_index(&self) -> Result<u64, LeaderRefusal> {
+        // The only voter cannot lose its majority. It waits for a slow disk as long as a write
+        // does.
+        let is_alone = has_one_voter(&self.metrics());
+        let timeout = if is_alone { WRITE_TIMEOUT } else { LEASE };
+
         let read = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        match tokio::time::timeout(LEASE, read).await {
+        match tokio::time::timeout(timeout, read).await {
+            Err(_) if is_alone => Err(LeaderRefusal::NotLeader),
             Err(_) => Err(LeaderRefusal::QuorumLost),
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index().max(self.inherited_index())),
             Ok(Err(RaftError::Fatal(fatal))) => Err(LeaderRefusal::Failed(fatal.to_string())),
@@ -351,6 +356,10 @@ impl RaftShared {
         // This fails only if the state machine has stopped, which ends the process.
         let _ = state.wait_for(|state| state.index >= index).await;
     }
+}
+
+fn has_one_voter(metrics: &RaftMetrics<Types>) -> bool {
+    metrics.membership_config.voter_ids().count() <= 1
 }
 
 /// Rejects an oversized proposal before it is appended, since it would stall the log.
