@@ -18,6 +18,8 @@ ARM64 := aarch64-unknown-linux-gnu
 # The Rust target of each command line without a daemon, and the end of its file name.
 CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
 BENCH := $(RELEASE)/jaco-bench
+# Benchmarks and tests share one set of packages, because a different set would trigger a rebuild.
+BUILD_RELEASE = $(CARGO) build --release -p jaco-bin -p jaco-benches -p jaco-testkit
 CAPPED := prlimit --data=512000000
 JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
 JACO_TRAEFIK ?= $(CURDIR)/target/traefik/bin/traefik
@@ -28,9 +30,30 @@ NEXTEST := $(shell $(CARGO) nextest --version >/dev/null 2>&1 && echo yes)
 PROFILE ?= default
 TESTS := $(if $(NEXTEST),nextest run --no-fail-fast --test-threads $(THREADS) --profile $(PROFILE),test --no-fail-fast)
 
+MAIN_TARGETS := demo demo-stop lab build dist docs test test-all
+# Prints the targets whose names match a pattern, with their descriptions.
+LIST = awk -F':.*\#\# ' -v pattern='^($(1))$$' \
+	'NF > 1 && $$1 ~ pattern {printf "  make %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+
 .PHONY: help
-help: ## List the targets
-	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+help:
+	@$(foreach target,$(MAIN_TARGETS) help-[a-z]+,$(call LIST,$(target));)
+
+.PHONY: help-tests
+help-tests: ## List the long tests, comparisons with other tools and fuzzers
+	@$(call LIST,(test-|parity|fuzz|conformance|drill)[a-z0-9-]*)
+
+.PHONY: help-benches
+help-benches: ## List the benchmarks
+	@$(call LIST,bench[a-z-]*)
+
+.PHONY: help-soaks
+help-soaks: ## List the soak tests
+	@$(call LIST,soak[a-z-]*)
+
+.PHONY: help-all
+help-all: ## List every target
+	@$(call LIST,[a-z0-9-]+)
 
 .PHONY: deps
 deps: ## Install the Debian packages that demo, tests and lab need
@@ -63,14 +86,14 @@ dist-cli: ## Cross-build the command line for macOS and Windows into dist/
 version: ## Print the version
 	@echo $(VERSION)
 
-# All benchmarks share one set of packages, because a different set would trigger a rebuild.
 .PHONY: release
 release: ## Build jaco, jacod and the benchmarks with optimizations
-	@$(CARGO) build --release -p jaco-bin -p jaco-benches -p jaco-testkit
+	@$(BUILD_RELEASE)
 
+# This is usually a first build, which data for incremental builds only prolongs.
 .PHONY: demo
 demo: deps ## Bring up a cluster and fetch a page through it (NODES=3 for three hosts)
-	@$(CARGO) build -p jaco-bin $(if $(filter 1,$(NODES)),,-p jaco-testkit) --bins
+	@CARGO_INCREMENTAL=0 $(CARGO) build -p jaco-bin $(if $(filter 1,$(NODES)),,-p jaco-testkit) --bins
 	@packaging/demo.sh up $(NODES)
 
 .PHONY: demo-stop
@@ -86,6 +109,7 @@ lab: deps build ## Bring up an interactive three-host lab; `jaco-lab down` remov
 .PHONY: test
 test: deps ## Run every check, and all but the long tests
 	$(CARGO) fmt --all --check
+	packaging/lint.sh
 	$(CARGO) clippy --profile test --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --profile test --workspace --lib --bins --examples --no-deps --quiet
 	$(CARGO) $(TESTS) --workspace
@@ -105,12 +129,12 @@ test-compat: deps ## Check the API, the data and an upgrade of the last release
 test-apps: deps ## Take six real applications through updates and failures (APP=django for one)
 	@packaging/install-deps.sh debootstrap
 	@packaging/apps-root.sh target/apps/root
-	$(CARGO) test --workspace --test integration bed_apps::$(APP) -- \
+	$(CARGO) test --workspace --test integration long::apps::$(APP) -- \
 		--ignored --nocapture --test-threads 2
 
 .PHONY: test-behaviour
 test-behaviour: deps $(JACO_COMPOSE) ## Compare how small projects run with docker compose 5
-	JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --workspace --test integration bed_behaviour:: -- \
+	JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --workspace --test integration bed::containers::behaviour:: -- \
 		--include-ignored --nocapture
 
 $(JACO_COMPOSE):
@@ -122,12 +146,13 @@ test-clients: deps ## Use WebDAV and a browser behind oauth2-proxy (needs microm
 	@[ -d target/clients ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/clients \
 		--channel conda-forge oauth2-proxy rclone
 	JACO_CLIENTS=$(CURDIR)/target/clients/bin $(CARGO) test --workspace --test integration \
-		bed_clients:: -- --ignored --nocapture
+		bed::ingress::clients:: -- --ignored --nocapture
 
 .PHONY: test-machines
-test-machines: deps release $(RELEASED_PACKAGE) ## Run the package on emulated machines with Debian's kernel (JACO_KVM=1 is faster)
+test-machines: deps $(RELEASED_PACKAGE) ## Run the package on emulated machines with Debian's kernel (JACO_KVM=1 is faster)
+	$(BUILD_RELEASE) --bin jaco --bin jacod
 	JACO_BIN_DIR=$(CURDIR)/$(RELEASE) JACO_RELEASED_PACKAGE=$(CURDIR)/$(RELEASED_PACKAGE) \
-		$(CARGO) test --workspace --test integration bed_machines::package -- --ignored --nocapture
+		$(CARGO) test --workspace --test integration long::machines::package -- --ignored --nocapture
 
 $(RELEASED_PACKAGE):
 	@binaries=$$(packaging/released.sh $(RELEASED)); \
@@ -172,6 +197,10 @@ docs: ## Build the documentation as a site into target/site/
 	@[ -x "$(MDBOOK)" ] || $(CARGO) install mdbook@0.5.4 --locked --root target/mdbook \
 		--no-default-features --features search
 	@$(MDBOOK) build docs
+
+.PHONY: screenshot
+screenshot: deps ## Take the picture of the console in docs/images/ again
+	$(CARGO) test --workspace --test integration console_screenshot -- --ignored
 
 .PHONY: advisories
 advisories: ## Check dependencies for known vulnerabilities (needs cargo-deny and the network)
@@ -218,15 +247,15 @@ soak-pressure: deps release ## Load one node until a replica is moved (15 min)
 soak-contents: deps release ## Apply 16 MiB of configs repeatedly, with one member down (ROUNDS=10)
 	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) \
-		$(CARGO) test -p jaco-bin --test integration bed_contents -- --nocapture
+		$(CARGO) test -p jaco-bin --test integration long::blobs -- --nocapture
 
 .PHONY: soak-pool
 soak-pool: deps build ## Use all 253 addresses of a network at once
-	@$(CARGO) test -p jaco-bin --test integration bed_pools -- --ignored
+	@$(CARGO) test -p jaco-bin --test integration bed::network::pools -- --ignored
 
 .PHONY: drill-restore
 drill-restore: deps build ## Lose a cluster of three and restore it from a backup
-	@$(CARGO) test -p jaco-bin --test integration bed_backup
+	@$(CARGO) test -p jaco-bin --test integration bed::cluster::backup
 
 .PHONY: bench-apply
 bench-apply: deps release ## Time from apply to running containers, compared with Docker Swarm
@@ -248,7 +277,7 @@ bench-pause: deps release ## The longest pause of a PostgreSQL of 2 GB under loa
 soak-cuts: deps release ## Faults during copies, restores and promotions of a volume (ROUNDS=200)
 	@JACO_SOAK_ROUNDS=$(ROUNDS) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) \
-		$(CARGO) test -p jaco-bin --test integration bed_cuts -- --nocapture
+		$(CARGO) test -p jaco-bin --test integration long::cuts -- --nocapture
 
 .PHONY: bench-scale
 bench-scale: deps release ## Commands, memory and a restart with 1,000 replicas (20 min)
@@ -328,7 +357,7 @@ bench-mesh: deps release ## TCP over the encrypted mesh compared with the bare l
 .PHONY: parity-config
 parity-config: $(JACO_COMPOSE) ## Compare resolved files with docker compose 5 (JACO_COMPOSE=<path>, or micromamba)
 	@JACO_COMPOSE=$(JACO_COMPOSE) $(CARGO) test --quiet -p jaco-core --test integration \
-		manifest_reference -- --include-ignored --nocapture
+		manifest::reference -- --include-ignored --nocapture
 
 .PHONY: parity
 parity: parity-config deps build ## Also compare containers with those of docker-compose, key by key
@@ -341,7 +370,7 @@ parity-traefik: deps ## Compare Traefik with the routes that init writes (JACO_T
 	@[ -x $(JACO_TRAEFIK) ] || micromamba create --quiet --yes --prefix $(CURDIR)/target/traefik \
 		--channel conda-forge traefik=3
 	@JACO_TRAEFIK=$(JACO_TRAEFIK) $(CARGO) test --quiet --workspace --test integration \
-		bed_traefik -- --ignored --nocapture
+		bed::ingress::traefik -- --ignored --nocapture
 
 .PHONY: soak-sim
 soak-sim: release ## Simulate clusters under faults (SEEDS=20000)

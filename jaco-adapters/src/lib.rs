@@ -12,9 +12,9 @@ pub mod api;
 #[cfg(target_os = "linux")]
 pub mod backup;
 #[cfg(target_os = "linux")]
-mod command;
+pub mod blobs;
 #[cfg(target_os = "linux")]
-pub mod contents;
+mod command;
 #[cfg(target_os = "linux")]
 pub mod dns;
 #[cfg(target_os = "linux")]
@@ -45,3 +45,7 @@ pub mod transport;
 pub mod webhook;
 #[cfg(target_os = "linux")]
 pub mod wireguard;
+
+/// The former name of [`blobs`].
+#[cfg(target_os = "linux")]
+pub use blobs as contents;

@@ -8,7 +8,9 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use jaco_core::node::log_archive::{self, LogSegment, SEGMENT_BYTES, SegmentFilter, SegmentUpdate};
+use jaco_core::node::containers::log_archive::{
+    self, LogSegment, SEGMENT_BYTES, SegmentFilter, SegmentUpdate,
+};
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::{BlobStore, DataDisk, LogArchive};
 use prost::Message;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use jaco_adapters::system::HostUsage;
-use jaco_core::node::usage::Counters;
+use jaco_core::node::health::usage::Counters;
 use jaco_core::ports::SystemProbe;
 
 fn write(root: &Path, path: &str, text: &str) {

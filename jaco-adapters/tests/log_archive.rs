@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use jaco_adapters::log_archive::ZstdLogArchive;
-use jaco_core::node::log_archive::{
+use jaco_core::node::containers::log_archive::{
     LogCursor, LogOrigin, LogSegment, SegmentFilter, SegmentUpdate, SegmentWriter,
 };
 use jaco_core::ports::container_logs::LogLine;

@@ -13,7 +13,7 @@ use jaco_core::cluster::node::NodeCondition;
 use jaco_core::id::{NodeName, ServiceName};
 use jaco_core::manifest::spec::{NetworkMode, Resources, ServiceSpec};
 use jaco_core::manifest::{Bundle, parse, spec_hash};
-use jaco_core::node::dns::zones;
+use jaco_core::node::network::dns::zones;
 use jaco_core::scheduler::{Planner, plan};
 use jaco_testkit::builders::{Cluster, deployment, service};
 

@@ -5,8 +5,11 @@
 pub mod access;
 pub mod backoff;
 pub mod certs;
+pub mod cidr;
 pub mod cluster;
 pub mod context;
+pub mod embed;
+mod engine;
 pub mod error;
 #[doc(hidden)]
 pub mod hash;
@@ -16,8 +19,10 @@ pub mod manifest;
 pub mod migration;
 pub mod node;
 pub mod notify;
+mod path_spellings;
 pub mod ports;
 pub mod provision;
+pub mod random;
 pub mod release;
 mod renamed;
 pub mod scheduler;
@@ -30,3 +35,4 @@ pub mod typed_time;
 pub mod use_cases;
 pub mod view;
 pub mod volumes;
+mod web_url;

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
+use crate::web_url::WebUrl;
 
 /// The name of a release's checksum file, which is in the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
@@ -75,7 +76,7 @@ impl Release {
     pub fn at(url: &str) -> Result<Self, Error> {
         let parts = || {
             let (base, file) = url.rsplit_once('/')?;
-            let is_web = base.starts_with("https://") || base.starts_with("http://");
+            let is_web = WebUrl::split(base).is_some();
             let name = file.strip_suffix(".tar.gz")?;
             let (version, architecture) = name.strip_prefix("jaco-v")?.rsplit_once("-linux-")?;
             is_web.then_some(Self {

@@ -17,7 +17,7 @@ use jaco_core::manifest::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountSource, NetworkAttachment, NetworkMode, NetworkSpec,
     Placement, PullPolicy, Resources, RestartPolicy, ServiceKind, ServiceSpec, UpdateConfig,
 };
-use jaco_core::node::replacement;
+use jaco_core::node::containers::replacement;
 use jaco_core::scheduler::{Planner, decide, plan};
 use jaco_core::time::Timestamp;
 

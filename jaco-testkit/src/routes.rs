@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::Content;
 use jaco_core::manifest::{Bundle, parse};
-use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::node::ingress::route_rules::RoutePolicy;
 use jaco_core::node::ingress::{Route, Upstream};
 
 /// The header lines that pass the basic authentication of [`with_all_rules`], and that ask for its

@@ -1,4 +1,4 @@
-//! Checks that there are no import cycles between files.
+//! Checks that there are no import cycles between files, and that the core keeps its layers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -7,13 +7,42 @@ use std::path::{Path, PathBuf};
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// The source folders, each the root of a crate.
-const CRATES: [&str; 6] = [
+const CRATES: [&str; 9] = [
+    "jaco-daemon/src",
+    "jaco-client/src",
+    "jaco-cli/src",
     "jaco-core/src",
     "jaco-adapters/src",
     "jaco-bin/src",
     "jaco-testkit/src",
     "benches/src",
     "benches/src/bin/jaco-bench",
+];
+
+/// The layers of `jaco-core`, lowest first. A file imports only from its own layer and those before
+/// it. The longest path that matches a file determines its layer.
+const LAYERS: [(&str, &str); 7] = [
+    (
+        "values",
+        "backoff cidr error hash id images::reference path_spellings random release secret \
+         serde_text time trace typed_time web_url",
+    ),
+    ("manifests", "manifest"),
+    ("state", "cluster access engine images::registries"),
+    (
+        "rules",
+        "certs volumes scheduler::placement cluster::precheck::host node::containers::labels \
+         view::volume",
+    ),
+    (
+        "changes",
+        "cluster::apply cluster::backup::restore cluster::precheck",
+    ),
+    ("decisions", "images node notify scheduler view"),
+    (
+        "interfaces",
+        "context embed migration ports provision renamed use_cases",
+    ),
 ];
 
 /// The path of a module that has its own file. It is empty for the crate root.
@@ -58,14 +87,15 @@ impl File {
                 }
                 continue;
             }
-            let is_method = at > 0 && words[at - 1] == ".";
+            // Neither a method call nor a `mod` line uses an imported name.
+            let is_other_name = at > 0 && [".", "mod"].contains(&words[at - 1].as_str());
             let mut path = vec![words[at].clone()];
             while words.get(at + 1).is_some_and(|word| word == "::") && is_name(&words[at + 2]) {
                 at += 2;
                 path.push(words[at].clone());
             }
             at += 1;
-            let names = path.iter().filter(|word| is_name(word) && !is_method);
+            let names = path.iter().filter(|word| is_name(word) && !is_other_name);
             named.extend(names.cloned());
             if path.len() > 1 {
                 file.imports.push(path);
@@ -257,6 +287,36 @@ fn files_have_no_import_cycles() {
         let cycles = Crate(files).cycles();
         assert!(cycles.is_empty(), "{source}:\n{}", cycles.join("\n"));
     }
+}
+
+fn layer_of(module: &Module) -> usize {
+    let layer = (1..=module.len()).rev().find_map(|length| {
+        let path = module[..length].join("::");
+        LAYERS
+            .iter()
+            .position(|(_, paths)| paths.split(' ').any(|listed| listed == path))
+    });
+    layer.unwrap_or_else(|| panic!("add {module:?} to LAYERS"))
+}
+
+#[test]
+fn core_imports_only_from_lower_layers() {
+    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../jaco-core/src");
+    let mut files = BTreeMap::new();
+    read(&root, &root, &mut files);
+
+    let describe =
+        |module: &Module| format!("{} ({})", module.join("::"), LAYERS[layer_of(module)].0);
+    let mut violations = Vec::new();
+    for (module, imported) in Crate(files).edges() {
+        for other in imported.iter().filter(|other| !other.is_empty()) {
+            if layer_of(other) > layer_of(module) {
+                violations.push(format!("{} imports {}", describe(module), describe(other)));
+            }
+        }
+    }
+
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]

@@ -68,11 +68,32 @@ const CORE_CLOSURE: &[&str] = &[
 /// dev-dependency.
 const EDGES: &[(&str, &[&str])] = &[
     ("jaco-core", &[]),
-    ("jaco-adapters", &["jaco-core"]),
-    ("jaco-testkit", &["jaco-core"]),
+    ("jaco-daemon", &["jaco-core"]),
+    ("jaco-client", &["jaco-core"]),
     ("jaco-restic", &["jaco-core"]),
-    ("jaco-bin", &["jaco-core", "jaco-adapters", "jaco-restic"]),
+    ("jaco-cli", &["jaco-core", "jaco-client"]),
+    ("jaco-adapters", &["jaco-core", "jaco-client"]),
+    ("jaco-testkit", &["jaco-core", "jaco-daemon"]),
+    (
+        "jaco-bin",
+        &[
+            "jaco-core",
+            "jaco-daemon",
+            "jaco-cli",
+            "jaco-adapters",
+            "jaco-restic",
+        ],
+    ),
     ("embed-scheduler", &["jaco-core"]),
+];
+
+const PRODUCT_CRATES: [&str; 6] = [
+    "jaco-core",
+    "jaco-daemon",
+    "jaco-client",
+    "jaco-cli",
+    "jaco-adapters",
+    "jaco-bin",
 ];
 
 /// The modules of jaco-adapters that every adapter may use. They depend on no adapter.
@@ -115,24 +136,20 @@ fn text(value: &Value) -> &str {
 /// Returns the relative path and the text of every source file with this ending.
 pub(crate) fn files(ending: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
-    for top in [
-        "jaco-core",
-        "jaco-adapters",
-        "jaco-bin",
-        "jaco-testkit",
-        "benches",
-        "examples",
-    ] {
+    for top in PRODUCT_CRATES
+        .iter()
+        .chain(&["jaco-testkit", "benches", "examples"])
+    {
         walk(&root().join(top), ending, &mut found);
     }
     found
 }
 
-/// Returns the source files of core, adapters and binaries, without their test modules.
+/// Returns the source files of the product, without their test modules.
 fn product_sources() -> Vec<(String, String)> {
     let mut found = Vec::new();
-    for top in ["jaco-core/src", "jaco-adapters/src", "jaco-bin/src"] {
-        walk(&root().join(top), ".rs", &mut found);
+    for top in PRODUCT_CRATES {
+        walk(&root().join(top).join("src"), ".rs", &mut found);
     }
     found.retain(|(path, _)| {
         !path
@@ -322,29 +339,23 @@ fn defined_type(line: &str) -> Option<&str> {
 }
 
 #[test]
-fn adapters_are_named_in_wiring_only() {
-    for (path, source) in files(".rs") {
-        let is_wiring = path.ends_with("/wiring.rs") || path.contains("/wiring/");
-        if path.starts_with("jaco-bin/src") && !is_wiring {
+fn drivers_and_servers_are_supervised() {
+    for (path, source) in product_sources() {
+        if path.starts_with("jaco-daemon/src/drive/") || path.contains("daemon/wiring/") {
             assert!(
-                !source.contains("jaco_adapters"),
-                "{path} names jaco_adapters"
+                !source.contains("tokio::spawn"),
+                "{path}: use the supervisor"
             );
         }
     }
 }
 
 #[test]
-fn services_use_ports_and_drivers_are_supervised() {
-    for (path, source) in product_sources() {
-        if path.starts_with("jaco-bin/src/daemon/services/") {
-            assert!(!source.contains("wiring::"), "{path}: use a port");
-        }
-        if path.starts_with("jaco-bin/src/daemon/drive/") || path.contains("daemon/wiring/") {
-            assert!(
-                !source.contains("tokio::spawn"),
-                "{path}: use the supervisor"
-            );
+fn daemon_and_client_bring_neither_raft_nor_docker() {
+    for package in ["jaco-daemon", "jaco-client"] {
+        for (name, _) in built(package, "normal") {
+            let is_adapter = ["openraft", "redb", "bollard", "gotatun"].contains(&name.as_str());
+            assert!(!is_adapter, "{package} depends on {name}");
         }
     }
 }
@@ -379,16 +390,18 @@ fn files_have_a_module_doc_and_at_most_1000_lines() {
 #[test]
 fn every_test_file_is_compiled() {
     let sources = files(".rs");
-    let programs = sources
-        .iter()
-        .filter(|(path, _)| path.ends_with("/tests/main.rs"));
+    let programs = sources.iter().filter(|(path, _)| {
+        path.ends_with("/tests/main.rs") || path.contains("/tests/") && path.ends_with("/mod.rs")
+    });
     for (program, text) in programs {
-        let folder = program.trim_end_matches("main.rs");
+        let folder = program
+            .trim_end_matches("main.rs")
+            .trim_end_matches("mod.rs");
         let names = sources.iter().filter_map(|(path, _)| {
             let name = path.strip_prefix(folder)?.strip_suffix(".rs")?;
             Some(name.strip_suffix("/mod").unwrap_or(name))
         });
-        for name in names.filter(|name| *name != "main" && !name.contains('/')) {
+        for name in names.filter(|name| !["main", "mod"].contains(name) && !name.contains('/')) {
             let line = format!("mod {name};");
             assert!(text.contains(&line), "{program} lacks `{line}`");
         }
@@ -448,8 +461,20 @@ fn every_error_code_appears_in_a_test() {
         .filter(|code| **code != ErrorCode::Internal)
     {
         let variant = format!("ErrorCode::{code:?}");
-        let is_tested = |source: &str| source.contains(&variant) || source.contains(code.as_str());
-        assert!(tests.clone().any(is_tested), "no test expects {code}");
+        // A test of the command line expects the code inside a string.
+        let is_quoted = |line: &str| {
+            line.split('"')
+                .skip(1)
+                .step_by(2)
+                .any(|text| text.contains(code.as_str()))
+        };
+
+        let is_tested = tests
+            .clone()
+            .flat_map(str::lines)
+            .filter(|line| !line.trim_start().starts_with("//"))
+            .any(|line| line.contains(&variant) || is_quoted(line));
+        assert!(is_tested, "no test expects {code}");
     }
 }
 

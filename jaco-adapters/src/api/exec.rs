@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_client::transport::convert::root_cause;
+use jaco_client::transport::exec::{BUFFERED_MESSAGES, inputs, size_to_proto};
 use jaco_core::id::ReplicaId;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{
@@ -14,12 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::convert::root_cause;
 use crate::transport::proto::internal::node_client::NodeClient;
 use crate::transport::proto::v1 as proto;
 
-/// Number of messages buffered for a slow reader.
-const BUFFERED_MESSAGES: usize = 16;
 /// The interval at which an open stream checks that its token is still valid.
 pub(super) const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -44,13 +43,6 @@ fn size_from_proto(size: proto::TerminalSize) -> TerminalSize {
     TerminalSize {
         rows: cells(size.rows),
         columns: cells(size.columns),
-    }
-}
-
-fn size_to_proto(size: TerminalSize) -> proto::TerminalSize {
-    proto::TerminalSize {
-        rows: size.rows.into(),
-        columns: size.columns.into(),
     }
 }
 
@@ -159,35 +151,6 @@ impl ContainerExec for RemoteExec {
         let outputs = outputs.map_err(|status| RuntimeError::Refused(root_cause(&status)))?;
         Ok(Box::new(RemoteOutputs(outputs.into_inner())))
     }
-}
-
-/// Builds the request stream of a call: the start message, followed by the input.
-pub(super) fn inputs(
-    start: proto::ExecStart,
-    mut input: Box<dyn ExecInputs>,
-) -> ReceiverStream<proto::ExecInput> {
-    let (sender, receiver) = mpsc::channel(BUFFERED_MESSAGES);
-    tokio::spawn(async move {
-        let mut message = proto::ExecInput {
-            start: Some(start),
-            ..proto::ExecInput::default()
-        };
-        while sender.send(message).await.is_ok()
-            && let Some(next) = input.next().await
-        {
-            message = match next {
-                ExecInput::Data(data) => proto::ExecInput {
-                    data,
-                    ..proto::ExecInput::default()
-                },
-                ExecInput::Resize(size) => proto::ExecInput {
-                    resize: Some(size_to_proto(size)),
-                    ..proto::ExecInput::default()
-                },
-            };
-        }
-    });
-    ReceiverStream::new(receiver)
 }
 
 struct RemoteOutputs(Streaming<proto::ExecOutput>);

@@ -1,12 +1,5 @@
-//! The gRPC API: the daemon's server and the CLI's client.
+//! The servers of the gRPC API, and the calls between members. The client is in `jaco-client`.
 
-#[macro_use]
-mod stubs;
-
-mod archive;
-mod calls;
-pub mod client;
-mod convert;
 pub mod exec;
 #[cfg(target_os = "linux")]
 pub mod node;
@@ -15,4 +8,4 @@ pub mod server;
 #[cfg(target_os = "linux")]
 pub mod volumes;
 
-pub use client::Client;
+pub use jaco_client::{Client, client};

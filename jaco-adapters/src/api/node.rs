@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use jaco_client::transport::archive::{ReceivedArchive, send};
+use jaco_client::transport::convert::root_cause;
 use jaco_core::certs::Probed;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::bounds::MAX_CONTENTS;
+use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
-use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::RepositoryFiles;
@@ -31,8 +33,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming, async_trait};
 use zeroize::Zeroizing;
 
-use super::archive::{ReceivedArchive, send};
-use super::convert::root_cause;
 use super::exec::{self, Outputs, RemoteExec};
 use super::volumes::RemoteVolumes;
 use crate::transport::proto::internal as proto;

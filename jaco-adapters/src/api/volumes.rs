@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use jaco_client::transport::archive::{ReceivedArchive, send};
+use jaco_client::transport::convert::root_cause;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
@@ -18,8 +20,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::archive::{ReceivedArchive, send};
-use super::convert::root_cause;
 use crate::transport::Reply;
 use crate::transport::proto::internal as proto;
 use crate::transport::proto::internal::volumes_client::VolumesClient;

@@ -25,7 +25,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use jaco_core::node::dns::Zones;
+use jaco_core::node::network::dns::Zones;
 use jaco_core::ports::{DnsResponder, Meter};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, LocalOptions};
@@ -34,10 +34,11 @@ use tokio::sync::{mpsc, watch};
 use crate::transport::listeners::{self, Listeners, Listening, Serving};
 use forwarders::Forwarders;
 use listener::GatewaySockets;
-pub use lookup::UpstreamLookup;
-pub use providers::provider;
 use responder::Responder;
 use served::ServedZones;
+
+pub use lookup::UpstreamLookup;
+pub use providers::provider;
 
 /// The configuration of a responder.
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bollard::models::ContainerCreateBody;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::labels::{CLUSTER_LABEL, REPLICA_LABEL};
+use jaco_core::node::containers::labels::{CLUSTER_LABEL, REPLICA_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;

@@ -14,7 +14,7 @@ use bollard::models::ContainerInspectResponse;
 use bollard::query_parameters::{InspectContainerOptions, LogsOptions, LogsOptionsBuilder};
 use futures::{Stream, StreamExt};
 use jaco_core::id::ReplicaId;
-use jaco_core::node::labels::REPLICA_LABEL;
+use jaco_core::node::containers::labels::REPLICA_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::time::Timestamp;

@@ -8,7 +8,6 @@
 mod archives;
 mod attached;
 mod convert;
-mod copies;
 mod disks;
 mod engine;
 mod error;
@@ -37,6 +36,7 @@ mod watch;
 mod worker;
 mod worker_container;
 mod worker_privileges;
+mod writable_files;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -46,8 +46,8 @@ use async_trait::async_trait;
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
-use jaco_core::node::bridges::{Bridge, ObservedBridge};
-use jaco_core::node::usage::Counters;
+use jaco_core::node::health::usage::Counters;
+use jaco_core::node::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
     Archive, ContainerRequest, Disk, EngineVolume, LastRead, ObservedContainer, PullProgress,
@@ -56,15 +56,15 @@ use jaco_core::ports::container_runtime::{
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 use parking_lot::Mutex;
 
-pub use guard::{GUARD_COMMAND, run_guard};
-pub use launch::DockerHelpers;
-pub use worker_container::WORKER_COMMAND;
-
 use attached::Attached;
 use engine::DockerEngine;
 use files::FileStore;
 use inspections::InspectionCache;
 use lifecycle::Lifecycle;
+
+pub use guard::{GUARD_COMMAND, run_guard};
+pub use launch::DockerHelpers;
+pub use worker_container::WORKER_COMMAND;
 
 /// A client for one Docker Engine, with API 1.41 or later.
 #[derive(Debug)]

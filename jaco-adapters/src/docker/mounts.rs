@@ -11,7 +11,7 @@ use bollard::models::{
     MountVolumeOptions,
 };
 use jaco_core::manifest::spec::{BindSource, Mount, MountSource};
-use jaco_core::node::resolv_conf;
+use jaco_core::node::network::dns::resolv_conf;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
 

@@ -15,7 +15,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::spec::Resources;
-use jaco_core::node::labels::{CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL};
+use jaco_core::node::containers::labels::{
+    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_LABEL, SPEC_HASH_LABEL,
+};
 use jaco_core::ports::container_runtime::{ContainerStatus, HealthStatus, ObservedContainer};
 use jaco_core::time::Timestamp;
 

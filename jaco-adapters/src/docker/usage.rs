@@ -3,7 +3,7 @@
 use bollard::models::ContainerStatsResponse;
 use bollard::query_parameters::StatsOptionsBuilder;
 use futures::StreamExt;
-use jaco_core::node::usage::Counters;
+use jaco_core::node::health::usage::Counters;
 
 use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;

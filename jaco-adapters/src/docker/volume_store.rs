@@ -21,7 +21,7 @@ use futures::{StreamExt, TryStreamExt};
 use jaco_core::id::{ClusterId, DeploymentName, ReplicaId};
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
+use jaco_core::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};

@@ -7,7 +7,7 @@ use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::bounds::is_volume_name;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
+use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL, VOLUMES_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::EngineVolume;
 use jaco_core::volumes::ownership::is_own;

@@ -9,7 +9,7 @@ use bollard::Docker;
 use bollard::query_parameters::{EventsOptions, EventsOptionsBuilder};
 use futures::StreamExt;
 use jaco_core::id::ClusterId;
-use jaco_core::node::labels::CLUSTER_LABEL;
+use jaco_core::node::containers::labels::CLUSTER_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::RuntimeEvents;
 use tokio::sync::mpsc;

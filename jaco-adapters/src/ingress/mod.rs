@@ -43,28 +43,29 @@ use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::{Domain, ReplicaId};
 use jaco_core::manifest::spec::Protocol;
+use jaco_core::node::ingress::listeners::ConnectionLimits;
 use jaco_core::node::ingress::rate_limit::RateUsage;
 use jaco_core::node::ingress::slow_requests::SlowRequest;
+use jaco_core::node::ingress::trust::TrustedPeers;
 use jaco_core::node::ingress::{InFlight, RouteTable};
-use jaco_core::node::listeners::ConnectionLimits;
-use jaco_core::node::trust::TrustedPeers;
 use jaco_core::ports::{IngressProxy, Sealer};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use tokio::sync::{mpsc, watch};
 
 use crate::transport::listeners::{self, Listeners, Listening, Serving};
-pub use limits::IngressLimits;
-pub use listen::FdStore;
 use listen::kind::ListenerKind;
 use listen::{OpenedListener, socket, tls};
 use shared::SharedState;
 use shutdown::{GracefulShutdown, ShutdownStage};
 use table::Table;
 use telemetry::access_log;
-pub use telemetry::access_log::AccessLogOutput;
 use telemetry::counts::IngressCounts;
 use worker::{WorkerShared, WorkerStats};
+
+pub use limits::IngressLimits;
+pub use listen::FdStore;
+pub use telemetry::access_log::AccessLogOutput;
 
 /// A node's ingress, built on hyper. Dropping it closes every listener and connection.
 pub struct HyperIngress {

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::route_rules::RateLimit;
-use jaco_core::node::ingress::policy::MAX_HELD_REQUESTS;
 use jaco_core::node::ingress::rate_limit::{RateLimiter, RateUsage};
-use jaco_core::node::trust::{ProxyHeaderPolicy, TrustedPeers};
+use jaco_core::node::ingress::route_rules::MAX_HELD_REQUESTS;
+use jaco_core::node::ingress::trust::{ProxyHeaderPolicy, TrustedPeers};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

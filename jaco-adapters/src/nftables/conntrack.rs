@@ -10,7 +10,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
 use jaco_core::cluster::addresses::Pool;
-use jaco_core::node::forwarding::{AddressForward, is_misdirected};
+use jaco_core::node::network::forwarding::{AddressForward, is_misdirected};
 use netlink_packet_core::{
     NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };

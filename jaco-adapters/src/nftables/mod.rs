@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::addresses::Pool;
-use jaco_core::node::firewall::{Ruleset, TABLE};
-use jaco_core::node::forwarding::AddressForward;
+use jaco_core::node::network::firewall::{Ruleset, TABLE};
+use jaco_core::node::network::forwarding::AddressForward;
 use jaco_core::ports::{Firewall, HostError};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;

@@ -17,7 +17,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
 use jaco_core::certs::Probed;
 use jaco_core::id::Domain as HostName;
-use jaco_core::node::checks::SMALL_PROBE_BYTES;
+use jaco_core::node::network::checks::SMALL_PROBE_BYTES;
 use jaco_core::ports::{HostError, Probe};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use jaco_core::node::usage::{self, Counters};
+use jaco_core::node::health::usage::{self, Counters};
 use jaco_core::ports::SystemProbe;
 
 /// The host's usage counters. If the daemon's root cgroup is not the real root, as when the host is

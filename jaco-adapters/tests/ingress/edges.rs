@@ -12,7 +12,7 @@ use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_adapters::transport::any_issuer;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::node::ingress::Route;
-use jaco_core::node::trust::TrustedPeers;
+use jaco_core::node::ingress::trust::TrustedPeers;
 use jaco_testkit::routes::policy;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};

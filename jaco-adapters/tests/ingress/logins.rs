@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Request;
 use http_body_util::{BodyExt, Empty};
 use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::node::ingress::route_rules::RoutePolicy;
 use jaco_testkit::routes::policy;
 
 use super::edges::with_certificate;

@@ -9,8 +9,8 @@ use jaco_adapters::ingress::IngressSettings;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::policy::RoutePolicy;
-use jaco_core::node::trust::TrustedPeers;
+use jaco_core::node::ingress::route_rules::RoutePolicy;
+use jaco_core::node::ingress::trust::TrustedPeers;
 use jaco_core::ports::IngressProxy;
 use jaco_testkit::routes::policy;
 

@@ -9,7 +9,7 @@ use jaco_adapters::ingress::{IngressLimits, IngressSettings};
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::Domain;
 use jaco_core::manifest::route_rules::OnDemand;
-use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::node::ingress::route_rules::RoutePolicy;
 use jaco_core::ports::IngressProxy;
 use rustls::version::{TLS12, TLS13};
 

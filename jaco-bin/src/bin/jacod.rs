@@ -18,7 +18,8 @@ fn main() -> ExitCode {
                 let place = violation
                     .span
                     .map(|span| format!(":{}:{}", span.line, span.column));
-                let (code, file) = (violation.code, &violation.file);
+                let code = violation.code;
+                let file = &violation.file;
                 let place = place.unwrap_or_default();
                 eprintln!("Error: {code}: {file}{place}: {}", violation.message);
             }

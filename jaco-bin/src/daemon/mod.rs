@@ -1,21 +1,12 @@
-//! The daemon: configuration, wiring, lifecycle and the drivers that connect `jaco_core` to its
-//! ports.
+//! Runs `jaco-daemon` as a process with the real adapters, and repairs the data of a stopped one.
 
-mod address;
 pub mod allocator;
-mod checks;
-pub mod config;
-mod control_plane;
-mod drive;
 mod exit;
-mod identity;
 pub(crate) mod installed;
 pub mod lifecycle;
-mod member;
 pub mod recover;
 pub mod restore;
-mod services;
-mod signals;
-mod stalled;
-mod supervisor;
 mod wiring;
+
+pub use jaco_daemon::config;
+pub use wiring::ports;

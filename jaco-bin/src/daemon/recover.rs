@@ -6,18 +6,21 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use jaco_adapters::raft::StoppedMember;
+use jaco_adapters::system::{SystemClock, user};
 use jaco_core::cluster::recover::Recovery;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
 use jaco_core::ports::Clock;
+use jaco_daemon::config::{self, Config};
+use jaco_daemon::identity::{self, Identity};
 use tokio::net::TcpStream;
 
-use super::config::{self, Config};
-use super::identity::{self, Identity};
-use super::wiring::{self, StoppedMember, SystemClock};
+use super::wiring;
 
 /// A member that accepts a connection within this time is not considered lost.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -48,16 +51,20 @@ pub async fn examine(config: Option<&Path>) -> Result<Stopped, Error> {
         );
         return Err(Error::new(ErrorCode::ClusterUninitialized, message));
     }
+
     let path = config.state_key.display();
-    let keys = identity::load_state_keys(&config);
-    let keys = keys.map_err(|error| unreadable("state_key", &error))?;
+    let keys = identity::load_state_keys(&config, user())
+        .map_err(|error| unreadable("state_key", &error))?;
     if keys.is_empty() {
         return Err(unreadable("state_key", &format!("{path} is missing")));
     }
-    let identity = identity::load(&config, &wiring::sealer(&keys));
-    let identity = identity.map_err(|error| unreadable("data_dir", &error))?;
-    let stopped = wiring::open_stopped_member(&config, &keys).await;
-    let stopped = stopped.map_err(|error| unreadable("data_dir", &error))?;
+
+    let identity = identity::load(&config, &wiring::sealer(&keys))
+        .map_err(|error| unreadable("data_dir", &error))?;
+    let stopped = wiring::open_stopped_member(&config, Arc::new(wiring::sealer(&keys)))
+        .await
+        .map_err(|error| unreadable("data_dir", &error))?;
+
     let recovery = Recovery::of(stopped.state(), identity.member)?;
     require_unreachable(&recovery.lost).await?;
     Ok(Stopped {
@@ -76,10 +83,12 @@ pub(super) fn stopped_config(file: Option<&Path>) -> Result<Config, Error> {
         let error = report.to_error();
         error.unwrap_or_else(|| Error::internal("empty violation report"))
     })?;
+
     let owner = std::fs::metadata(&config.data_dir).map_or(0, |directory| directory.uid());
-    if ![0, owner].contains(&wiring::user()) {
+    if ![0, owner].contains(&user()) {
         return Err(refused("user", "this command requires root: use sudo"));
     }
+
     if UnixStream::connect(&config.unix_socket).is_ok() {
         let message =
             "jacod is running on this node; stop it first: `systemctl stop jaco.socket jaco`";
@@ -96,7 +105,8 @@ impl Stopped {
     ///
     /// Returns `internal` on a disk error, which leaves the member unchanged.
     pub async fn make_only_member(self) -> Result<u64, Error> {
-        let (commands, node) = (self.recovery.commands(), &self.recovery.node);
+        let commands = self.recovery.commands();
+        let node = &self.recovery.node;
         let member = self.identity.member;
         let address = self.stopped.state().node(node)?.cluster_address.clone();
         let alone =
@@ -132,6 +142,7 @@ pub(super) async fn require_unreachable(lost: &[(NodeName, String)]) -> Result<(
     if names.is_empty() {
         return Ok(());
     }
+
     let names = names.join(", ");
     let message = format!("these members still respond: {names}");
     Err(refused("members", &message))

@@ -5,48 +5,26 @@ use std::fs::File;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
+use jaco_adapters::backup::Backup;
+use jaco_adapters::system::{SystemClock, user};
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::backup::{BackupMeta, active_tokens, restored, without_tokens};
+use jaco_core::cluster::backup::{active_tokens, restored, without_tokens};
 use jaco_core::cluster::command::NewNode;
 use jaco_core::cluster::keys::{CA_KEY, state_keys_in};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::NodeName;
+use jaco_core::ports::node_pki::CertifiedKey;
 use jaco_core::ports::{Clock, Sealer};
+use jaco_daemon::address::Endpoints;
+use jaco_daemon::config::Config;
+use jaco_daemon::identity::{self, Identity, StateKeys};
+use jaco_daemon::ports::Cryptography;
 use zeroize::Zeroizing;
 
-use super::address::Endpoints;
-use super::config::Config;
-use super::identity::{self, Identity, StateKeys};
 use super::recover::{chown_to_daemon, refused, require_unreachable, stopped_config, unreadable};
-use super::wiring::{self, Backup, SystemClock};
+use super::wiring::{self, LinuxHost, SystemCryptography};
 
-/// The options of a restore.
-pub struct Restore<'a> {
-    /// Path of the backup archive.
-    pub input: &'a Path,
-    /// Path of the cluster's state key, if it is not at the daemon's configured path.
-    pub state_key: Option<&'a Path>,
-    /// The hostname that this host must have.
-    pub name: Option<&'a str>,
-    /// The daemon's configuration file.
-    pub config: Option<&'a Path>,
-    /// True to revoke all tokens in the backup.
-    pub revoke_tokens: bool,
-}
-
-/// The result of a restore.
-pub struct Restored {
-    /// The metadata of the backup.
-    pub backup: BackupMeta,
-    /// This host, which is now the only member.
-    pub node: NodeName,
-    /// Number of restored deployments.
-    pub deployments: usize,
-    /// The former members, with the `host:port` of their API.
-    pub former: Vec<(NodeName, String)>,
-    /// Names of the tokens that are valid after the restore.
-    pub tokens: Vec<String>,
-}
+pub use jaco_cli::ports::{Restore, Restored};
 
 /// Verifies the entire backup, then makes this host a member, effective on the daemon's next start.
 ///
@@ -61,50 +39,66 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     let config = stopped_config(wanted.config)?;
     check_host(&config, wanted)?;
     let state_keys = state_keys(&config, wanted.state_key)?;
+
     let input = wanted.input.display();
     let file = File::open(wanted.input).map_err(|error| {
         let message = format!("cannot read {input}: {error}");
         Error::new(ErrorCode::BackupInvalid, message)
     })?;
     let backup = wiring::open_backup(file, &state_keys)?;
-    let former = backup.state.nodes.values();
-    let former: Vec<_> = former
+
+    let former: Vec<_> = backup
+        .state
+        .nodes
+        .values()
         .map(|node| (node.name.clone(), node.api_address.clone()))
         .collect();
     require_unreachable(&former).await?;
-    let sealer = wiring::sealer(&state_keys);
-    let cluster = backup.state.cluster.as_ref();
-    let cluster = cluster.ok_or_else(|| Error::internal("no cluster"))?;
 
-    let endpoints = Endpoints::choose(&config).await?;
-    let (key, request) = wiring::new_request(&config.hostname)?;
-    let ca_key = sealer.open_text(CA_KEY, &cluster.ca_key_sealed);
-    let ca_key = ca_key.map_err(Error::internal)?;
+    let sealer = wiring::sealer(&state_keys);
+    let cluster = backup
+        .state
+        .cluster
+        .as_ref()
+        .ok_or_else(|| Error::internal("no cluster"))?;
+
+    let endpoints = Endpoints::choose(&config, &LinuxHost::new(&config)).await?;
+    let (key, request) = SystemCryptography.new_request(&config.hostname)?;
+    let ca_key = sealer
+        .open_text(CA_KEY, &cluster.ca_key_sealed)
+        .map_err(Error::internal)?;
     let sans = endpoints.own_sans();
-    let ca = (&cluster.ca_cert, &ca_key);
-    let (leaf, serial) = wiring::sign_node(ca.0, ca.1, &request, &config.hostname, &sans)?;
+    let ca = CertifiedKey {
+        cert: &cluster.ca_cert,
+        key: &ca_key,
+    };
+    let (leaf, serial) = SystemCryptography.sign_node(ca, &request, &config.hostname, &sans)?;
+
     let node = NewNode {
         name: NodeName::new(&config.hostname),
         api_address: endpoints.api_address(),
         cluster_address: endpoints.cluster_address(),
         serial,
-        key_hash: wiring::key_hash(&leaf)?,
+        key_hash: SystemCryptography.key_hash(&leaf)?,
     };
+
     let (mut state, member) = restored(&backup.state, &node, SystemClock.now())?;
     if wanted.revoke_tokens {
         state = without_tokens(state);
     }
     let tokens = active_tokens(&state);
+
     let chain = leaf + &cluster.chain();
-    let identity = Identity {
-        cluster_id: cluster.id.to_string(),
+    let (_, ca_cert) = SystemCryptography.authority_of(&chain)?;
+    let identity = Identity::new(
+        cluster.id.to_string(),
         member,
-        hostname: config.hostname.clone(),
-        ca_cert: wiring::authority_of(&chain)?.1,
+        config.hostname.clone(),
         chain,
-        key: key.into(),
-        address: Some(endpoints.address),
-    };
+        key.into(),
+        ca_cert,
+        Some(endpoints.address),
+    );
 
     let identity = (&identity, &node);
     let written = write(&config, &state_keys, &backup, state, identity).await;
@@ -116,6 +110,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
         let error = Error::new(ErrorCode::StorageFailed, message).with("reason", error);
         error.with("path", directory)
     })?;
+
     Ok(Restored {
         node: node.name,
         deployments: backup.state.deployments.len(),
@@ -140,10 +135,12 @@ async fn write(
         let owner = std::fs::metadata(settings)?;
         chown(&config.data_dir, Some(owner.uid()), Some(owner.gid()))?;
     }
+
     identity::clear(config)?;
     identity::save_state_keys(config, state_keys)?;
     let voter = (identity.member, &node.name, node.cluster_address.as_str());
     wiring::seed_data_dir(config, state_keys, backup, state, voter).await?;
+
     chown_to_daemon(config)?;
     identity::save(config, identity, &wiring::sealer(state_keys))?;
     chown_to_daemon(config)?;
@@ -159,6 +156,7 @@ fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
     identity::refuse_go_state(config)?;
+
     match wanted.name {
         Some(name) if name != config.hostname => {
             let message = format!(
@@ -175,9 +173,10 @@ fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
 /// Returns the keys that decrypt the backup. Fails if they would overwrite a different key on this
 /// host.
 fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error> {
-    let own = identity::load_state_keys(config);
-    let own = own.map_err(|error| unreadable("state_key", &error))?;
+    let own = identity::load_state_keys(config, user())
+        .map_err(|error| unreadable("state_key", &error))?;
     let path = config.state_key.display();
+
     let Some(named) = named else {
         return if own.is_empty() {
             let message = format!(
@@ -188,6 +187,7 @@ fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error>
             Ok(own)
         };
     };
+
     let named_keys = read_state_keys(named)?;
     if own.is_empty() || own == named_keys {
         return Ok(named_keys);
@@ -199,8 +199,9 @@ fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error>
 
 fn read_state_keys(path: &Path) -> Result<StateKeys, Error> {
     let shown = path.display();
-    let text = std::fs::read_to_string(path);
-    let text = text.map_err(|error| unreadable("state_key", &format!("{shown}: {error}")))?;
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| unreadable("state_key", &format!("{shown}: {error}")))?;
+
     let keys = state_keys_in(&Zeroizing::new(text)).filter(|keys| !keys.is_empty());
     let shape = || {
         unreadable(

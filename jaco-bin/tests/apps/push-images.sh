@@ -35,6 +35,7 @@ take_libraries() {
     programs=$(find . -type f \( -name '*.so' -o -path '*bin/*' \) | cut -c2-)
     # ldd fails for scripts, and for files that an image adds itself.
     libraries=$(chroot "$root" ldd $programs 2>/dev/null | grep -oP '\s\K/\S+(?= \()' || true)
+    # shellcheck disable=SC2046 # One argument for each file.
     take $(sort -u <<<"$libraries")
 }
 
@@ -49,6 +50,7 @@ cut_image() (
     take /usr/bin/busybox /etc/passwd /etc/group /etc/nsswitch.conf '/usr/lib/*/libgcc_s.so.1'
     setting ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin
 
+    # shellcheck source=/dev/null
     source "$here/images/$name.sh"
 
     take_libraries

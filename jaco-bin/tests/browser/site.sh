@@ -1,5 +1,6 @@
 # Adds a long page and a minimal single sign-on server to the test image, and starts it.
-cd /www
+# shellcheck shell=sh
+cd /www || exit
 { echo '<pre>'; seq 5000; } > long.html
 
 cat > cgi-bin/verify <<'SCRIPT'

@@ -1,5 +1,6 @@
 # Answers one HTTP request with its head. As `serve.sh sso`, it admits only the session `good`.
-head= length=0
+# shellcheck shell=sh
+head='' length=0
 while IFS= read -r line && line=${line%?} && [ -n "$line" ]; do
     head="$head$line
 "

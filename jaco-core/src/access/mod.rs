@@ -4,8 +4,8 @@
 //! entry requires. The former is checked before a request is read. The latter is checked by every
 //! member when it applies the entry, against the token in the replicated state.
 //!
-//! Invariant (`tests/access_props.rs`): a token cannot change anything outside its role and its
-//! deployments.
+//! Invariant (`tests/access/access_props.rs`): a token cannot change anything outside its role and
+//! its deployments.
 
 pub mod entry;
 pub mod limits;
@@ -20,10 +20,11 @@ use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Identity, NodeName};
-use crate::ports::Ids;
+use crate::random::Ids;
 use crate::secret::Secret;
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
+
 pub use rights::{Author, Rights, Role};
 
 impl Author {

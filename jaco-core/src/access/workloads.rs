@@ -1,7 +1,7 @@
 //! The rights that compose keys require in addition to the role `deploy`.
 //!
-//! `docs/reference/rights.md` is made from this table. `tests/workload_rights.rs` sends the example
-//! of each row with every command, with and without the right.
+//! `docs/reference/rights.md` is made from this table. `tests/access/workload_rights.rs` sends the
+//! example of each row with every command, with and without the right.
 
 use std::fmt::Write as _;
 

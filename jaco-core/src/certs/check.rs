@@ -3,18 +3,7 @@
 use crate::id::Domain;
 use crate::time::Timestamp;
 
-/// The relevant fields of a chain's leaf certificate.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leaf {
-    /// The serial number in lower-case hex.
-    pub serial: String,
-    /// The start of the validity period.
-    pub not_before: Timestamp,
-    /// The end of the validity period.
-    pub not_after: Timestamp,
-    /// The DNS names in lower case, and the IPv4 addresses.
-    pub names: Vec<String>,
-}
+pub use crate::cluster::certs::Leaf;
 
 /// Checks that a leaf certificate can be served for `domain`.
 ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::names::is_host_name;
+use crate::cluster::cert_names::is_host_name;
 use crate::cluster::certs::{Certificate, Order};
 use crate::cluster::state::ClusterState;
 use crate::id::Domain;

@@ -5,9 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::check::Leaf;
-use super::names::{is_host_name, name_covers, overlaps};
-use crate::cluster::certs::ImportedCertificate;
+use crate::cluster::cert_names::{is_host_name, name_covers, overlaps};
+use crate::cluster::certs::{ImportedCertificate, Leaf};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::id::{ANY_DOMAIN, Domain};

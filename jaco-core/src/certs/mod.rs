@@ -10,9 +10,9 @@ mod check;
 pub mod dns;
 mod expiry;
 pub mod import;
-pub(crate) mod names;
 pub mod on_demand;
 mod preflight;
+pub(crate) mod refusal;
 mod renewal;
 pub mod retries;
 

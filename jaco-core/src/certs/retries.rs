@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::ORDER_RETRY_AFTER;
 use crate::backoff::Backoff;
-use crate::ports::certificate_authority::Refusal;
+use crate::certs::refusal::Refusal;
 use crate::time::Timestamp;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));

@@ -5,8 +5,8 @@
 //! have resolved the service's name only once. Nodes forward it to a live replica
 //! (`node::forwarding`), until a new replica of that service on the same node takes it over.
 //!
-//! Invariants (`tests/cluster_props.rs`): no two scopes share a /24; no two replicas share an
-//! address; a released address is not reused for [`ADDRESS_COOLDOWN`].
+//! Invariants (`tests/cluster/cluster_props.rs`): no two scopes share a /24; no two replicas share
+//! an address; a released address is not reused for [`ADDRESS_COOLDOWN`].
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -10,9 +10,21 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::backoff::Backoff;
-use crate::certs::Leaf;
 use crate::id::{DeploymentName, Domain};
 use crate::time::Timestamp;
+
+/// The relevant fields of a chain's leaf certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leaf {
+    /// The serial number in lower-case hex.
+    pub serial: String,
+    /// The start of the validity period.
+    pub not_before: Timestamp,
+    /// The end of the validity period.
+    pub not_after: Timestamp,
+    /// The DNS names in lower case, and the IPv4 addresses.
+    pub names: Vec<String>,
+}
 
 /// The delay after failed orders: 15, 30, then 60 minutes.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(15 * 60), Duration::from_secs(60 * 60));

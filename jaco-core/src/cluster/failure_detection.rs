@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::node::{Node, NodeCondition};
 use super::state::ClusterState;
+use crate::cluster::consensus::{ConsensusStatus, MemberProbe};
 use crate::id::MemberId;
-use crate::ports::consensus::{ConsensusStatus, MemberProbe};
 
 /// Time after a leader's last message during which a member votes for no other.
 pub const LEADER_LEASE: Duration = Duration::from_millis(600);

@@ -13,6 +13,7 @@ use crate::backoff::Backoff;
 use crate::error::{Error, ErrorCode};
 use crate::id::{Identity, NodeName, ReceiverName};
 use crate::time::Timestamp;
+use crate::web_url::WebUrl;
 
 /// Maximum number of receivers in a cluster.
 pub const MAX_RECEIVERS: usize = 20;
@@ -362,9 +363,7 @@ pub fn check_receiver(name: &ReceiverName, kind: ReceiverKind, address: &str) ->
         );
         return refused("name", message);
     }
-    let schemes = ["https://", "http://"];
-    let rest = schemes.iter().find_map(|it| address.strip_prefix(it));
-    let host = rest.and_then(|rest| rest.split(['/', '?', '#']).next());
+    let host = WebUrl::split(address).and_then(|url| url.authority.split(['?', '#']).next());
     let is_web = host.is_some_and(|host| !host.is_empty() && !host.contains('@'));
     let (is_url, form) = match kind {
         ReceiverKind::Email => (

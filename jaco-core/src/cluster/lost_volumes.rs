@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::apply::mounts_volume;
 use super::deployment::{Deployment, Replica};
 use super::state::ClusterState;
 use super::volumes::{of_service, unnamed_key};
+use crate::cluster::volume_users::mounts_volume;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 

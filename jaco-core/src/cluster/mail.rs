@@ -1,6 +1,22 @@
 //! Parses the addresses of email receivers.
 
-use crate::ports::mailer::Mail;
+use crate::secret::Secret;
+
+/// A plain-text email.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mail {
+    /// The server, as `smtps://<user>:<password>@<host>:<port>`, or `smtp://` for STARTTLS.
+    pub server: Secret,
+    /// If true, nothing is sent over an unencrypted connection.
+    pub needs_tls: bool,
+    /// The sender's address.
+    pub from: String,
+    /// The recipients' addresses.
+    pub to: Vec<String>,
+    /// The subject, as a single line.
+    pub subject: String,
+    pub text: String,
+}
 
 /// Returns true if `address` is an SMTP URL.
 pub fn is_mail(address: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Reconciles the raft group with the members in the state. Runs on the leader only.
 //!
-//! Invariants (`tests/members_props.rs`): at most one membership change runs at a time; a removed
-//! node leaves the group only after it has had a chance to learn of its removal; a node is
+//! Invariants (`tests/cluster/members_props.rs`): at most one membership change runs at a time; a
+//! removed node leaves the group only after it has had a chance to learn of its removal; a node is
 //! kept from voting only when a majority of the new voters is ready.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +13,9 @@ use super::node::{Node, NodeCondition};
 use super::state::ClusterState;
 use super::voter_label::may_vote;
 use super::voters::{self, MemberStanding};
+use crate::cluster::consensus::ConsensusStatus;
 use crate::error::{Error, ErrorCode};
 use crate::id::{MemberId, NodeName};
-use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
 
 /// Maximum lag, in log entries, at which a follower counts as caught up.

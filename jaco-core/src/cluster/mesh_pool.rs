@@ -1,6 +1,6 @@
 //! Mesh addresses: one /32 per node, from a dedicated pool.
 //!
-//! Invariant (`tests/mesh_props.rs`): no two members share a mesh address.
+//! Invariant (`tests/node/network/mesh_props.rs`): no two members share a mesh address.
 
 use std::fmt;
 use std::net::Ipv4Addr;

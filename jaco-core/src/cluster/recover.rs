@@ -1,8 +1,8 @@
 //! Recovery of a single member after the majority is permanently lost. See
 //! `docs/operations/recovery.md`.
 //!
-//! Invariant (`tests/recover_props.rs`): the survivor is the only member, the lost members cannot
-//! return with their certificates, and every deployment keeps its revision.
+//! Invariant (`tests/cluster/recover_props.rs`): the survivor is the only member, the lost members
+//! cannot return with their certificates, and every deployment keeps its revision.
 
 use super::command::Command;
 use super::state::ClusterState;

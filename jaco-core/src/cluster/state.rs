@@ -2,7 +2,7 @@
 //!
 //! The maps are persistent (`imbl`), so clones share structure: readers can hold a snapshot
 //! indefinitely, and a change copies only the path to it. All maps iterate in key order, so equal
-//! logs produce byte-identical snapshots (`tests/cluster_props.rs`).
+//! logs produce byte-identical snapshots (`tests/cluster/cluster_props.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::addresses::{Pool, Scope, Subnet};
 use super::audit::Event;
 use super::backup::schedule::BackupSchedule;
+use super::cert_names::overlaps;
 use super::certs::{Account, Certificate, ImportedCertificate};
 use super::deployment::Deployment;
 use super::files::{self, ClusterFiles};
@@ -28,7 +29,6 @@ use super::token::{JoinToken, OperatorToken};
 use super::volume_copies::VolumeCopies;
 use super::volumes::VolumeNodes;
 use crate::access::Rights;
-use crate::certs::names::overlaps;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,

@@ -1,7 +1,7 @@
 //! The voter policy: a pure function from the members to the set of voters.
 //!
-//! Invariants (`tests/voters_props.rs`): the set changes one step at a time; the leader is never
-//! demoted; there are never exactly two voters; repeated steps converge on [`target`].
+//! Invariants (`tests/cluster/voters_props.rs`): the set changes one step at a time; the leader is
+//! never demoted; there are never exactly two voters; repeated steps converge on [`target`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Pins the images of a deployment to digests when it is applied. See `docs/concepts/images.md`.
 //!
-//! Invariants (`tests/digests_props.rs`): reapplying the same manifests keeps digests and hashes,
-//! even if the tags have moved, until a new lookup is requested; services that look up the same
-//! image get the same digest.
+//! Invariants (`tests/images/digests_props.rs`): reapplying the same manifests keeps digests and
+//! hashes, even if the tags have moved, until a new lookup is requested; services that look up the
+//! same image get the same digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,108 +4,12 @@
 pub mod digests;
 pub mod pruning;
 pub mod push;
+pub(crate) mod reference;
 pub mod registries;
-
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The digest that an image's tag resolved to at apply time. Every node runs exactly this image.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Digest {
-    /// The digest of the image index in its registry, from which any node can pull it.
-    Index(String),
-    /// The Docker id of an image that is not known to be in any registry.
-    Loaded(String),
-}
-
-impl Digest {
-    /// Returns the digest as `sha256:…`.
-    pub fn as_str(&self) -> &str {
-        match self {
-            Digest::Index(digest) | Digest::Loaded(digest) => digest,
-        }
-    }
-
-    /// Returns the reference by which Docker finds `image` at this digest.
-    pub fn reference(&self, image: &str) -> String {
-        match self {
-            Digest::Index(digest) => format!("{image}@{digest}"),
-            Digest::Loaded(id) => id.clone(),
-        }
-    }
-}
-
-/// Returns the first 12 hex digits of a digest, for display.
-pub fn short(digest: &str) -> &str {
-    let hex = digest.split_once(':').map_or(digest, |(_, hex)| hex);
-    hex.get(..12).unwrap_or(hex)
-}
-
-/// An image name from a manifest, with the digest that it resolved to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PinnedImage {
-    /// The name as written in the manifest.
-    #[serde(default)]
-    pub image: String,
-    /// The digest, or `None` if the image is not pinned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub digest: Option<String>,
-}
-
-/// Formats the image as `web:1@0123456789ab`, without its registry and namespace.
-impl fmt::Display for PinnedImage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.image.rsplit('/').next().unwrap_or_default();
-        let (name, own) = match name.split_once('@') {
-            Some((name, digest)) => (name, Some(digest)),
-            None => (name, None),
-        };
-        match own.or(self.digest.as_deref()) {
-            Some(digest) => write!(f, "{name}@{}", short(digest)),
-            None => f.write_str(name),
-        }
-    }
-}
-
-/// An image reference, normalized to the short form that Docker lists.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reference {
-    /// The repository, such as `web` or `host:5000/team/web`.
-    pub repository: String,
-    /// `None` if the reference has only a digest.
-    pub tag: Option<String>,
-    /// The digest, as `sha256:…`.
-    pub digest: Option<String>,
-}
-
-impl Reference {
-    /// Parses a reference as Docker does. Without a tag or digest, the tag defaults to `latest`.
-    pub fn parse(text: &str) -> Self {
-        let (name, digest) = match text.split_once('@') {
-            Some((name, digest)) => (name, Some(digest.to_owned())),
-            None => (text, None),
-        };
-        let last = name.rfind('/').map_or(0, |slash| slash + 1);
-        let (repository, tag) = match name[last..].find(':') {
-            Some(colon) => (&name[..last + colon], Some(&name[last + colon + 1..])),
-            None => (name, None),
-        };
-        let hub = ["docker.io/", "index.docker.io/"];
-        let short = hub.iter().find_map(|hub| repository.strip_prefix(hub));
-        let repository = short.unwrap_or(repository);
-        let tag = tag.or(digest.is_none().then_some("latest"));
-        Self {
-            repository: repository
-                .strip_prefix("library/")
-                .unwrap_or(repository)
-                .to_owned(),
-            tag: tag.map(str::to_owned),
-            digest,
-        }
-    }
-}
+pub use reference::{Digest, PinnedImage, Reference, short};
 
 /// An image in a node's Docker engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Decides which unused images a node removes: some time after their last use, or earlier if the
 //! disk is full. See `docs/concepts/images.md`.
 //!
-//! Invariant (`tests/image_pruning_props.rs`): an image is kept if the cluster did not pull it, a
+//! Invariant (`tests/images/pruning_props.rs`): an image is kept if the cluster did not pull it, a
 //! container uses it or a kept revision refers to it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::LocalImage;
 use crate::cluster::state::ClusterState;
+use crate::engine::Disk;
 use crate::id::NodeName;
 use crate::images::Digest;
 use crate::manifest::spec::PullPolicy;
-use crate::ports::container_runtime::Disk;
 use crate::time::Timestamp;
 use crate::view::image::ImageRow;
 

@@ -4,14 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Reference, short};
+use super::short;
 use crate::cluster::ClusterState;
+use crate::engine::Disk;
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
-use crate::node::contents::StoredContent;
-use crate::ports::container_runtime::Disk;
+use crate::node::containers::blobs::StoredContent;
 use crate::time::Timestamp;
 use crate::view::image::{ImageList, PushOutcome};
+
+pub use crate::images::reference::repository_with_registry;
 
 /// An image in the operator's local Docker engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,13 +120,6 @@ fn plain(name: &str) -> String {
     let words = name.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
     words.join("-").to_ascii_lowercase()
-}
-
-/// Returns the repository of an image if its name starts with a registry host.
-pub fn repository_with_registry(image: &str) -> Option<String> {
-    let (host, _) = image.split_once('/')?;
-    let is_host = host.contains(['.', ':']) || host == "localhost";
-    is_host.then(|| Reference::parse(image).repository)
 }
 
 #[cfg(test)]

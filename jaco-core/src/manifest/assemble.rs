@@ -4,13 +4,13 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::blob_source::ContentSource;
 use super::compose::{
-    Compose, ComposeService, DeploySection, default_rollback, platform_architecture,
+    self, Compose, ComposeService, DeploySection, default_rollback, platform_architecture,
 };
-use super::contents::ContentSource;
 use super::extras::ServiceExtras;
 use super::findings::Findings;
-use super::jaco::{Jaco, Located, Override, PlacementValue, RouteEntry};
+use super::jaco::{self, Jaco, Located, Override, PlacementValue, RouteEntry};
 use super::position::At;
 use super::route_rules::{Redirect, RouteRules};
 use super::size::Size;
@@ -22,7 +22,7 @@ use super::spec::{
 use super::spec_hash::spec_hash;
 use super::validate::{self, Rules};
 use super::yaml::YamlNode;
-use super::{bounds, compose, jaco, read};
+use super::{bounds, read};
 use crate::id::{DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName};
 
 /// Decodes, validates and merges both documents. Returns `None` if there are any violations.

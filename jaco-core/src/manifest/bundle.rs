@@ -10,8 +10,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::assemble::assemble;
+use super::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use super::bounds::MAX_MANIFEST;
-use super::contents::{BindKind, CarriedFile, ContentError, ContentSource};
 use super::findings::Findings;
 use super::spec::{Content, DeploymentSpec};
 use super::{paths, yaml};

@@ -2,7 +2,7 @@
 //! `docs/reference/compose.md`.
 //!
 //! The decoders consume the honoured keys. These tables list every key with the note that `jaco
-//! validate` prints, and `tests/manifest_keys.rs` keeps the two in sync.
+//! validate` prints, and `tests/manifest/keys.rs` keeps the two in sync.
 
 use serde::{Deserialize, Serialize};
 

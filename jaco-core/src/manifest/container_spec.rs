@@ -11,7 +11,7 @@ use super::host_access::{
 };
 use super::spec::VolumeSpec;
 use super::tuning::Tuning;
-use crate::images::{Digest, PinnedImage};
+use crate::images::reference::{Digest, PinnedImage};
 
 /// The container settings of a service. An unset field uses the default of Docker or the image.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +146,7 @@ pub struct Mount {
 
 impl Mount {
     /// Returns true for a single writable file, of which each container gets its own copy.
+    #[deprecated(note = "match on the fields of the mount")]
     pub fn is_writable_file(&self) -> bool {
         match &self.source {
             MountSource::Files(tree) => !self.read_only && tree.is_file(),

@@ -1,6 +1,6 @@
 //! Prints a resolved compose document as a compose file.
 //!
-//! Invariant (`tests/manifest_print.rs`): the output, used in place of the first compose file,
+//! Invariant (`tests/manifest/print.rs`): the output, used in place of the first compose file,
 //! resolves to the same spec.
 
 use std::fmt;

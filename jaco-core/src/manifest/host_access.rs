@@ -4,8 +4,8 @@
 //! `apply` compares them with the author's rights. The node checks again before it starts a
 //! container, using its own allow lists and with symlinks resolved.
 //!
-//! Invariant (`tests/host_access.rs`): every known escape produces a demand, and no harmless file
-//! does.
+//! Invariant (`tests/manifest/host_access.rs`): every known escape produces a demand, and no
+//! harmless file does.
 
 use std::collections::BTreeMap;
 

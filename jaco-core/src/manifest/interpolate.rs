@@ -2,7 +2,8 @@
 //!
 //! Works on one scalar at a time, after YAML parsing and before decoding.
 //!
-//! Invariant (`tests/manifest_props.rs`): no input panics, and text without `$` is unchanged.
+//! Invariant (`tests/manifest/manifest_props.rs`): no input panics, and text without `$` is
+//! unchanged.
 
 use std::fmt;
 

@@ -1,14 +1,12 @@
 //! Decodes `jaco.yaml`, the cluster settings for a compose file. Unknown keys are rejected. See
 //! `docs/reference/jaco.yaml.md`.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::blob_source::{BindKind, ContentSource};
 use super::bounds::{MAX_REPLICAS, MAX_ROUTES, MAX_SERVICES, is_name};
-use super::contents::{BindKind, ContentSource};
 use super::paths::without_slash;
-pub(crate) use super::read::Located;
 use super::read::schedule::schedule;
 use super::read::{
     Fields, View, boolean, choice, count, list, located, map, non_empty, port, string,
@@ -20,6 +18,8 @@ use super::volume_keys::VolumeSettings;
 use super::yaml::scalar::parse_bool;
 use super::yaml::{At, YamlNode};
 use crate::id::{ANY_DOMAIN, is_address, is_dns_label, is_domain};
+
+pub(crate) use super::read::Located;
 
 /// A decoded `jaco.yaml`, before the rules that involve the compose file have run.
 #[derive(Default)]
@@ -265,7 +265,7 @@ fn other_services(fields: &Fields<'_>, rules: &RouteRules) -> Vec<Located<String
     named.map(locate).collect()
 }
 
-/// Decodes the names that redirect to `main`. A single label, such as `www`, is a name below it.
+/// Decodes the names that redirect to `main`. A single label such as `www` means `www.<main>`.
 fn aliases(view: View<'_>, main: &str) -> Option<Vec<Located<String>>> {
     if main.starts_with('*') {
         return view.invalid(format!(

@@ -3,16 +3,16 @@
 //!
 //! The client calls [`resolve::resolve`], which reads everything that the files refer to and
 //! returns a [`bundle::Bundle`]. The daemon calls [`bundle::parse`] on it. Both decode the same
-//! document with the same code, so both get the same spec (`tests/manifest_props.rs`).
+//! document with the same code, so both get the same spec (`tests/manifest/manifest_props.rs`).
 
 mod assemble;
+mod blob;
+mod blob_source;
 pub mod bounds;
 pub mod bundle;
 pub mod classify;
 mod compose;
 mod container_spec;
-mod content;
-mod contents;
 mod document;
 pub mod dotenv;
 mod encoding;
@@ -26,6 +26,7 @@ pub mod nested_keys;
 pub mod output;
 mod paths;
 mod position;
+pub mod project_files;
 mod read;
 mod redact;
 pub mod resolve;
@@ -44,9 +45,9 @@ pub mod volume_policy;
 mod yaml;
 
 pub use crate::id::is_domain;
+pub use blob_source::{BindKind, CarriedFile};
 pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
-pub use contents::{BindKind, CarriedFile};
 pub use document::Document;
 pub use encoding::{TextError, decode_text};
 pub use findings::Notice;

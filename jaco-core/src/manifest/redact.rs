@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+use super::blob::Content;
 use super::bundle::Bundle;
-use super::content::Content;
 use super::document::{carried, escape};
 
 /// The placeholder for a redacted value.

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::contents::ContentSource;
+use super::blob_source::ContentSource;
 use super::read::{
     Fields, View, boolean, bytes, duration, integer, list, non_empty, parse_duration, port, string,
 };
 use super::route_rules::{
     BasicAuth, Canary, Cors, ForwardAuth, OnDemand, RateLimit, Redirect, RouteRules,
 };
+use crate::cidr::{self, Block};
 use crate::id::{ServiceName, is_domain};
-use crate::node::blocks::{self, Block};
-use crate::node::ingress::spellings::has_dot_segments;
+use crate::path_spellings::has_dot_segments;
+use crate::web_url::WebUrl;
 
 /// Maximum number of entries in `allow` and in `deny`.
 const MAX_BLOCKS: usize = 1_000;
@@ -136,21 +137,18 @@ struct UrlParts<'a> {
 }
 
 fn split_url(text: &str) -> Option<UrlParts<'_>> {
-    let rest = text
-        .strip_prefix("https://")
-        .or_else(|| text.strip_prefix("http://"))?;
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let (host, port) = match authority.split_once(':') {
+    let url = WebUrl::split(text)?;
+    let (host, port) = match url.authority.split_once(':') {
         Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port > 0)?)),
-        None => (authority, None),
+        None => (url.authority, None),
     };
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let is_valid = !host.is_empty() && host.bytes().all(is_name) && is_url_text(text);
     is_valid.then_some(UrlParts {
-        origin: &text[..text.len() - path.len()],
+        origin: &text[..text.len() - url.path.len()],
         host,
         port,
-        path,
+        path: url.path,
     })
 }
 
@@ -183,7 +181,7 @@ fn redirect_target(view: View<'_>) -> Option<(String, String)> {
 
 fn addresses(view: View<'_>) -> Option<Vec<Block>> {
     let entry = |view: View<'_>| match string(view)?.as_str() {
-        "private" => Some(blocks::private().collect()),
+        "private" => Some(cidr::private().collect()),
         text => Block::read(text)
             .map(|block| vec![block])
             .or_else(|| view.expected("an IP address, a block such as 10.0.0.0/8, or private")),
@@ -193,7 +191,7 @@ fn addresses(view: View<'_>) -> Option<Vec<Block>> {
         Some([]) => return view.expected("a list of at least one address"),
         Some(_) => list(entry)(view.at_most(MAX_BLOCKS)?)?,
     };
-    Some(blocks::without_covered(entries.into_iter().flatten()))
+    Some(cidr::without_covered(entries.into_iter().flatten()))
 }
 
 fn basic_auth(view: View<'_>) -> Option<BasicAuth> {

@@ -1,12 +1,12 @@
-//! The optional rules of an HTTP route. See `docs/guides/front-door.md`.
+//! The optional rules of an HTTP route. See `docs/guides/route-rules.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cidr::Block;
 use crate::id::{DeploymentName, ServiceName};
-use crate::node::blocks::Block;
 
 /// What the ingress does with a request besides forwarding it. The default is a plain route.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

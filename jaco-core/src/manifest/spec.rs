@@ -14,7 +14,7 @@ use super::route_rules::RouteRules;
 use super::schedule::Schedule;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, Domain, NetworkName, NodeName, ServiceName, SpecHash};
-use crate::images::Digest;
+use crate::images::reference::Digest;
 
 /// The merged contents of `jaco.yaml` and the compose files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -360,7 +360,7 @@ impl VolumeSpec {
     }
 }
 
-pub use super::content::Content;
+pub use super::blob::Content;
 
 /// A host port that every node opens and forwards to the service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

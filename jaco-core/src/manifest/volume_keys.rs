@@ -11,7 +11,7 @@ use super::spec::DeploymentSpec;
 use super::volume_policy::{BackupPolicy, DEFAULT_PAUSE, MAX_COPIED_VOLUMES, VolumePolicy};
 use super::yaml::scalar::parse_bool;
 use crate::id::ServiceName;
-use crate::ports::volume_copies::COMMAND_TIMEOUT;
+use crate::manifest::volume_policy::COMMAND_TIMEOUT;
 use crate::time::format_duration;
 
 const DEFAULT_KEEP: u32 = 14;

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::schedule::Schedule;
 use crate::id::ServiceName;
 
+/// Maximum run time of a command of the user's.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+
 /// The default for the longest pause of a volume's containers during a copy.
 pub const DEFAULT_PAUSE: Duration = Duration::from_secs(60);
 /// Maximum number of volumes in a deployment whose volumes are copied.

@@ -10,15 +10,23 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use message::test;
-pub use watch::{OPEN_AFTER, RESOLVE_AFTER, Watch};
-
 use crate::cluster::command::Command;
 use crate::cluster::incidents::{NotifiedState, Receiver};
 use crate::cluster::state::ClusterState;
 use crate::id::ReceiverName;
-use crate::ports::webhook::WebhookReply;
 use crate::time::Timestamp;
+
+pub use message::test;
+pub use watch::{OPEN_AFTER, RESOLVE_AFTER, Watch};
+
+/// The status and the start of the body of a webhook's response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebhookReply {
+    /// The HTTP status code.
+    pub status: u16,
+    /// The body, if it is short text.
+    pub text: String,
+}
 
 /// The former name of [`RESOLVE_AFTER`].
 pub use RESOLVE_AFTER as ENDS_AFTER;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::command::{Command, OpenedIncident};
+use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
-use crate::ports::consensus::ConsensusStatus;
 use crate::time::Timestamp;
 use crate::view::doctor::{self, Finding};
 use crate::view::failing_routes;

@@ -6,6 +6,8 @@ use super::RuntimeError;
 use crate::id::ReplicaId;
 use crate::time::Timestamp;
 
+pub use crate::engine::LogLine;
+
 /// Opens the log of a container.
 #[async_trait]
 pub trait ContainerLogs: Send + Sync + 'static {
@@ -32,13 +34,4 @@ pub struct LogOptions {
 pub trait LogLines: Send {
     /// Returns the next line, or `None` at the end.
     async fn next(&mut self) -> Option<Result<LogLine, RuntimeError>>;
-}
-
-/// A line of a container's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogLine {
-    pub at: Option<Timestamp>,
-    pub stderr: bool,
-    /// The text without its line ending. Invalid UTF-8 is replaced.
-    pub text: String,
 }

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use crate::node::dns::Zones;
+use crate::node::network::dns::Zones;
 
 /// Serves DNS on the gateway address of every bridge, over UDP and TCP. Opens the listeners that
 /// the zones need, even if a bridge is not up yet, and closes all others.
@@ -11,8 +11,8 @@ pub trait DnsResponder: Send + Sync + 'static {
     /// Replaces the zones. Queries that wait for an upstream are not affected.
     fn publish(&self, zones: Arc<Zones>);
 
-    /// Returns true if an address was in an answer within the last [`TTL`](crate::node::dns::TTL),
-    /// so a client may still have it cached.
+    /// Returns true if an address was in an answer within the last
+    /// [`TTL`](crate::node::network::dns::TTL), so a client may still have it cached.
     fn was_named(&self, _address: Ipv4Addr) -> bool {
         false
     }

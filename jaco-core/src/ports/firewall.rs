@@ -4,8 +4,8 @@ use async_trait::async_trait;
 
 use super::HostError;
 use crate::cluster::addresses::Pool;
-use crate::node::firewall::Ruleset;
-use crate::node::forwarding::AddressForward;
+use crate::node::network::firewall::Ruleset;
+use crate::node::network::forwarding::AddressForward;
 
 /// One table of the kernel's packet filter. All calls are idempotent.
 #[async_trait]

@@ -5,8 +5,10 @@ use std::net::Ipv4Addr;
 
 use async_trait::async_trait;
 
-use crate::node::bridges::EngineChain;
-use crate::node::mesh::EngineRule;
+use crate::node::network::bridges::EngineChain;
+use crate::node::network::mesh::EngineRule;
+
+pub use crate::node::network::error::HostError;
 
 /// Kernel settings that the mesh needs in addition to its interface. All calls are idempotent.
 #[async_trait]
@@ -31,15 +33,4 @@ pub trait HostNetwork: Send + Sync + 'static {
 
     /// Inserts these rules before Docker's own, which would drop traffic between nodes.
     async fn ensure_engine_rules(&self, engine_rules: &[EngineRule]) -> Result<(), HostError>;
-}
-
-/// An error from a request to the kernel.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum HostError {
-    /// The daemon lacks a privilege, or the kernel lacks the feature.
-    #[error("{0}")]
-    Unavailable(String),
-    /// Any other failure, with the kernel's message.
-    #[error("{0}")]
-    Failed(String),
 }

@@ -5,7 +5,7 @@ use std::io;
 use async_trait::async_trait;
 
 use super::container_logs::LogLine;
-use crate::node::log_archive::{LogSegment, SegmentFilter, SegmentUpdate};
+use crate::node::containers::log_archive::{LogSegment, SegmentFilter, SegmentUpdate};
 
 /// Compressed and encrypted log segments, by [ID](LogSegment::id). Every method returns an error if
 /// the disk fails.

@@ -26,6 +26,6 @@ pub trait Meter: Send + Sync + 'static {
     /// Records one measurement.
     fn record(&self, measured: Measured);
 
-    /// Records that a token which the leader revoked at this time is now rejected on this node.
+    /// Records how long a token's revocation took to reach this node.
     fn record_revocation(&self, _revoked_at: Timestamp) {}
 }

@@ -14,9 +14,9 @@ use super::volume_copies::{RepositoryFiles, no_repositories};
 use super::volume_store::NodeVolumes;
 use crate::certs::Probed;
 use crate::id::Domain;
+use crate::node::containers::log_archive::{LogSegment, SegmentFilter};
 use crate::node::ingress::rate_limit::RateUsage;
 use crate::node::ingress::slow_requests::SlowRequest;
-use crate::node::log_archive::{LogSegment, SegmentFilter};
 use crate::view::check::CheckRow;
 use crate::view::image::ImageRow;
 

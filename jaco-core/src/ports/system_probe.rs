@@ -1,6 +1,6 @@
 //! The CPU and memory usage of this host, and the resolution of its paths.
 
-use crate::node::usage::Counters;
+use crate::node::health::usage::Counters;
 
 /// Reads kernel statistics of the host that runs the containers. Calls are cheap and never block.
 pub trait SystemProbe: Send + Sync + 'static {

@@ -15,10 +15,14 @@ use crate::manifest::host_access::Granted;
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 
+pub use crate::engine::VolumeCheck;
+
+pub use crate::volumes::store::FileListing;
+
+pub use crate::manifest::volume_policy::COMMAND_TIMEOUT;
+
 /// Maximum size of a repository file or a listing, in bytes.
 pub const MAX_FILE_BYTES: usize = 128 << 20;
-/// Maximum run time of a command of the user's.
-pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 /// The path of the daemon's socket in a worker's container.
 pub const WORKER_SOCKET: &str = "/daemon.sock";
 
@@ -42,9 +46,6 @@ pub enum FileCall {
     /// Removes a file if it exists.
     Remove(String),
 }
-
-/// The names that a listing returns, with the sizes of files.
-pub type FileListing = Vec<(String, u64)>;
 
 impl FileCall {
     /// Returns the path, unless it could lead out of the store.
@@ -193,17 +194,6 @@ pub struct WorkerMounts {
     pub granted: Granted,
     /// If true, the volumes are created if necessary. Otherwise they must exist, and are read-only.
     pub is_writable: bool,
-}
-
-/// A command that checks a restored volume, in a container without a network.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VolumeCheck {
-    pub image: String,
-    pub command: Vec<String>,
-    pub user: Option<String>,
-    pub environment: BTreeMap<String, String>,
-    /// The paths at which the volume is mounted, each with the subpath that is mounted there.
-    pub mounts: Vec<(String, Option<String>)>,
 }
 
 /// The helper containers that work on this node's volumes.

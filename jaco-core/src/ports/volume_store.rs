@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
 
 use super::RuntimeError;
 use super::container_runtime::Archive;
 use crate::cluster::volumes::VolumeId;
-use crate::id::{ClusterId, DeploymentName, ReplicaId};
+use crate::id::{ClusterId, ReplicaId};
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
+
+pub use crate::engine::LocalVolume;
 
 /// Exports, imports and removes entire volumes, using tar archives.
 #[async_trait]
@@ -80,13 +81,4 @@ pub trait NodeVolumes: Send + Sync + 'static {
 
     /// Removes a volume and its data.
     async fn remove(&self, id: &VolumeId) -> Result<(), String>;
-}
-
-/// A deployment's volume on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LocalVolume {
-    pub name: String,
-    pub deployment: DeploymentName,
-    /// The volume's key in the compose file.
-    pub key: String,
 }

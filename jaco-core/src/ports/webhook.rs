@@ -2,6 +2,8 @@
 
 use async_trait::async_trait;
 
+pub use crate::notify::WebhookReply;
+
 /// Posts JSON over HTTP or HTTPS.
 #[async_trait]
 pub trait Webhook: Send + Sync + 'static {
@@ -12,15 +14,6 @@ pub trait Webhook: Send + Sync + 'static {
     /// Returns the reason if there is no response. It omits the URL's path, which is often a
     /// secret.
     async fn post(&self, url: &str, json: String) -> Result<WebhookReply, String>;
-}
-
-/// The status and the start of the body of a webhook's response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WebhookReply {
-    /// The HTTP status code.
-    pub status: u16,
-    /// The body, if it is short text.
-    pub text: String,
 }
 
 /// The former name of [`WebhookReply`].

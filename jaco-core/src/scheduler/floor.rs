@@ -1,8 +1,8 @@
 //! A safety check that keeps the scheduler from taking a service below its minimum of `replicas -
 //! parallelism`. It shares no code with the planner.
 //!
-//! Invariant (`tests/minimum_replicas_props.rs`): for any plan, the steps that pass keep every
-//! service at or above its minimum.
+//! Invariant (`tests/scheduler/minimum_replicas_props.rs`): for any plan, the steps that pass keep
+//! every service at or above its minimum.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

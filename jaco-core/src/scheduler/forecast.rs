@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Planner, decide, explain};
 use crate::cluster::command::{Applied, Entry, Observed, Outcome, Proposal};
+use crate::cluster::consensus::{ConsensusError, MAX_ENTRY};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::stranded::is_stranded;
@@ -16,8 +17,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::{Bundle, bounds};
-use crate::node::replacement;
-use crate::ports::consensus::{ConsensusError, MAX_ENTRY};
+use crate::node::containers::replacement;
 use crate::time::Timestamp;
 use crate::view::changes::{Change, changes};
 use crate::view::volume_copies;

@@ -1,8 +1,8 @@
 //! Plans the steps for one deployment from its desired and observed state.
 //!
-//! Invariants (`tests/plan_props.rs`): after a plan is applied, the next one is empty until a node
-//! reports, except for the steps after a rollout ends and one rebalancing move; no service drops
-//! below its minimum; a stateful replica is never placed away from its data.
+//! Invariants (`tests/scheduler/plan_props.rs`): after a plan is applied, the next one is empty
+//! until a node reports, except for the steps after a rollout ends and one rebalancing move; no
+//! service drops below its minimum; a stateful replica is never placed away from its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

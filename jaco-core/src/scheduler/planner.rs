@@ -1,8 +1,8 @@
 //! The incremental planner, which skips converged deployments until something changes. The cost of
 //! a plan therefore grows with the change, not with the cluster.
 //!
-//! Invariant (`tests/plan_props.rs`): a planner that has seen earlier states plans the same as a
-//! new one.
+//! Invariant (`tests/scheduler/plan_props.rs`): a planner that has seen earlier states plans the
+//! same as a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

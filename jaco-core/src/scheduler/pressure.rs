@@ -1,8 +1,8 @@
 //! Rebalancing under pressure: moves one replica from an overloaded node to a less loaded one, if
 //! that helps and will not be undone. See `docs/concepts/placement.md`.
 //!
-//! Invariants (`tests/pressure_props.rs`): each condition alone can prevent a move; an idle or
-//! evenly loaded cluster moves nothing; only one replica moves at a time.
+//! Invariants (`tests/scheduler/pressure_props.rs`): each condition alone can prevent a move; an
+//! idle or evenly loaded cluster moves nothing; only one replica moves at a time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

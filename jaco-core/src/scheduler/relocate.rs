@@ -1,8 +1,8 @@
 //! Relocation: a replica that fails only on its node is moved once.
 //! See `docs/concepts/healing.md`.
 //!
-//! Invariants (`tests/relocate_props.rs`): a replica is relocated at most once; replicas that fail
-//! on several nodes or are tied to their node are not moved.
+//! Invariants (`tests/scheduler/relocate_props.rs`): a replica is relocated at most once; replicas
+//! that fail on several nodes or are tied to their node are not moved.
 
 use std::sync::Arc;
 

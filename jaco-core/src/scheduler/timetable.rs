@@ -1,7 +1,7 @@
 //! Tracks when scheduled services are due.
 //!
-//! Invariants (`tests/schedules.rs`): no run starts twice, regardless of leader and clock changes;
-//! missed runs are caught up with a single run.
+//! Invariants (`tests/scheduler/schedules.rs`): no run starts twice, regardless of leader and clock
+//! changes; missed runs are caught up with a single run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Orders the rollouts of one deployment: the members of a group take turns, and a service with
 //! `depends_on.restart` follows its dependency. See `docs/concepts/rollouts.md`.
 //!
-//! Invariant (`tests/rollout_turns.rs`): no serving member of a group is stopped while another
-//! member lacks a replica.
+//! Invariant (`tests/scheduler/rollout_turns.rs`): no serving member of a group is stopped while
+//! another member lacks a replica.
 
 use super::converged;
 use super::rollout::Update;

@@ -4,7 +4,7 @@ use super::restart;
 use crate::cluster::deployment::{Cause, Deployment, Phase, Replica, ReplicaState};
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, ServiceSpec};
-use crate::node::gates;
+use crate::node::containers::gates;
 use crate::time::Timestamp;
 
 /// The state of everything that a service depends on.

@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cidr;
 use crate::cluster::backup::schedule::{BackupAttempts, BackupSchedule, Recurrence};
 use crate::cluster::state::ClusterState;
 use crate::id::{Identity, NodeName};
-use crate::node::blocks;
 use crate::time::Timestamp;
+use crate::web_url::WebUrl;
 
 /// The output of `jaco backup schedule`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,13 +106,13 @@ fn member(
 
 /// Returns a warning if an object store outside a private network is reached without TLS.
 pub fn cleartext_warning(endpoint: &str) -> Option<String> {
-    let authority = endpoint.strip_prefix("http://")?.split('/').next()?;
-    let host = match authority.strip_prefix('[') {
+    let url = WebUrl::split(endpoint).filter(|url| !url.is_https)?;
+    let host = match url.authority.strip_prefix('[') {
         Some(rest) => rest.split(']').next()?,
-        None => authority.split(':').next()?,
+        None => url.authority.split(':').next()?,
     };
     let is_private = match host.parse() {
-        Ok(address) => blocks::private().any(|block| block.contains(address)),
+        Ok(address) => cidr::private().any(|block| block.contains(address)),
         Err(_) => {
             let suffixes = [".internal", ".local", ".localhost", ".home.arpa"];
             !host.contains('.') || suffixes.iter().any(|suffix| host.ends_with(suffix))

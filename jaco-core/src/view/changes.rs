@@ -13,7 +13,7 @@ use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 /// A difference between two revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// One of `service`, `route` or `port`.
+    /// One of `service`, `route`, `port` or `volume policy`.
     pub kind: String,
     pub name: String,
     pub action: ChangeAction,
@@ -25,7 +25,7 @@ pub struct Change {
     pub replicas: Option<[u64; 2]>,
 }
 
-/// The kind of change made to a service, route or port.
+/// The kind of change made to a service, route, port or volume policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeAction {

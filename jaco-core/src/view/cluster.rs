@@ -9,13 +9,13 @@ use super::doctor;
 use super::keys::{self, Rotation};
 use crate::access::Rights;
 use crate::cluster::audit::{Event, EventType};
+use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::Replica;
 use crate::cluster::node::{Isolation, MeshBackend, Node, NodeStatus};
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, Identity, NodeName, ReplicaId};
-use crate::ports::consensus::ConsensusStatus;
 use crate::scheduler::drain;
 use crate::time::Timestamp;
 

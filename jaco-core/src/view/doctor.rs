@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{CheckKind, CheckRow, NetworkCheck};
 use super::{cert, failing, failing_routes, node_loss, replica, rollbacks};
+use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::lost_volumes;
@@ -18,9 +19,9 @@ use crate::cluster::stranded::has_slow_engine;
 use crate::cluster::voter_label::may_vote;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
+use crate::node::health::host;
 use crate::node::ingress::login_servers;
-use crate::node::{host, round_trip};
-use crate::ports::consensus::ConsensusStatus;
+use crate::node::network::round_trip;
 use crate::time::format_duration;
 
 /// Maximum age of the last backup if no schedule is set.

@@ -8,7 +8,7 @@ use super::logs::Selection;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::failed_run::FailedRun;
 use crate::id::{NodeName, ReplicaId, short_id};
-use crate::node::log_archive::{LogSegment, current_container};
+use crate::node::containers::log_archive::{LogSegment, current_container};
 
 /// The containers whose logs are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::cluster::failed_run::FailedRun;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
-use crate::node::log_archive::LogOrigin;
+use crate::node::containers::log_archive::LogOrigin;
 
 /// Returns the processor time that a search with a regular expression may have used after running
 /// for `elapsed`. It grows, so that a search can follow a log indefinitely.

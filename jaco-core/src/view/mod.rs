@@ -1,7 +1,7 @@
 //! User-facing views of the state, as pure functions of a snapshot.
 //!
 //! Tables and JSON output are built from the same types. Field names are stable: adding one is
-//! compatible, but renaming one is not (`jaco-core/tests/json_shapes.rs`).
+//! compatible, but renaming one is not (`jaco-core/tests/view/json_shapes.rs`).
 
 pub mod backup;
 pub mod brief;

@@ -18,7 +18,7 @@ use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName, SpecHash};
 use crate::images::PinnedImage;
 use crate::manifest::spec::Placement;
-use crate::node::gates;
+use crate::node::containers::gates;
 use crate::scheduler::placement::Rejection;
 use crate::scheduler::{explain, restart};
 use crate::time::Timestamp;

@@ -13,7 +13,7 @@ use crate::id::{DeploymentName, Domain, NodeName, ServiceName};
 use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::{PublishedPort, RouteSpec};
 use crate::node::ingress::{RESPONSE_TIMEOUT, login_servers};
-use crate::node::mesh;
+use crate::node::network::mesh;
 
 /// A route in the output of `jaco status` and `jaco get routes`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

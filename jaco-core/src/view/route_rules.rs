@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::cidr::Block;
 use crate::cluster::deployment::Maintenance;
 use crate::manifest::route_rules::RouteRules;
-use crate::node::blocks::Block;
 use crate::time::format_duration;
 
 /// Maximum number of address blocks that are spelled out.

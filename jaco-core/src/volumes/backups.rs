@@ -10,7 +10,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::lost_volumes::display_key;
 use crate::cluster::volume_copies::{TransferKind, VolumeSnapshot};
 use crate::manifest::spec::DeploymentSpec;
-use crate::ports::volume_copies::COMMAND_TIMEOUT;
+use crate::manifest::volume_policy::COMMAND_TIMEOUT;
 
 /// The contents that the repository of a volume must have before a backup is written to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,9 @@ pub fn starting_empty(state: &ClusterState, spec: &DeploymentSpec) -> Vec<OwnedV
     let copies = &state.volume_copies;
     let new = names.filter(|name| {
         state.holders(&spec.name, name).next().is_none()
-            && (copies.record(&spec.name, name)).is_none_or(|record| record.lost_with.is_none())
+            && copies
+                .record(&spec.name, name)
+                .is_none_or(|record| record.lost_with.is_none())
     });
     new.map(|name| (spec.name.clone(), name.clone())).collect()
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use super::unprotected::{DataPlace, LocalData, local_data};
 use crate::cluster::ClusterState;
-use crate::cluster::apply::mounts_volume;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lost_volumes::is_missing;
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::volume_copies::CopyRecord;
+use crate::cluster::volume_users::mounts_volume;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
@@ -31,13 +31,24 @@ impl<'a> VolumeGroup<'a> {
         if spec.volumes.len() > MAX_COPIED_VOLUMES {
             return groups;
         }
+
         for service in spec.services.values() {
-            let mounted = service.volume_keys();
-            let mounted = mounted.filter_map(|key| Some((key, spec.volumes.get(key)?)));
-            let mut volumes: BTreeMap<_, _> = mounted.filter(|(_, it)| it.is_plain()).collect();
+            let mut volumes: BTreeMap<_, _> = service
+                .volume_keys()
+                .filter_map(|key| Some((key, spec.volumes.get(key)?)))
+                .filter(|(_, volume)| volume.is_plain())
+                .collect();
+
+            // A shared volume merges the groups of two services.
             let own: BTreeSet<&str> = volumes.keys().copied().collect();
-            let is_joined = |it: &mut Self| own.iter().any(|key| it.volumes.contains_key(key));
-            volumes.extend(groups.extract_if(.., is_joined).flat_map(|it| it.volumes));
+            let is_joined =
+                |group: &mut Self| own.iter().any(|key| group.volumes.contains_key(key));
+            volumes.extend(
+                groups
+                    .extract_if(.., is_joined)
+                    .flat_map(|group| group.volumes),
+            );
+
             if !volumes.is_empty() {
                 groups.push(Self { spec, volumes });
             }
@@ -50,6 +61,7 @@ impl<'a> VolumeGroup<'a> {
         if deployment.deleting || deployment.spec().policies.is_empty() {
             return Vec::new();
         }
+
         let mut groups = Self::all(deployment.spec());
         groups.retain(|group| group.policies().next().is_some());
         groups
@@ -57,29 +69,40 @@ impl<'a> VolumeGroup<'a> {
 
     /// Returns the Docker names of the volumes.
     pub fn names(&self) -> impl Iterator<Item = &'a str> + Clone {
-        self.volumes.values().map(|it| it.engine_name.as_str())
+        self.volumes
+            .values()
+            .map(|volume| volume.engine_name.as_str())
     }
 
     /// Returns the volumes in the form that a transfer stores.
     pub(super) fn owned(&self) -> BTreeMap<String, VolumeSpec> {
-        let volumes = self.volumes.iter();
-        (volumes.map(|(key, it)| ((*key).to_owned(), (*it).clone()))).collect()
+        self.volumes
+            .iter()
+            .map(|(key, volume)| ((*key).to_owned(), (*volume).clone()))
+            .collect()
     }
 
     pub(crate) fn policies(&self) -> impl Iterator<Item = &'a VolumePolicy> {
-        (self.volumes.keys()).filter_map(|key| self.spec.policies.get(*key))
+        self.volumes
+            .keys()
+            .filter_map(|key| self.spec.policies.get(*key))
     }
 
     pub(super) fn records<'s>(
         &self,
         state: &'s ClusterState,
     ) -> impl Iterator<Item = Option<&'s CopyRecord>> {
-        (self.names()).map(move |it| state.volume_copies.record(&self.spec.name, it))
+        self.names()
+            .map(move |name| state.volume_copies.record(&self.spec.name, name))
     }
 
     pub(crate) fn services(&self) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceSpec)> {
         let services = self.spec.services.iter();
-        services.filter(|(_, it)| it.volume_keys().any(|key| self.volumes.contains_key(key)))
+        services.filter(|(_, service)| {
+            service
+                .volume_keys()
+                .any(|key| self.volumes.contains_key(key))
+        })
     }
 
     /// Returns the replicas that mount one of the volumes and have not stopped.
@@ -87,11 +110,12 @@ impl<'a> VolumeGroup<'a> {
         let Some(deployment) = state.deployments.get(&self.spec.name) else {
             return Vec::new();
         };
+
         let uses = |replica: &&Arc<Replica>| {
             !replica.is_stopped()
                 && self
                     .names()
-                    .any(|it| mounts_volume(deployment, replica, it))
+                    .any(|name| mounts_volume(deployment, replica, name))
         };
         deployment.replicas.values().filter(uses).collect()
     }
@@ -100,10 +124,15 @@ impl<'a> VolumeGroup<'a> {
     /// volumes were used last.
     pub fn holder<'s>(&self, state: &'s ClusterState) -> Option<&'s NodeName> {
         let held = state.volumes.get(&self.spec.name)?;
-        let nodes = || self.names().filter_map(|it| held.get(it)).flatten();
+        let nodes = || self.names().filter_map(|name| held.get(name)).flatten();
+
         let mut users = self.users(state);
         users.retain(|user| !user.has_ended() && nodes().any(|(node, _)| *node == user.node));
-        match users.into_iter().min_by_key(|it| (it.placed_at, it.number)) {
+
+        match users
+            .into_iter()
+            .min_by_key(|user| (user.placed_at, user.number))
+        {
             Some(oldest) => Some(&oldest.node),
             None => nodes()
                 .max_by_key(|(_, index)| **index)
@@ -114,7 +143,8 @@ impl<'a> VolumeGroup<'a> {
     /// Returns true if a transfer includes one of the volumes.
     pub(super) fn is_in_transfer(&self, state: &ClusterState) -> bool {
         let copies = &state.volume_copies;
-        (self.names()).any(|it| copies.transfer(&self.spec.name, it).is_some())
+        self.names()
+            .any(|name| copies.transfer(&self.spec.name, name).is_some())
     }
 
     /// Returns true if one of the volumes is missing on its node.
@@ -129,7 +159,8 @@ impl<'a> VolumeGroup<'a> {
             return self.spread(state);
         };
 
-        let (service, path) = (data.service, data.path);
+        let service = data.service;
+        let path = data.path;
         Some(match data.place {
             DataPlace::UnnamedVolume => format!(
                 "{service}:{path} is a volume without a name, which cannot change its node; name \
@@ -143,9 +174,9 @@ impl<'a> VolumeGroup<'a> {
 
     /// Returns the data of the services that no copy includes.
     pub(super) fn left_behind(&self, state: &ClusterState) -> Vec<LocalData> {
-        let services = self.services();
-        let data = services.flat_map(|service| local_data(state, self.spec, service));
-        data.collect()
+        self.services()
+            .flat_map(|service| local_data(state, self.spec, service))
+            .collect()
     }
 
     /// Returns the reason why no single node has the volumes.
@@ -162,12 +193,15 @@ impl<'a> VolumeGroup<'a> {
         if node.status() != NodeStatus::Ready {
             return Some(format!("{} is not ready", node.name));
         }
+
         let mut services = self.services();
-        if let Some(why) = services.find_map(|(_, it)| static_rejection(node, it)) {
+        if let Some(why) = services.find_map(|(_, service)| static_rejection(node, service)) {
             return Some(format!("{}: {why}", node.name));
         }
+
         self.is_on(state, &node.name).then(|| {
-            let (deployment, node) = (&self.spec.name, &node.name);
+            let deployment = &self.spec.name;
+            let node = &node.name;
             let key = self.volumes.keys().next().copied().unwrap_or_default();
             format!(
                 "{node} has a volume of the same name; save what you need from it, then remove it \
@@ -178,8 +212,11 @@ impl<'a> VolumeGroup<'a> {
 
     /// Returns true if a node has one of the volumes, in use or not.
     pub(super) fn is_on(&self, state: &ClusterState, node: &NodeName) -> bool {
-        let mut holders = (self.names()).flat_map(|it| state.holders(&self.spec.name, it));
+        let mut holders = self
+            .names()
+            .flat_map(|name| state.holders(&self.spec.name, name));
         let mut records = self.records(state).flatten();
-        holders.any(|it| it == node) || records.any(|it| it.former.contains_key(node))
+        holders.any(|holder| holder == node)
+            || records.any(|record| record.former.contains_key(node))
     }
 }

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::OwnedVolume;
 use super::presence::Presence;
 use crate::cluster::state::ClusterState;
+use crate::engine::LocalVolume;
 use crate::id::{DeploymentName, NodeName, is_dns_label};
 use crate::manifest::host_access::Granted;
 use crate::manifest::is_same_path;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
-use crate::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
-use crate::ports::volume_store::LocalVolume;
+use crate::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL, VOLUME_LABEL};
 
 /// Returns true if a deployment can use the existing volume with these labels as `volume`.
 ///
@@ -25,6 +25,7 @@ pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: G
         let named = split_name(&volume.engine_name);
         return granted.host || named.is_some_and(|(owner, _)| Some(owner) == deployment);
     }
+
     let is_same = |key| labels.get(key) == volume.labels.get(key);
     let key = |labels: &BTreeMap<_, _>| labels.get(VOLUME_LABEL).cloned().unwrap_or_default();
     is_same(CLUSTER_LABEL)
@@ -40,6 +41,7 @@ pub fn adopted(state: &ClusterState, node: &NodeName, name: &str) -> Option<Loca
         let (key, _) = volumes.find(|(_, volume)| volume.engine_name == name)?;
         (is_here && deployment.revision().granted.host).then_some((owner.as_str(), key.as_str()))
     });
+
     let (deployment, key) = declared.or_else(|| split_name(name))?;
     Some(LocalVolume {
         name: name.to_owned(),
@@ -51,10 +53,11 @@ pub fn adopted(state: &ClusterState, node: &NodeName, name: &str) -> Option<Loca
 /// Returns the Docker names of the managed volumes in `spec` that no node is recorded to have.
 pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
     let recorded = state.volumes.get(&spec.name);
-    let managed = spec.volumes.values().filter(|volume| !volume.external);
-    let names = managed.map(|volume| volume.engine_name.as_str());
-    names
-        .filter(|name| recorded.is_none_or(|it| !it.contains_key(*name)))
+    spec.volumes
+        .values()
+        .filter(|volume| !volume.external)
+        .map(|volume| volume.engine_name.as_str())
+        .filter(|name| recorded.is_none_or(|volumes| !volumes.contains_key(*name)))
         .collect()
 }
 

@@ -20,7 +20,7 @@ use crate::cluster::lost_volumes::{is_missing, is_only_copy};
 use crate::cluster::volume_copies::TransferKind;
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::spec::VolumeSpec;
-use crate::node::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL};
+use crate::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL};
 use crate::time::Timestamp;
 
 /// The precision with which Docker reports the time of a directory.

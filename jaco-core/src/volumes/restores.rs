@@ -37,8 +37,10 @@ pub struct RestoreOptions {
 impl RestoreOptions {
     /// Returns the options for one volume of a transfer.
     pub fn of(transfer: &Transfer, volume: &VolumeSpec) -> Self {
-        let stored = volume.labels.get(OPTIONS_LABEL);
-        let stored = stored.filter(|_| transfer.kind == TransferKind::Restore);
+        let stored = volume
+            .labels
+            .get(OPTIONS_LABEL)
+            .filter(|_| transfer.kind == TransferKind::Restore);
 
         let decoded = stored.and_then(|json| serde_json::from_str(json).ok());
         decoded.unwrap_or_default()
@@ -110,7 +112,8 @@ pub fn choose(
     history: &SnapshotHistory,
     request: &RestoreRequest,
 ) -> Result<ChosenSnapshots, Error> {
-    let (wanted, choice) = (&request.wanted, &request.choice);
+    let wanted = &request.wanted;
+    let choice = &request.choice;
     let mut chosen = ChosenSnapshots::default();
     let mut usable = history.without_failed();
 
@@ -147,7 +150,8 @@ pub fn choose(
             continue;
         };
 
-        let (id, at) = (&failed.id, failed.at);
+        let id = &failed.id;
+        let at = failed.at;
         chosen.notices.push(match choice {
             SnapshotChoice::Id(_) => format!("snapshot {id:.8} failed its test"),
             _ => format!(
@@ -258,7 +262,8 @@ fn omissions(
     let to = &transfer.to;
     let empty = others.map(|(key, _)| format!("volume {key} has no backup, and starts empty"));
     let local = group.left_behind(state).into_iter().map(|data| {
-        let (service, path) = (data.service, data.path);
+        let service = data.service;
+        let path = data.path;
         match data.place {
             DataPlace::UnnamedVolume => format!("{service}:{path} has no name, and starts empty"),
             DataPlace::HostPath => {

@@ -35,15 +35,17 @@ pub enum SnapshotChoice {
 impl SnapshotChoice {
     /// Returns the chosen snapshot. Only an id selects the data that a restore replaced.
     pub fn select<'a>(&self, all: &'a [VolumeSnapshot]) -> Option<&'a VolumeSnapshot> {
-        let backups = all.iter().filter(|it| !it.is_replaced);
+        let backups = all.iter().filter(|snapshot| !snapshot.is_replaced);
         match self {
-            Self::Latest => backups.max_by_key(|it| it.at),
+            Self::Latest => backups.max_by_key(|snapshot| snapshot.at),
             // Times are shown and typed in whole seconds.
             Self::At(at) => backups
-                .filter(|it| it.at.0 / 1_000 <= at.0 / 1_000)
-                .max_by_key(|it| it.at),
+                .filter(|snapshot| snapshot.at.0 / 1_000 <= at.0 / 1_000)
+                .max_by_key(|snapshot| snapshot.at),
             Self::Id(prefix) => {
-                let mut found = all.iter().filter(|it| it.id.starts_with(prefix));
+                let mut found = all
+                    .iter()
+                    .filter(|snapshot| snapshot.id.starts_with(prefix));
                 found.next().filter(|_| found.next().is_none())
             }
         }
@@ -62,10 +64,11 @@ impl SnapshotChoice {
                 choice.select(list.volumes.get(volume)?)?.clone(),
             ))
         };
+
         let (first, others) = volumes.split_first()?;
         let first = select(self, first)?;
         let then = Self::At(first.1.at);
-        let others = others.iter().filter_map(|it| select(&then, it));
+        let others = others.iter().filter_map(|volume| select(&then, volume));
         Some(others.chain([first]).collect())
     }
 
@@ -76,6 +79,7 @@ impl SnapshotChoice {
             Self::At(at) => format!("no backup from {at} or earlier"),
             Self::Id(id) => format!("no single snapshot {id:?}"),
         };
+
         let message = format!("the store has {what}; see `jaco volume snapshots {deployment}`");
         Error::new(ErrorCode::ValidationFailed, message).with("field", "snapshot")
     }
@@ -84,7 +88,10 @@ impl SnapshotChoice {
 /// Returns the name under which this cluster takes snapshots. A cluster that was restored from a
 /// backup gets a new one, since the original may still be running.
 pub fn origin(state: &ClusterState) -> String {
-    let id = state.cluster.as_ref().map_or("", |it| it.id.as_str());
+    let id = state
+        .cluster
+        .as_ref()
+        .map_or("", |cluster| cluster.id.as_str());
     match state.restored_at {
         Some(at) => format!("{id}-{}", at.0),
         None => id.to_owned(),
@@ -104,19 +111,26 @@ pub enum Retention {
 impl Retention {
     /// Returns the ids to remove after `new` was taken.
     pub fn expired(&self, all: &[VolumeSnapshot], new: &VolumeSnapshot) -> Vec<String> {
-        let others = all.iter().filter(|it| it.id != new.id);
+        let others = all.iter().filter(|snapshot| snapshot.id != new.id);
         let Self::Backups { keep, tested } = self else {
-            return others.map(|it| it.id.clone()).collect();
+            return others.map(|snapshot| snapshot.id.clone()).collect();
         };
-        let mut own: Vec<_> = others.filter(|it| it.origin == new.origin).collect();
-        own.sort_by_key(|it| std::cmp::Reverse(it.at));
+
+        let mut own: Vec<_> = others
+            .filter(|snapshot| snapshot.origin == new.origin)
+            .collect();
+        own.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.at));
+
+        // The new snapshot is the first to keep. Data that a restore replaced does not count.
         let mut kept = 1;
-        own.retain(|it| {
-            let is_expired = kept >= *keep && tested.as_ref() != Some(&it.id);
-            kept += u32::from(!it.is_replaced);
+        own.retain(|snapshot| {
+            let is_expired = kept >= *keep && tested.as_ref() != Some(&snapshot.id);
+            kept += u32::from(!snapshot.is_replaced);
             is_expired
         });
-        own.into_iter().map(|it| it.id.clone()).collect()
+        own.into_iter()
+            .map(|snapshot| snapshot.id.clone())
+            .collect()
     }
 }
 
@@ -142,21 +156,35 @@ impl SavedDeployment {
     /// Describes the current revision, given its contents with their bytes.
     pub fn new(deployment: &Deployment, contents: &BTreeMap<String, Content>) -> Self {
         let spec = deployment.spec();
-        let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
+        let mounts = spec
+            .services
+            .values()
+            .flat_map(|service| &service.container.mounts);
         let mut shared = Vec::new();
         for mount in mounts {
             if let MountSource::Files(tree) = &mount.source {
                 let files = tree.files.iter();
-                let named = files.filter_map(|it| Some((it.shared.clone()?, it.content.clone())));
+                let named =
+                    files.filter_map(|file| Some((file.shared.clone()?, file.content.clone())));
                 shared.extend(named.map(|(name, hash)| (tree.kind, name, hash)));
             }
         }
-        let logins = spec.routes.iter().flat_map(|it| &it.rules.basic_auth);
-        shared.extend(logins.map(|it| (FileKind::Secret, it.secret.clone(), it.content.clone())));
+
+        let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
+        shared.extend(logins.map(|login| {
+            (
+                FileKind::Secret,
+                login.secret.clone(),
+                login.content.clone(),
+            )
+        }));
+
         shared.sort_by_key(|(kind, name, _)| files::key(*kind, name));
         shared.dedup();
-        let blobs = contents.iter();
-        let blobs = blobs.filter_map(|(hash, it)| Some((hash.clone(), hex(it.bytes()?))));
+
+        let blobs = contents
+            .iter()
+            .filter_map(|(hash, content)| Some((hash.clone(), hex(content.bytes()?))));
         Self {
             bundle: Bundle::clone(&deployment.revision().bundle),
             blobs: blobs.collect(),
@@ -186,26 +214,35 @@ impl SavedDeployment {
         state: &ClusterState,
         name: &DeploymentName,
     ) -> (Vec<SharedValue>, Vec<String>) {
-        let (mut values, mut notices) = (Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut notices = Vec::new();
         for (kind, file, hash) in &self.shared {
             let current = state.files.get(&files::key(*kind, file));
             if current
-                .and_then(|it| it.newest())
-                .is_some_and(|it| it.hash == *hash)
+                .and_then(|stored| stored.newest())
+                .is_some_and(|version| version.hash == *hash)
             {
                 continue;
             }
-            let mut others = state.deployments.values().filter(|it| it.name != *name);
-            let uses = |it: &Deployment| files::used(it.spec()).any(|it| it == (*kind, file));
-            if let Some(other) = others.find(|it| uses(it)) {
+
+            let mut others = state
+                .deployments
+                .values()
+                .filter(|other| other.name != *name);
+            let uses =
+                |other: &Deployment| files::used(other.spec()).any(|used| used == (*kind, file));
+            if let Some(other) = others.find(|other| uses(other)) {
                 notices.push(format!(
                     "{} {file} keeps its current value, because {} uses it",
                     files::kind_name(*kind),
                     other.name
                 ));
             } else if let Some(bytes) = self.blob(hash) {
-                let (kind, name) = (*kind, file.clone());
-                values.push(SharedValue { kind, name, bytes });
+                values.push(SharedValue {
+                    kind: *kind,
+                    name: file.clone(),
+                    bytes,
+                });
             }
         }
         (values, notices)
@@ -254,7 +291,7 @@ mod tests {
     #[test]
     fn replaced_data_is_chosen_only_by_id() {
         let all = history();
-        let id = |choice: SnapshotChoice| choice.select(&all).map(|it| it.id.as_str());
+        let id = |choice: SnapshotChoice| choice.select(&all).map(|snapshot| snapshot.id.as_str());
         assert_eq!(id(SnapshotChoice::Latest), Some("a7"));
         assert_eq!(id(SnapshotChoice::At(Timestamp(6_000))), Some("a5"));
         assert_eq!(id(SnapshotChoice::At(Timestamp(4_000))), Some("a4"));

@@ -34,21 +34,25 @@ const AGE_SLACK: Duration = Duration::from_secs(300);
 impl VolumeGroup<'_> {
     /// Returns the interval of the standby copy. One volume's setting applies to the whole group.
     pub fn standby_interval(&self) -> Option<Duration> {
-        self.policies().filter_map(|it| it.standby).min()
+        self.policies().filter_map(|policy| policy.standby).min()
     }
 
     /// Returns the time after which the standby copy is promoted automatically.
     pub fn promote_after(&self) -> Option<Duration> {
-        self.policies().filter_map(|it| it.promote_after).max()
+        self.policies()
+            .filter_map(|policy| policy.promote_after)
+            .max()
     }
 
     /// Returns the standby copy of each volume, if all of them were copied together.
     pub fn standby_copies<'s>(&self, state: &'s ClusterState) -> Option<Vec<&'s StandbyCopy>> {
-        let copies = self.records(state).map(|it| it?.standby.as_ref());
-        let copies: Vec<&StandbyCopy> = copies.collect::<Option<_>>()?;
+        let copies: Vec<&StandbyCopy> = self
+            .records(state)
+            .map(|record| record?.standby.as_ref())
+            .collect::<Option<_>>()?;
         let first = *copies.first()?;
         let is_same =
-            |it: &&StandbyCopy| it.node == first.node && it.snapshot.at == first.snapshot.at;
+            |copy: &&StandbyCopy| copy.node == first.node && copy.snapshot.at == first.snapshot.at;
         copies.iter().all(is_same).then_some(copies)
     }
 
@@ -71,23 +75,33 @@ impl VolumeGroup<'_> {
         if let Some(reason) = self.immovable(state) {
             return Err(reason);
         }
+
         let patience = (self.standby_interval().unwrap_or_default() * 2).max(MIN_PATIENCE);
         let stays = |node: &Node| {
             let is_away = |since: Timestamp| state.clock.since(since) > patience;
             node.drain.is_none()
                 && !node.unreachable_since.is_some_and(is_away)
                 && !self.is_on(state, &node.name)
-                && self.services().all(|(_, it)| excluded(node, it).is_none())
+                && self
+                    .services()
+                    .all(|(_, service)| excluded(node, service).is_none())
         };
-        let mut copies = self.records(state).filter_map(|it| it?.standby.as_ref());
-        let current = copies.next().and_then(|it| state.nodes.get(&it.node));
-        if let Some(node) = current.filter(|it| stays(it)) {
+        let mut copies = self
+            .records(state)
+            .filter_map(|record| record?.standby.as_ref());
+        let current = copies.next().and_then(|copy| state.nodes.get(&copy.node));
+        if let Some(node) = current.filter(|node| stays(node)) {
             return Ok(&node.name);
         }
+
         // The next node by name: the choice spreads copies, and does not change with the load.
         let holder = self.holder(state);
-        let suited = (state.nodes.values()).filter(|it| self.unsuited(state, it).is_none());
-        let next = suited.min_by_key(|it| (Some(&it.name) < holder, &it.name));
+        let suited = state
+            .nodes
+            .values()
+            .filter(|node| self.unsuited(state, node).is_none());
+        let next = suited.min_by_key(|node| (Some(&node.name) < holder, &node.name));
+
         let none = || {
             let others = state
                 .nodes
@@ -101,7 +115,7 @@ impl VolumeGroup<'_> {
                 .collect::<Vec<_>>()
                 .join("; ")
         };
-        next.map(|it| &it.name).ok_or_else(none)
+        next.map(|node| &node.name).ok_or_else(none)
     }
 }
 
@@ -158,7 +172,7 @@ pub fn explain_expiry(observation: &mut Observation) {
 /// Returns true if a node may renew its leases, given a state that is current.
 pub fn may_renew(state: &ClusterState, node: &NodeName) -> bool {
     let node = state.nodes.get(node);
-    node.is_some_and(|it| it.condition == NodeCondition::Reachable)
+    node.is_some_and(|node| node.condition == NodeCondition::Reachable)
 }
 
 /// Tracks how long this node has seen others as unreachable.
@@ -176,27 +190,39 @@ impl Outages {
         node: &NodeName,
         running: Duration,
     ) -> Vec<(DeploymentName, CopyEvent)> {
-        let lost = state.nodes.values().filter_map(|it| {
-            let since = it.unreachable_since?;
-            let known = self.seen.get(&it.name).filter(|(known, _)| *known == since);
-            Some((it.name.clone(), known.copied().unwrap_or((since, running))))
+        let lost = state.nodes.values().filter_map(|member| {
+            let since = member.unreachable_since?;
+            let known = self
+                .seen
+                .get(&member.name)
+                .filter(|(known, _)| *known == since);
+            Some((
+                member.name.clone(),
+                known.copied().unwrap_or((since, running)),
+            ))
         });
         self.seen = lost.collect();
         if self.seen.is_empty() {
             return Vec::new();
         }
-        let groups = (state.deployments.values()).flat_map(|it| VolumeGroup::protected(it));
+
+        let groups = state
+            .deployments
+            .values()
+            .flat_map(|deployment| VolumeGroup::protected(deployment));
         let due = groups
-            .filter(|it| !it.is_in_transfer(state))
+            .filter(|group| !group.is_in_transfer(state))
             .filter_map(|group| {
                 let copy = *group.standby_copies(state)?.first()?;
                 let (since, seen_at) = *self.seen.get(&copy.from)?;
+
                 // The lost node does not know of later changes to the setting.
                 let after = group.promote_after()?.max(copy.fenced_after?);
                 let has_waited = running.saturating_sub(seen_at) >= after;
                 if copy.node != *node || !has_waited || !group.has_recent_standby(state, since) {
                     return None;
                 }
+
                 let promotion = Box::new(promotion(state, &group).ok()?);
                 let event = CopyEvent::Fenced { since, promotion };
                 Some((group.spec.name.clone(), event))
@@ -214,15 +240,22 @@ pub fn keeps_repository(
     volume: &str,
 ) -> bool {
     let copies = &state.volume_copies;
-    let copy = copies.record(deployment, volume);
-    let copy = copy.and_then(|it| it.standby.as_ref());
+    let copy = copies
+        .record(deployment, volume)
+        .and_then(|record| record.standby.as_ref());
     let transfer = copies.transfer(deployment, volume);
-    let groups = state.deployments.get(deployment);
-    let mut groups = groups.into_iter().flat_map(|it| VolumeGroup::protected(it));
-    copy.is_some_and(|it| it.node == *node)
-        || transfer.is_some_and(|(_, it)| it.to == *node && it.kind != TransferKind::Restore)
+    let mut groups = state
+        .deployments
+        .get(deployment)
+        .into_iter()
+        .flat_map(|deployment| VolumeGroup::protected(deployment));
+
+    copy.is_some_and(|copy| copy.node == *node)
+        || transfer.is_some_and(|(_, transfer)| {
+            transfer.to == *node && transfer.kind != TransferKind::Restore
+        })
         || groups.any(|group| {
-            group.names().any(|it| it == volume)
+            group.names().any(|name| name == volume)
                 && group.standby_interval().is_some()
                 && group.standby_node(state) == Ok(node)
         })
@@ -237,8 +270,10 @@ pub fn accepts_writes(
     volume: &str,
 ) -> bool {
     match state.volume_copies.transfer(deployment, volume) {
-        Some((_, it)) => {
-            it.to == *node && it.kind == TransferKind::Move && it.actor() != Some(node)
+        Some((_, transfer)) => {
+            transfer.to == *node
+                && transfer.kind == TransferKind::Move
+                && transfer.actor() != Some(node)
         }
         None => keeps_repository(state, node, deployment, volume),
     }

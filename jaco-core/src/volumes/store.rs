@@ -12,8 +12,10 @@ use crate::cluster::backup::destination::Destination;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
-use crate::ports::volume_copies::FileListing;
 use crate::secret::Secret;
+
+/// The names that a listing returns, with the sizes of files.
+pub type FileListing = Vec<(String, u64)>;
 
 /// The file at the top of the store that holds its [`StoreSettings`]. A node that does not see it
 /// is looking at an empty mount point.

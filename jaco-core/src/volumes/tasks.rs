@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::group::VolumeGroup;
 use super::snapshots::Retention;
 use crate::cluster::ClusterState;
-use crate::cluster::apply::mounts_volume;
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::copy_findings::{STANDBY_DAMAGED, escape};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
@@ -15,10 +14,11 @@ use crate::cluster::precheck::check_shared_network;
 use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
 };
+use crate::cluster::volume_users::mounts_volume;
+use crate::engine::VolumeCheck;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{BackupPolicy, DEFAULT_PAUSE};
-use crate::ports::volume_copies::VolumeCheck;
 use crate::time::Timestamp;
 
 /// A time further than this in the future was recorded by a wrong clock.
@@ -74,10 +74,23 @@ pub struct BackupRun {
     pub retention: BTreeMap<String, Retention>,
 }
 
+impl BackupRun {
+    fn add_hooks(&mut self, replica: &ReplicaId, policy: &BackupPolicy) {
+        if !policy.before.is_empty() {
+            self.before.push((replica.clone(), policy.before.clone()));
+        }
+        if !policy.after.is_empty() {
+            self.after.push((replica.clone(), policy.after.clone()));
+        }
+    }
+}
+
 impl CopyTask {
     /// Returns the Docker names of the volumes.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.volumes.values().map(|it| it.engine_name.as_str())
+        self.volumes
+            .values()
+            .map(|volume| volume.engine_name.as_str())
     }
 
     /// Returns true if two tasks must not run at the same time. A long backup does not hold up the
@@ -89,13 +102,15 @@ impl CopyTask {
             CopyWork::Report(CopyEvent::Failed { kind, .. }) => Some(*kind == CopyKind::Standby),
             CopyWork::Stage { .. } | CopyWork::RemoveMoved | CopyWork::Report(_) => None,
         };
-        let are_independent =
-            (is_standby(self).zip(is_standby(other))).is_some_and(|(a, b)| a != b);
+        let are_independent = is_standby(self)
+            .zip(is_standby(other))
+            .is_some_and(|(a, b)| a != b);
+
         !are_independent
             && self.deployment == other.deployment
             && self
                 .names()
-                .any(|it| other.names().any(|other| it == other))
+                .any(|name| other.names().any(|other| name == other))
     }
 
     /// Returns true if a change of the state has made the running task pointless or harmful.
@@ -108,7 +123,7 @@ impl CopyTask {
             }),
             CopyWork::Backup(_) | CopyWork::Test { .. } if !self.has_backups(state) => true,
             CopyWork::Replicate { to, .. } if state.is_lost(to) => true,
-            _ => names.any(|it| copies.transfer(&self.deployment, it).is_some()),
+            _ => names.any(|name| copies.transfer(&self.deployment, name).is_some()),
         }
     }
 
@@ -123,14 +138,15 @@ impl CopyTask {
     }
 
     fn has_backups(&self, state: &ClusterState) -> bool {
-        let deployment = state.deployments.get(&self.deployment);
-        let policies = deployment
-            .filter(|it| !it.deleting)
-            .map(|it| &it.spec().policies);
-        (self.volumes.keys()).all(|key| {
-            policies
-                .and_then(|it| it.get(key)?.backup.as_ref())
-                .is_some()
+        let policies = state
+            .deployments
+            .get(&self.deployment)
+            .filter(|deployment| !deployment.deleting)
+            .map(|deployment| &deployment.spec().policies);
+
+        self.volumes.keys().all(|key| {
+            let policy = policies.and_then(|policies| policies.get(key));
+            policy.is_some_and(|policy| policy.backup.is_some())
         })
     }
 
@@ -139,21 +155,31 @@ impl CopyTask {
         let Some(deployment) = state.deployments.get(&self.deployment) else {
             return Vec::new();
         };
+
         let writes = |replica: &Replica| {
             let spec = deployment.spec_of(replica);
             let mounts = deployment
                 .service_of(replica)
-                .map(|it| &it.container.mounts);
-            let mut written = mounts.into_iter().flatten().filter(|it| !it.read_only);
+                .map(|service| &service.container.mounts);
+            let mut written = mounts
+                .into_iter()
+                .flatten()
+                .filter(|mount| !mount.read_only);
             written.any(|mount| match &mount.source {
-                MountSource::Volume { key, .. } => (spec.volumes.get(key))
-                    .is_some_and(|volume| self.names().any(|it| it == volume.engine_name)),
+                MountSource::Volume { key, .. } => spec
+                    .volumes
+                    .get(key)
+                    .is_some_and(|volume| self.names().any(|name| name == volume.engine_name)),
                 _ => false,
             })
         };
-        let here = deployment.replicas.values().filter(|it| it.node == *node);
-        let writers = here.filter(|it| !it.is_stopped() && writes(it));
-        writers.map(|it| it.id.clone()).collect()
+
+        let here = deployment
+            .replicas
+            .values()
+            .filter(|replica| replica.node == *node);
+        let writers = here.filter(|replica| !replica.is_stopped() && writes(replica));
+        writers.map(|replica| replica.id.clone()).collect()
     }
 
     /// Returns the event that records a failure of the task, unless it is simply tried again.
@@ -187,6 +213,7 @@ fn failed<'a>(names: impl Iterator<Item = &'a str>, kind: CopyKind, reason: Stri
 pub fn due(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<CopyTask> {
     let mut tasks: Vec<CopyTask> = stages(state, node, now).collect();
     tasks.extend(clean_ups(state, node));
+
     for deployment in state.deployments.values() {
         for group in VolumeGroup::protected(deployment) {
             let is_settled = !group.is_in_transfer(state) && !group.has_missing_volume(state);
@@ -201,7 +228,9 @@ pub fn due(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<CopyTas
 }
 
 fn may_retry(failure: Option<&BackupFailure>, now: Timestamp) -> bool {
-    failure.is_none_or(|it| it.next_attempt_at <= now || it.next_attempt_at > now + MAX_FUTURE)
+    failure.is_none_or(|failure| {
+        failure.next_attempt_at <= now || failure.next_attempt_at > now + MAX_FUTURE
+    })
 }
 
 fn stages<'a>(
@@ -210,11 +239,12 @@ fn stages<'a>(
     now: Timestamp,
 ) -> impl Iterator<Item = CopyTask> {
     let transfers = state.volume_copies.transfers.iter();
-    let ready = transfers.filter(move |(_, it)| {
-        it.actor() == Some(node)
-            && may_retry(it.failure.as_ref(), now)
-            && (it.stage != TransferStage::Stopping || have_stopped(state, it, node))
+    let ready = transfers.filter(move |(_, transfer)| {
+        transfer.actor() == Some(node)
+            && may_retry(transfer.failure.as_ref(), now)
+            && (transfer.stage != TransferStage::Stopping || have_stopped(state, transfer, node))
     });
+
     ready.map(|(id, transfer)| CopyTask {
         deployment: transfer.deployment.clone(),
         volumes: transfer.volumes.clone(),
@@ -230,14 +260,17 @@ fn stages<'a>(
 fn have_stopped(state: &ClusterState, transfer: &Transfer, node: &NodeName) -> bool {
     let is_stopping = |deployment: &Deployment| {
         let mut replicas = deployment.replicas.values();
-        replicas.any(|it| {
-            it.phase != Phase::Active
-                && !it.is_stopped()
-                && (transfer.names()).any(|name| mounts_volume(deployment, it, name))
+        replicas.any(|replica| {
+            replica.phase != Phase::Active
+                && !replica.is_stopped()
+                && transfer
+                    .names()
+                    .any(|name| mounts_volume(deployment, replica, name))
         })
     };
+
     let deployment = state.deployments.get(&transfer.deployment);
-    !state.is_lost(node) && !deployment.is_some_and(|it| is_stopping(it))
+    !state.is_lost(node) && !deployment.is_some_and(|deployment| is_stopping(deployment))
 }
 
 /// Returns the removal of moved volumes, and of standby copies that are no longer configured.
@@ -245,22 +278,30 @@ fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
     let mut tasks = Vec::new();
     for (deployment, records) in &state.volume_copies.records {
         for (volume, record) in records {
-            let is_held = state.holders(deployment, volume).any(|it| it == node);
+            let is_held = state
+                .holders(deployment, volume)
+                .any(|holder| holder == node);
             let has_standby = || {
-                let groups = state.deployments.get(deployment);
-                let mut groups = groups.into_iter().flat_map(|it| VolumeGroup::protected(it));
-                groups
-                    .any(|it| it.standby_interval().is_some() && it.names().any(|it| it == volume))
+                let mut groups = state
+                    .deployments
+                    .get(deployment)
+                    .into_iter()
+                    .flat_map(|deployment| VolumeGroup::protected(deployment));
+                groups.any(|group| {
+                    group.standby_interval().is_some() && group.names().any(|name| name == volume)
+                })
             };
-            let copy = record.standby.as_ref().filter(|it| it.node == *node);
+            let copy = record.standby.as_ref().filter(|copy| copy.node == *node);
+
             let work = if record.former.get(node) == Some(&FormerCopy::Moved) && !is_held {
                 CopyWork::RemoveMoved
-            } else if copy.is_some_and(|it| !state.is_lost(&it.from)) && !has_standby() {
+            } else if copy.is_some_and(|copy| !state.is_lost(&copy.from)) && !has_standby() {
                 let volume = volume.clone();
                 CopyWork::Report(CopyEvent::StandbyEnded { volume })
             } else {
                 continue;
             };
+
             let spec = VolumeSpec {
                 engine_name: volume.clone(),
                 ..VolumeSpec::default()
@@ -279,7 +320,7 @@ fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
 fn pause<'a>(spec: &DeploymentSpec, keys: impl Iterator<Item = &'a str>) -> Option<Duration> {
     let mut policies = keys.filter_map(|key| spec.policies.get(key)).peekable();
     match policies.peek() {
-        Some(_) => policies.filter_map(|it| it.pause).max(),
+        Some(_) => policies.filter_map(|policy| policy.pause).max(),
         None => Some(DEFAULT_PAUSE),
     }
 }
@@ -287,13 +328,14 @@ fn pause<'a>(spec: &DeploymentSpec, keys: impl Iterator<Item = &'a str>) -> Opti
 fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Option<CopyTask> {
     let interval = group.standby_interval()?;
     let mut records = group.records(state).flatten();
-    if !records.all(|it| may_retry(it.failures.get(&CopyKind::Standby), now)) {
+    if !records.all(|record| may_retry(record.failures.get(&CopyKind::Standby), now)) {
         return None;
     }
+
     let target = group.standby_node(state);
     match group
         .standby_copies(state)
-        .and_then(|it| it.first().copied())
+        .and_then(|copies| copies.first().copied())
     {
         Some(copy) => {
             let at = copy.snapshot.at;
@@ -309,11 +351,16 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
         // A volume exists only once its first container does.
         None => {
             let users = group.users(state);
-            if !users.is_empty() && users.iter().all(|it| it.observed.container_id.is_none()) {
+            if !users.is_empty()
+                && users
+                    .iter()
+                    .all(|user| user.observed.container_id.is_none())
+            {
                 return None;
             }
         }
     }
+
     let work = match target {
         Ok(to) if state.is_lost(to) => CopyWork::Report(failed(
             group.names(),
@@ -327,6 +374,7 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
         },
         Err(reason) => CopyWork::Report(failed(group.names(), CopyKind::Standby, reason)),
     };
+
     Some(CopyTask {
         deployment: group.spec.name.clone(),
         volumes: group.owned(),
@@ -347,11 +395,13 @@ pub fn next_backup(
     record: Option<&CopyRecord>,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let last = record.and_then(|it| it.backup.as_ref());
-    let last = last.map_or(deployment.revision().at, |it| it.at);
+    let last = record
+        .and_then(|record| record.backup.as_ref())
+        .map_or(deployment.revision().at, |backup| backup.at);
     if last > now + MAX_FUTURE {
         return Some(now);
     }
+
     policy.schedule.next(last)
 }
 
@@ -367,6 +417,21 @@ fn backed_up<'a>(
     })
 }
 
+/// Returns true if a backup is requested or scheduled, and no failure delays it.
+fn is_backup_due(
+    deployment: &Deployment,
+    policy: &BackupPolicy,
+    record: Option<&CopyRecord>,
+    now: Timestamp,
+) -> bool {
+    let is_requested = record.is_some_and(|record| record.requested > record.answered);
+    let is_scheduled = next_backup(deployment, policy, record, now).is_some_and(|at| at <= now);
+    let failure = record.and_then(|record| record.failures.get(&CopyKind::Backup));
+
+    may_retry(failure, now) && (is_requested || is_scheduled)
+}
+
+/// Returns one backup of all volumes of a group that are due, or a report of what prevents it.
 fn backup(
     state: &ClusterState,
     deployment: &Deployment,
@@ -374,53 +439,54 @@ fn backup(
     node: &NodeName,
     now: Timestamp,
 ) -> Option<CopyTask> {
-    let due = backed_up(state, group).filter(|(_, policy, record)| {
-        let is_requested = record.is_some_and(|it| it.requested > it.answered);
-        let next = next_backup(deployment, policy, *record, now);
-        may_retry(
-            record.and_then(|it| it.failures.get(&CopyKind::Backup)),
-            now,
-        ) && (is_requested || next.is_some_and(|at| at <= now))
-    });
-    let due: Vec<_> = due.collect();
+    let due: Vec<_> = backed_up(state, group)
+        .filter(|(_, policy, record)| is_backup_due(deployment, policy, *record, now))
+        .collect();
     let keys: BTreeSet<&str> = due.iter().map(|(key, ..)| *key).collect();
     let mut volumes = group.owned();
     volumes.retain(|key, _| keys.contains(key.as_str()));
+
     let mut run = BackupRun {
         pause: pause(group.spec, keys.iter().copied()),
         ..BackupRun::default()
     };
-    let mut obstacle = (state.volume_copies.require_store().err()).map(|it| it.message);
+
+    // Any obstacle fails the backup of all these volumes. The last one found is reported.
+    let mut obstacle = state
+        .volume_copies
+        .require_store()
+        .err()
+        .map(|error| error.message);
     for (key, policy, record) in due {
-        if let Some(lost) = record.and_then(|it| it.lost_with.as_ref()) {
+        if let Some(lost) = record.and_then(|record| record.lost_with.as_ref()) {
             obstacle = Some(format!(
                 "its data was lost with {lost}; restore a backup, or accept the new contents with \
                  `jaco volume snapshot`"
             ));
         }
+
         match hook_replica(deployment, key, policy, node) {
-            Ok(Some(replica)) => {
-                for (list, it) in [
-                    (&mut run.before, &policy.before),
-                    (&mut run.after, &policy.after),
-                ] {
-                    list.extend((!it.is_empty()).then(|| (replica.clone(), it.clone())));
-                }
-            }
+            Ok(Some(replica)) => run.add_hooks(&replica, policy),
             Ok(None) => {}
             Err(reason) => obstacle = Some(reason),
         }
+
+        // One worker copies all volumes, so the lowest limit applies.
         run.rate_limit = run.rate_limit.into_iter().chain(policy.rate_limit).min();
-        let tested = record.and_then(|it| Some(it.tested.as_ref()?.id.clone()));
+
+        let tested = record.and_then(|record| Some(record.tested.as_ref()?.id.clone()));
         let keep = policy.keep;
         let name = group.volumes[key].engine_name.clone();
-        (run.retention).insert(name, Retention::Backups { keep, tested });
+        run.retention
+            .insert(name, Retention::Backups { keep, tested });
     }
-    let names = volumes.values().map(|it| it.engine_name.as_str());
+
+    let names = volumes.values().map(|volume| volume.engine_name.as_str());
     let work = match obstacle {
         Some(reason) => CopyWork::Report(failed(names, CopyKind::Backup, reason)),
         None => CopyWork::Backup(run),
     };
+
     (!volumes.is_empty()).then(|| CopyTask {
         deployment: deployment.name.clone(),
         volumes,
@@ -435,7 +501,7 @@ fn hook_service<'a>(
     policy: &BackupPolicy,
 ) -> Option<(&'a ServiceName, &'a ServiceSpec)> {
     let mut services = spec.mounting(key);
-    services.find(|(name, _)| policy.service.as_ref().is_none_or(|it| it == *name))
+    services.find(|(name, _)| policy.service.as_ref().is_none_or(|wanted| wanted == *name))
 }
 
 /// Returns the replica that runs `before` and `after`, or `None` if there is nothing to run.
@@ -450,11 +516,15 @@ fn hook_replica(
 ) -> Result<Option<ReplicaId>, String> {
     let has_hooks = !(policy.before.is_empty() && policy.after.is_empty());
     let service = hook_service(deployment.spec(), key, policy);
-    let Some((name, service)) = service.filter(|(_, it)| has_hooks && it.replicas > 0) else {
+    let Some((name, service)) = service.filter(|(_, service)| has_hooks && service.replicas > 0)
+    else {
         return Ok(None);
     };
-    let running = deployment.replicas_of(name).find(|it| {
-        it.node == *node && it.state() == ReplicaState::Running && it.spec_hash == service.spec_hash
+
+    let running = deployment.replicas_of(name).find(|replica| {
+        replica.node == *node
+            && replica.state() == ReplicaState::Running
+            && replica.spec_hash == service.spec_hash
     });
     let Some(replica) = running else {
         return Err(format!("{name} is not running, so its commands cannot run"));
@@ -470,6 +540,7 @@ fn tests(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Vec<C
     let due = backed_up(state, group).filter_map(|(key, policy, record)| {
         let record = record?;
         let snapshot = record.backup.clone()?;
+
         // Backups start a little late, by varying amounts.
         let spacing = policy.test_every - policy.test_every / 10;
         let is_due = record.tested.as_ref().is_none_or(|tested| {
@@ -483,6 +554,7 @@ fn tests(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Vec<C
         if !(is_due || failure.is_some()) || !may_retry(failure, now) {
             return None;
         }
+
         let check = check(group.spec, key, policy);
         Some(CopyTask {
             deployment: group.spec.name.clone(),
@@ -495,13 +567,18 @@ fn tests(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Vec<C
 
 fn check(spec: &DeploymentSpec, key: &str, policy: &BackupPolicy) -> Option<VolumeCheck> {
     let (_, service) = hook_service(spec, key, policy).filter(|_| !policy.check.is_empty())?;
+
     let container = &service.container;
-    let mounts = container.mounts.iter().filter_map(|it| match &it.source {
-        MountSource::Volume {
-            key: own, subpath, ..
-        } if own == key => Some((it.target.clone(), subpath.clone())),
-        _ => None,
-    });
+    let mounts = container
+        .mounts
+        .iter()
+        .filter_map(|mount| match &mount.source {
+            MountSource::Volume {
+                key: own, subpath, ..
+            } if own == key => Some((mount.target.clone(), subpath.clone())),
+            _ => None,
+        });
+
     Some(VolumeCheck {
         image: container.reference(),
         command: policy.check.clone(),
@@ -530,11 +607,16 @@ pub fn incoming(
     transfer: u64,
 ) -> IncomingVolume {
     let copies = &state.volume_copies;
-    let arrival = copies.record(deployment, volume);
-    let arrival = arrival.and_then(|it| it.arrival.as_ref());
-    if arrival.is_some_and(|it| it.transfer == transfer) {
+    let arrival = copies
+        .record(deployment, volume)
+        .and_then(|record| record.arrival.as_ref());
+
+    if arrival.is_some_and(|arrival| arrival.transfer == transfer) {
         IncomingVolume::Arrived
-    } else if (copies.transfer(deployment, volume)).is_some_and(|(_, it)| it.to == *node) {
+    } else if copies
+        .transfer(deployment, volume)
+        .is_some_and(|(_, current)| current.to == *node)
+    {
         IncomingVolume::Loading
     } else {
         IncomingVolume::Abandoned

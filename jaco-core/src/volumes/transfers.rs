@@ -29,8 +29,9 @@ pub fn find<'a>(
 ) -> Result<(String, VolumeGroup<'a>), Error> {
     let deployment = state.deployment(&wanted.deployment)?;
     let (key, volume) = declared(deployment, wanted)?;
+
     let mut groups = VolumeGroup::all(deployment.spec()).into_iter();
-    let group = groups.find(|it| it.volumes.contains_key(key.as_str()));
+    let group = groups.find(|group| group.volumes.contains_key(key.as_str()));
     let has_driver = || {
         refused(format!(
             "volume \"{key}\" cannot be copied: it has a driver, or its deployment has too many"
@@ -70,17 +71,29 @@ fn target(
 ) -> Result<NodeName, Error> {
     if let Some(name) = wanted {
         let unsuited = group.unsuited(state, state.node(name)?);
-        return unsuited.map_or_else(|| Ok(name.clone()), |it| Err(refused(it)));
+        return unsuited.map_or_else(|| Ok(name.clone()), |reason| Err(refused(reason)));
     }
-    let standby = group.standby_copies(state);
-    let standby = standby.and_then(|copies| Some(&copies.first()?.node));
-    let load = |name: &NodeName| state.replicas().filter(|it| it.node == *name).count();
+
+    let standby = group
+        .standby_copies(state)
+        .and_then(|copies| Some(&copies.first()?.node));
+    let load = |name: &NodeName| {
+        state
+            .replicas()
+            .filter(|replica| replica.node == *name)
+            .count()
+    };
     let nodes = state.nodes.values();
-    let suited = nodes.filter(|it| group.unsuited(state, it).is_none());
-    let best = suited.min_by_key(|it| (Some(&it.name) != standby, load(&it.name)));
-    best.map(|it| it.name.clone()).ok_or_else(|| {
-        let reasons = (state.nodes.values()).filter_map(|it| group.unsuited(state, it));
-        let reasons = reasons.collect::<Vec<_>>().join("; ");
+    let suited = nodes.filter(|node| group.unsuited(state, node).is_none());
+    let best = suited.min_by_key(|node| (Some(&node.name) != standby, load(&node.name)));
+
+    best.map(|node| node.name.clone()).ok_or_else(|| {
+        let reasons = state
+            .nodes
+            .values()
+            .filter_map(|node| group.unsuited(state, node))
+            .collect::<Vec<_>>()
+            .join("; ");
         refused(format!("no node can take over the volume ({reasons})"))
     })
 }
@@ -114,8 +127,10 @@ fn begin(transfer: Transfer) -> CopyStep {
 pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Error> {
     let (_, group) = find(state, wanted)?;
     check_present(state, &group)?;
-    let from = group.holder(state);
-    let from = from.ok_or_else(|| refused("no node has the volume yet"))?;
+
+    let from = group
+        .holder(state)
+        .ok_or_else(|| refused("no node has the volume yet"))?;
     if wanted.node.as_ref() == Some(from) {
         return Err(refused(format!("the volume is already on {from}")));
     }
@@ -127,6 +142,7 @@ pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Erro
     if let Some(reason) = group.immovable(state) {
         return Err(refused(reason));
     }
+
     let to = target(state, &group, wanted.node.as_ref())?;
     Ok(begin(Transfer {
         from: Some(from.clone()),
@@ -140,6 +156,7 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
     let none = || refused("the volume has no standby copy; restore a backup instead");
     let copies = group.standby_copies(state).ok_or_else(none)?;
     let first = *copies.first().ok_or_else(none)?;
+
     let holder = group.holder(state);
     let was_removed = |record: Option<&CopyRecord>| {
         record.is_some_and(|record| record.lost_with.as_ref() == Some(&first.from))
@@ -154,7 +171,8 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
     if let Some(reason) = group.immovable(state) {
         return Err(refused(reason));
     }
-    let ids = copies.iter().map(|it| it.snapshot.id.clone());
+
+    let ids = copies.iter().map(|copy| copy.snapshot.id.clone());
     Ok(Transfer {
         from: holder.cloned(),
         snapshots: group.names().map(str::to_owned).zip(ids).collect(),
@@ -178,6 +196,7 @@ pub fn plan_promotion(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep,
             "{holder} is up and has newer data; use `jaco volume move`"
         )));
     }
+
     let transfer = promotion(state, &group)?;
     if state.is_lost(&transfer.to) {
         let to = &transfer.to;
@@ -202,20 +221,27 @@ pub fn plan_restore(
 ) -> Result<CopyStep, Error> {
     let mut transfers = Vec::new();
     for group in VolumeGroup::all(spec) {
-        let own = || (group.names()).filter_map(|it| snapshots.get_key_value(it));
-        let Some(data_at) = own().map(|(_, it)| it.at).min() else {
+        let own = || {
+            group
+                .names()
+                .filter_map(|name| snapshots.get_key_value(name))
+        };
+        let Some(data_at) = own().map(|(_, snapshot)| snapshot.at).min() else {
             continue;
         };
+
         let from = group.holder(state);
-        let mut restore = match from.filter(|it| !is_down(state, it)) {
-            Some(holder) if node.is_some_and(|it| it != holder) => {
+        let mut restore = match from.filter(|holder| !is_down(state, holder)) {
+            Some(holder) if node.is_some_and(|node| node != holder) => {
                 return Err(refused(format!(
                     "the volume is on {holder}; restore it there, then use `jaco volume move`"
                 )));
             }
             Some(holder) => {
                 let mut restore = transfer(&group, TransferKind::Restore, holder.clone());
-                (restore.volumes).retain(|_, it| snapshots.contains_key(&it.engine_name));
+                restore
+                    .volumes
+                    .retain(|_, volume| snapshots.contains_key(&volume.engine_name));
                 restore.stage = TransferStage::Stopping;
                 restore
             }
@@ -232,12 +258,15 @@ pub fn plan_restore(
                 transfer(&group, TransferKind::Restore, target(state, &group, node)?)
             }
         };
-        (restore.from, restore.data_at) = (from.cloned(), Some(data_at));
+
+        restore.from = from.cloned();
+        restore.data_at = Some(data_at);
         restore.snapshots = own()
-            .map(|(it, snapshot)| (it.clone(), snapshot.id.clone()))
+            .map(|(name, snapshot)| (name.clone(), snapshot.id.clone()))
             .collect();
         transfers.push(restore);
     }
+
     Ok(CopyStep::Begin {
         deployment: spec.name.clone(),
         transfers,
@@ -249,9 +278,11 @@ pub fn without_snapshot(
     spec: &DeploymentSpec,
     snapshots: &BTreeMap<String, VolumeSnapshot>,
 ) -> Vec<String> {
-    let volumes = spec.volumes.iter();
-    let missing = volumes.filter(|(_, it)| !snapshots.contains_key(&it.engine_name));
-    (missing.map(|(key, _)| format!("volume {key} has no backup, so it is not restored"))).collect()
+    spec.volumes
+        .iter()
+        .filter(|(_, volume)| !snapshots.contains_key(&volume.engine_name))
+        .map(|(key, _)| format!("volume {key} has no backup, so it is not restored"))
+        .collect()
 }
 
 /// Returns the volumes that a restore of `wanted` needs snapshots of, starting with `wanted`.
@@ -261,10 +292,15 @@ pub fn without_snapshot(
 /// The errors of [`find`].
 pub fn restored_with(state: &ClusterState, wanted: &Wanted) -> Result<Vec<String>, Error> {
     let (name, group) = find(state, wanted)?;
-    let stays = group.holder(state);
-    let stays = stays.is_some_and(|it| !is_down(state, it));
-    let others = group.names().filter(|it| !stays && *it != name);
-    let others: Vec<String> = others.map(str::to_owned).collect();
+    let stays = group
+        .holder(state)
+        .is_some_and(|holder| !is_down(state, holder));
+
+    let others: Vec<String> = group
+        .names()
+        .filter(|other| !stays && *other != name)
+        .map(str::to_owned)
+        .collect();
     Ok([vec![name], others].concat())
 }
 
@@ -277,6 +313,7 @@ pub fn plan_cancel(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
     let (name, _) = find(state, wanted)?;
     let transfer = state.volume_copies.transfer(&wanted.deployment, &name);
     let none = || refused("no move, promotion or restore of the volume is in progress");
+
     Ok(CopyStep::Cancel {
         deployment: wanted.deployment.clone(),
         transfer: transfer.ok_or_else(none)?.0,
@@ -294,25 +331,39 @@ pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
     let only = (!wanted.key.is_empty())
         .then(|| find(state, wanted))
         .transpose()?;
+
     let mut volumes = BTreeSet::new();
     for group in VolumeGroup::all(spec) {
         for (key, volume) in &group.volumes {
-            let has_backup = (spec.policies.get(*key)).is_some_and(|it| it.backup.is_some());
-            if !has_backup || only.as_ref().is_some_and(|it| it.0 != volume.engine_name) {
+            let has_backup = spec
+                .policies
+                .get(*key)
+                .is_some_and(|policy| policy.backup.is_some());
+            if !has_backup
+                || only
+                    .as_ref()
+                    .is_some_and(|(name, _)| *name != volume.engine_name)
+            {
                 continue;
             }
+
             check_present(state, &group)?;
-            if group.holder(state).is_none_or(|it| state.is_lost(it)) {
+            if group
+                .holder(state)
+                .is_none_or(|holder| state.is_lost(holder))
+            {
                 return Err(refused(format!("no node that is up has volume \"{key}\"")));
             }
             volumes.insert(volume.engine_name.clone());
         }
     }
+
     if volumes.is_empty() {
         let message = "nothing to back up: add `backup: \"30 3 * * *\"` to jaco.yaml and apply it";
         return Err(refused(message));
     }
     state.volume_copies.require_store()?;
+
     Ok(CopyStep::Request {
         deployment: deployment.clone(),
         volumes,

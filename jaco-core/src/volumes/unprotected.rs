@@ -85,25 +85,28 @@ pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Unprotect
         advice: "give it a `backup` in jaco.yaml, or set its `backup: off`".to_owned(),
     });
 
-    let services = spec.services.iter();
-    let services = services.filter(|(_, service)| service.kind == ServiceKind::Service);
-    let local = services.flat_map(|service| kept_local_data(state, spec, service));
-    let local = local.map(|data| {
-        let name = format!("{deployment}/{}:{}", data.service, data.path);
-        let what = match data.place {
-            DataPlace::UnnamedVolume => "a volume without a name",
-            DataPlace::HostPath => "a path of the host",
-        };
+    let services = spec
+        .services
+        .iter()
+        .filter(|(_, service)| service.kind == ServiceKind::Service);
+    let local = services
+        .flat_map(|service| kept_local_data(state, spec, service))
+        .map(|data| {
+            let name = format!("{deployment}/{}:{}", data.service, data.path);
+            let what = match data.place {
+                DataPlace::UnnamedVolume => "a volume without a name",
+                DataPlace::HostPath => "a path of the host",
+            };
 
-        UnprotectedData {
-            problem: format!("{name} is {what}, and is in no backup"),
-            advice: format!(
-                "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
-                data.path
-            ),
-            name,
-        }
-    });
+            UnprotectedData {
+                problem: format!("{name} is {what}, and is in no backup"),
+                advice: format!(
+                    "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
+                    data.path
+                ),
+                name,
+            }
+        });
 
     named.chain(local).collect()
 }
@@ -171,8 +174,12 @@ pub fn replaced_volumes(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Stri
     let mut notices = BTreeSet::new();
     for (name, service) in &spec.services {
         for (target, key) in volume_mounts(service) {
-            let before = old.services.get(name).into_iter().flat_map(volume_mounts);
-            let mut before = before.filter(|(old_target, _)| *old_target == target);
+            let mut before = old
+                .services
+                .get(name)
+                .into_iter()
+                .flat_map(volume_mounts)
+                .filter(|(old_target, _)| *old_target == target);
 
             if let Some((_, old_key)) = before.next()
                 && exists(old, old_key)

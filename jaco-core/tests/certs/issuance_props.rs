@@ -105,7 +105,7 @@ fn regression_backoff_survives_leader_changes() {
     assert_eq!(state(&cluster), CertState::Failed);
     // Plain HTTP is still served.
     let table = ingress::table(&cluster.state, &NodeName::new("n1"));
-    assert!(table.needs_http() && !table.needs_https());
+    assert!(table.needs_http() && table.certificates.is_empty());
 }
 
 #[test]

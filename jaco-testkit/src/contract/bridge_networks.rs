@@ -2,7 +2,7 @@
 
 use jaco_core::cluster::addresses::Scope;
 use jaco_core::id::ClusterId;
-use jaco_core::node::bridges::{self, Bridge, CLUSTER_LABEL, ObservedBridge};
+use jaco_core::node::network::bridges::{self, Bridge, CLUSTER_LABEL, ObservedBridge};
 use jaco_core::ports::{BridgeNetworks, RuntimeError};
 
 /// The fixtures that the suite needs from an implementation.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use jaco_core::id::ClusterId;
-use jaco_core::node::bridges::{Bridge, CLUSTER_LABEL, ObservedBridge};
+use jaco_core::node::network::bridges::{Bridge, CLUSTER_LABEL, ObservedBridge};
 use jaco_core::ports::{BridgeNetworks, RuntimeError};
 use parking_lot::{Mutex, MutexGuard};
 

@@ -1,4 +1,4 @@
-//! A clock that tests set manually.
+//! Clocks that tests control.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,5 +30,26 @@ impl FakeClock {
 impl Clock for FakeClock {
     fn now(&self) -> Timestamp {
         Timestamp(self.0.load(Ordering::SeqCst))
+    }
+}
+
+/// A clock that follows tokio's, which tests can pause.
+#[derive(Debug)]
+pub struct TokioClock {
+    start: Timestamp,
+    started_at: tokio::time::Instant,
+}
+
+impl TokioClock {
+    /// Creates a clock that runs from `start`.
+    pub fn starting_at(start: Timestamp) -> Self {
+        let started_at = tokio::time::Instant::now();
+        Self { start, started_at }
+    }
+}
+
+impl Clock for TokioClock {
+    fn now(&self) -> Timestamp {
+        self.start + self.started_at.elapsed()
     }
 }

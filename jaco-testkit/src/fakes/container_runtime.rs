@@ -11,8 +11,8 @@ use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::{Healthcheck, Resources, VolumeSpec};
-use jaco_core::node::bridges::CLUSTER_LABEL;
-use jaco_core::node::usage::Counters;
+use jaco_core::node::health::usage::Counters;
+use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{
     Archive, ContainerNetwork, ContainerRequest, ContainerStatus, Disk, HealthStatus,
     ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,

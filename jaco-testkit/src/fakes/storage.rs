@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use jaco_core::hash::sha256_hex;
-use jaco_core::node::contents::StoredContent;
+use jaco_core::node::containers::blobs::StoredContent;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::{Archive, Disk};
 use jaco_core::ports::{BackupStore, BackupStoreError, BlobStore, DataDisk};
@@ -72,6 +72,11 @@ impl FakeDisk {
     /// Marks the disk as full.
     pub fn fill(&self) {
         self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// Marks the disk as empty again.
+    pub fn free(&self) {
+        self.0.store(false, Ordering::Relaxed);
     }
 }
 

@@ -9,7 +9,7 @@ use jaco_core::cluster::node::NodeStatus;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::{NodeName, ReplicaId, ServiceName};
 use jaco_core::manifest::spec::{Placement, ServiceKind, ServiceSpec};
-use jaco_core::node::contents;
+use jaco_core::node::containers::blobs;
 use jaco_core::scheduler::explain;
 use jaco_core::time::Timestamp;
 
@@ -222,8 +222,8 @@ pub fn shortcomings(nodes: &[SimNode]) -> Vec<String> {
     }
     missing.extend(stray_containers(newest, nodes));
     for node in nodes {
-        let plan = contents::plan(newest, &node.contents, newest.clock);
-        if plan != contents::Plan::default() {
+        let plan = blobs::plan(newest, &node.contents, newest.clock);
+        if plan != blobs::Plan::default() {
             missing.push(format!("{} has the wrong blobs: {plan:?}", node.name));
         }
     }

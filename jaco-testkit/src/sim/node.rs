@@ -7,9 +7,9 @@ use jaco_core::cluster::command::Step;
 use jaco_core::cluster::{ClusterState, Command, Entry, Proposal, apply};
 use jaco_core::id::{Identity, NodeName};
 use jaco_core::node::containers;
-use jaco_core::node::contents::StoredContent;
-use jaco_core::node::report::{self, LocalReportInputs};
-use jaco_core::node::unnamed_volumes::UnnamedVolumes;
+use jaco_core::node::containers::blobs::StoredContent;
+use jaco_core::node::containers::report::{self, LocalReportInputs};
+use jaco_core::node::containers::unnamed_volumes::UnnamedVolumes;
 use jaco_core::scheduler::{Planner, barrier, decide};
 use jaco_core::time::Timestamp;
 

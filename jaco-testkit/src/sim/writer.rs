@@ -7,7 +7,7 @@ use std::sync::Arc;
 use jaco_core::certs::{self, CertAction, CertSettings};
 use jaco_core::cluster::certs::{CertStep, Stage};
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::node::contents::{is_safe, plan};
+use jaco_core::node::containers::blobs::{is_safe, plan};
 use jaco_core::time::Timestamp;
 
 use super::notes::{hash, notes};

@@ -195,7 +195,7 @@ fn one_move_at_a_time(watch: &StatusWatch) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the data has its mark, and that no other host created a volume for it.
+/// Checks that the volume still holds the marker, and that no other host created such a volume.
 fn data_is_there(bed: &Bed, home: &Host, store: &ReplicaRow, mark: &str) -> Result<()> {
     let read = ["exec", store.id.as_str(), "cat", "/data/mark"];
     let found = home.docker_text(&read)?;

@@ -20,7 +20,7 @@ use jaco_benches::peer::{Running, free_port, install, setting, start};
 use jaco_benches::{Row, median};
 use jaco_core::cluster::addresses::Pool;
 use jaco_core::id::{NodeName, ServiceName};
-use jaco_core::node::dns::{Zones, zones};
+use jaco_core::node::network::dns::{Zones, zones};
 use jaco_core::ports::DnsResponder;
 use jaco_testkit::builders::{Cluster, deployment, service};
 use tempfile::TempDir;

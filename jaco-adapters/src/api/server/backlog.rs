@@ -1,5 +1,5 @@
 //! Counts a listener's pending plan and apply requests against the limits in
-//! `jaco_core::node::backlog`.
+//! `jaco_core::node::health::backlog`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,15 +8,16 @@ use std::sync::{Arc, Weak};
 use futures::StreamExt;
 use http::Extensions;
 use http_body_util::{BodyStream, StreamBody};
+use jaco_client::transport::convert::to_status;
 use jaco_core::error::Error;
 use jaco_core::id::Identity;
-use jaco_core::node::backlog::{self, MAX_ACTIVE, MAX_ACTIVE_PER_IDENTITY, REQUEST_OVERHEAD};
+use jaco_core::node::health::backlog::{
+    self, MAX_ACTIVE, MAX_ACTIVE_PER_IDENTITY, REQUEST_OVERHEAD,
+};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tonic::body::Body;
-
-use crate::api::convert::to_status;
 
 /// The pending requests of one listener.
 pub(super) struct Backlog {

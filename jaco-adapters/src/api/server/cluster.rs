@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
@@ -33,12 +34,10 @@ use super::archives::Messages;
 use super::nodes::NodeAnswers;
 use super::permits::STATUS_PERMITS;
 use super::{Api, refuse};
-use crate::api::convert::{JsonReply, answer, invalid};
 use crate::system::SystemClock;
-use crate::transport::Reply;
-use crate::transport::incoming;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::cluster_server::Cluster;
+use crate::transport::{Reply, incoming};
 
 #[async_trait]
 impl Cluster for Api {

@@ -2,6 +2,7 @@
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use jaco_client::transport::convert::invalid;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
@@ -11,7 +12,6 @@ use jaco_core::view::replica::exec_target;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{Api, refuse};
-use crate::api::convert::invalid;
 use crate::api::exec::{Outputs, ReceivedInput, outputs, request};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;

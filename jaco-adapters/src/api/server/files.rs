@@ -1,5 +1,6 @@
 //! The `File` service: manages cluster-wide secrets and configs.
 
+use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::manifest::spec::FileKind;
@@ -9,7 +10,6 @@ use jaco_core::view::receipt::{FileRemoved, FileStored};
 use tonic::{Request, Status, async_trait};
 
 use super::{Api, refuse};
-use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::file_server::File;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http_body_util::Limited;
+use jaco_client::transport::convert::{WRITE_ID, to_status};
 use jaco_core::access::logins::Logins;
 use jaco_core::access::rpc::{self, Need};
 use jaco_core::access::{Author, Caller, Rights, Role};
@@ -13,7 +14,7 @@ use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::Identity;
-use jaco_core::node::backlog::carries_manifests;
+use jaco_core::node::health::backlog::carries_manifests;
 use jaco_core::ports::{Clock, ControlPlane};
 use jaco_core::secret::Secret;
 use jaco_core::time::Timestamp;
@@ -24,7 +25,6 @@ use tonic::transport::server::UdsConnectInfo;
 
 use super::Authentication;
 use super::backlog::Backlog;
-use crate::api::convert::{WRITE_ID, to_status};
 use crate::system::{SystemClock, user_name};
 use crate::transport::{gate, incoming};
 

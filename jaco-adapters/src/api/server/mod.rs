@@ -18,6 +18,7 @@ mod volumes;
 
 use std::sync::Arc;
 
+use jaco_client::transport::convert::to_status;
 use jaco_core::access::{Author, Caller, Role};
 use jaco_core::cluster::{ClusterState, Command, Outcome};
 use jaco_core::error::Error;
@@ -27,11 +28,6 @@ use tokio::sync::{Semaphore, mpsc};
 use tonic::service::Routes;
 use tonic::{Request, Status};
 
-pub use gate::ApiGate;
-pub use permits::{ComputePermits, MANIFEST_PERMITS};
-pub use traced::Traced;
-
-use super::convert::to_status;
 use super::exec::RIGHTS_CHECK_INTERVAL;
 use crate::system::SystemClock;
 use crate::transport::proto::v1::audit_server::AuditServer;
@@ -44,6 +40,10 @@ use crate::transport::proto::v1::notify_server::NotifyServer;
 use crate::transport::proto::v1::token_server::TokenServer;
 use crate::transport::proto::v1::volume_server::VolumeServer;
 use crate::transport::proto::v1::watch_server::WatchServer;
+
+pub use gate::ApiGate;
+pub use permits::{ComputePermits, MANIFEST_PERMITS};
+pub use traced::Traced;
 
 /// The way in which a listener authenticates its callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! The `Notify` service: manages the receivers of incident notifications.
 
+use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::cluster::Command;
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::id::ReceiverName;
@@ -9,7 +10,6 @@ use jaco_core::view::receiver::{ReceiverList, ReceiverTests};
 use tonic::{Request, async_trait};
 
 use super::{Api, non_empty, refuse};
-use crate::api::convert::{JsonReply, answer, invalid};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::notify_server::Notify;
 

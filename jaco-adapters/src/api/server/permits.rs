@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use jaco_core::error::Error;
-use jaco_core::node::backlog::MAX_THREADS;
+use jaco_core::node::health::backlog::MAX_THREADS;
 use jaco_core::use_cases::Offload;
 use tokio::sync::Semaphore;
 

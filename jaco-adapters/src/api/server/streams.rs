@@ -2,6 +2,7 @@
 //!
 //! If a stream's token is revoked or expires, the stream ends with `token_revoked` within a second.
 
+use jaco_client::transport::convert::{JsonReply, answer, document, invalid};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::audit::{Event, EventType};
 use jaco_core::id::{DeploymentName, ServiceName};
@@ -13,7 +14,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{Api, non_empty, refuse};
-use crate::api::convert::{JsonReply, answer, document, invalid};
 use crate::transport::Reply;
 use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;

@@ -1,5 +1,6 @@
 //! The `Token` service: manages operator tokens.
 
+use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::{Rights, Role, limits};
 use jaco_core::cluster::Command;
 use jaco_core::hash::sha256_hex;
@@ -10,7 +11,6 @@ use jaco_core::view::receipt::TokenRevoked;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{Api, refuse};
-use crate::api::convert::{JsonReply, answer, invalid};
 use crate::system::SystemIds;
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;

@@ -1,5 +1,5 @@
-//! Tests of the HTTP providers against local mocks, and of the hook. `bed_certs.rs` tests RFC 2136
-//! against a real name server.
+//! Tests of the HTTP providers against local mocks, and of the hook. `bed/ingress/certs.rs` tests
+//! RFC 2136 against a real name server.
 
 use std::convert::Infallible;
 use std::sync::Arc;

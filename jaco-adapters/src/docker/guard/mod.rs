@@ -19,18 +19,18 @@ use async_trait::async_trait;
 use bollard::models::{HostConfigCgroupnsModeEnum, Mount};
 use bollard::query_parameters::{InspectContainerOptions, ListContainersOptionsBuilder};
 use jaco_core::id::{DeploymentName, ReplicaId};
-use jaco_core::node::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL};
+use jaco_core::node::containers::labels::{DEPLOYMENT_LABEL, REPLICA_LABEL};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::volumes::OwnedVolume;
 use tokio::time::Instant;
 
-pub use watch::run_guard;
-
 use super::engine::SHORT_TIMEOUT;
 use super::guard_folder::{GuardFolder, PauseOrder, uptime};
 use super::launch::{DockerHelpers, bind, local_error};
 use super::volume_store::remove;
+
+pub use watch::run_guard;
 
 /// The argument with which `jaco` runs as the guard.
 pub const GUARD_COMMAND: &str = "volume-guard";

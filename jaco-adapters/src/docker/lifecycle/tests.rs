@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use jaco_core::ports::container_runtime::HealthStatus;
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
@@ -15,13 +16,17 @@ const TIMED_OUT: &str = r#"{"Id": "a", "State": {"Status": "running", "Health": 
     "Status": "unhealthy", "FailingStreak": 3,
     "Log": [{"Output": "Health check exceeded timeout (3s)"}]}}}"#;
 
+/// A running container that JACO manages.
+const RUNNING: &str = r#"{"Id": "a", "State": {"Running": true},
+    "Config": {"Labels": {"jaco.cluster_id": "cluster"}}}"#;
+
 /// The fake engine's response to a request about one container.
 #[derive(Clone, Copy)]
 enum StubBehaviour {
     Answers,
     /// Answers whatever does not need containerd.
     Stalls,
-    Refuses,
+    RefusesStop,
     Disconnects,
     Hangs,
 }
@@ -30,6 +35,8 @@ enum StubBehaviour {
 /// API.
 struct Stub {
     folder: PathBuf,
+    /// The first line of each request, in order of arrival.
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Stub {
@@ -38,14 +45,18 @@ impl Stub {
         std::fs::create_dir_all(&folder).unwrap();
         let socket = folder.join("docker.sock");
         let listener = UnixListener::bind(&socket).unwrap();
+
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&requests);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, behaviour));
+                tokio::spawn(answer(stream, behaviour, Arc::clone(&log)));
             }
         });
         (
             Self {
                 folder: folder.clone(),
+                requests,
             },
             lifecycle(&socket, &folder),
         )
@@ -67,7 +78,7 @@ fn lifecycle(socket: &Path, folder: &Path) -> Lifecycle {
     }
 }
 
-async fn answer(stream: UnixStream, behaviour: StubBehaviour) {
+async fn answer(stream: UnixStream, behaviour: StubBehaviour, log: Arc<Mutex<Vec<String>>>) {
     let mut stream = BufReader::new(stream);
     let mut first = String::new();
     if stream.read_line(&mut first).await.is_err() {
@@ -77,12 +88,16 @@ async fn answer(stream: UnixStream, behaviour: StubBehaviour) {
     while stream.read_line(&mut line).await.is_ok_and(|read| read > 2) {
         line.clear();
     }
+    log.lock().push(first.clone());
+
     let (status, body) = match behaviour {
         _ if first.contains("/version") => ("200 OK", r#"{"ApiVersion":"1.41"}"#),
         _ if first.contains("/containers/json") => ("200 OK", r#"[{"Id":"a","State":"running"}]"#),
         StubBehaviour::Stalls if first.contains("/top") => std::future::pending().await,
         StubBehaviour::Answers | StubBehaviour::Stalls => ("200 OK", TIMED_OUT),
-        StubBehaviour::Refuses => ("500 Internal Server Error", r#"{"message":"no"}"#),
+        StubBehaviour::RefusesStop if first.starts_with("GET ") => ("200 OK", RUNNING),
+        StubBehaviour::RefusesStop if first.starts_with("DELETE ") => ("204 No Content", ""),
+        StubBehaviour::RefusesStop => ("500 Internal Server Error", r#"{"message":"no"}"#),
         StubBehaviour::Disconnects => return,
         StubBehaviour::Hangs => std::future::pending().await,
     };
@@ -107,9 +122,18 @@ async fn hanging_stop_times_out() {
 
 #[tokio::test]
 async fn rejected_stop_allows_forced_removal() {
-    let (_stub, lifecycle) = Stub::start("refusing", StubBehaviour::Refuses);
-    let timing = StopTiming::of(None);
-    lifecycle.stop("any", timing).await.unwrap();
+    let (stub, lifecycle) = Stub::start("refusing", StubBehaviour::RefusesStop);
+
+    lifecycle.remove("a", Box::pin(async {})).await.unwrap();
+
+    let mut writes = stub.requests.lock().clone();
+    writes.retain(|request| !request.starts_with("GET "));
+    let [stop, removal] = writes.as_slice() else {
+        panic!("expected a stop and a removal, got {writes:?}");
+    };
+    assert!(stop.contains("/containers/a/stop"), "{stop}");
+    assert!(removal.starts_with("DELETE "), "{removal}");
+    assert!(removal.contains("force=true"), "{removal}");
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use jaco_core::manifest::route_rules::BasicAuth;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::ingress::htpasswd::{self, PasswordEntry, StoredPassword};
-use jaco_core::node::ingress::policy::RoutePolicy;
+use jaco_core::node::ingress::route_rules::RoutePolicy;
 use md5::{Digest, Md5};
 use sha_crypt::{PasswordVerifier, ShaCrypt};
 

@@ -19,7 +19,7 @@ pub(super) type PolledFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 const MAX_ENCODERS: usize = 32;
 /// The binary logarithm of the window: 256 KiB, which is more than most pages have.
 const WINDOW_LOG: u32 = 18;
-// These levels give about the same ratio.
+// Chosen so that all codecs compress about equally.
 const ZSTD_LEVEL: i32 = 3;
 const BROTLI_QUALITY: u32 = 4;
 const GZIP_LEVEL: u32 = 4;

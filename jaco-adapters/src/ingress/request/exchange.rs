@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use hyper::header::SEC_WEBSOCKET_ACCEPT;
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode, Uri, Version};
-use jaco_core::node::balance;
-use jaco_core::node::ingress::Route;
-use jaco_core::node::ingress::policy::{UpstreamChoice, is_forged_identity};
-use jaco_core::node::protocol::RequestKind;
+use jaco_core::node::ingress::protocol::RequestKind;
+use jaco_core::node::ingress::route_rules::{UpstreamChoice, is_forged_identity};
+use jaco_core::node::ingress::{Route, balance};
 
 use super::attempts::{RequestAttempts, UpstreamResponse};
 use super::connection::{ClientConnection, RequestInProgress};

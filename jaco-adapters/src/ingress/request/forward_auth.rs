@@ -10,7 +10,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::{Request, Response, Uri};
 use jaco_core::manifest::route_rules::ForwardAuth;
-use jaco_core::node::ingress::policy::{is_hidden_from_auth, is_identity_header};
+use jaco_core::node::ingress::route_rules::{is_hidden_from_auth, is_identity_header};
 
 use super::headers::{X_FORWARDED_HOST, remove_if};
 use super::response_body::ResponseBody;

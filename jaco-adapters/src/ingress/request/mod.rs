@@ -13,7 +13,7 @@ mod headers;
 mod response_body;
 mod response_rules;
 mod responses;
-mod rules;
+mod route_rules;
 mod target;
 mod upgrade;
 
@@ -28,11 +28,10 @@ use hyper::header::{CONTENT_TYPE, EXPECT, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, Version};
 use jaco_core::certs::CHALLENGE_PATH;
-use jaco_core::node::ingress::Route;
 use jaco_core::node::ingress::compression::Coding;
-use jaco_core::node::ingress::policy::{RequestCheck, UpstreamChoice};
-use jaco_core::node::protocol::{self, RequestKind};
-use jaco_core::node::trust;
+use jaco_core::node::ingress::protocol::{self, RequestKind};
+use jaco_core::node::ingress::route_rules::{RequestCheck, UpstreamChoice};
+use jaco_core::node::ingress::{Route, trust};
 
 use super::context::WorkerContext;
 use super::table::Table;
@@ -43,9 +42,10 @@ use connection::{ClientConnection, RequestInProgress};
 use error::ProxyError;
 use exchange::Exchange;
 use headers::Forwarded;
-pub(super) use response_body::ResponseBody;
 use response_rules::ResponseRules;
-use rules::RoutedRequest;
+use route_rules::RoutedRequest;
+
+pub(super) use response_body::ResponseBody;
 
 /// Returns a replica's response to a request, or an error response.
 pub(super) async fn handle(
@@ -230,7 +230,7 @@ async fn forward(
             return Ok(refusal(denial, kind));
         }
 
-        exchange.choice = rules::choose(context, policy, &route.upstreams, &head.headers);
+        exchange.choice = route_rules::choose(context, policy, &route.upstreams, &head.headers);
         response_rules::change_headers(&mut head.headers, &policy.rules.request_headers);
         exchange.server_name = policy.rules.upstream_tls.then_some(host);
     }

@@ -12,7 +12,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use jaco_core::manifest::spec::Content;
 use jaco_core::node::ingress::error_pages::HtmlPreference;
-use jaco_core::node::ingress::policy::{RoutePolicy, UpstreamChoice};
+use jaco_core::node::ingress::route_rules::{RoutePolicy, UpstreamChoice};
 use jaco_core::node::ingress::{Upstream, cors, redirect};
 
 use super::headers;

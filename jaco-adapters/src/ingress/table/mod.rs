@@ -10,7 +10,7 @@ use std::sync::Arc;
 use jaco_core::cluster::certs::Issued;
 use jaco_core::id::{Domain, ReplicaId, find_by_host};
 use jaco_core::manifest::spec::Protocol;
-use jaco_core::node::balance::UpstreamLoad;
+use jaco_core::node::ingress::balance::UpstreamLoad;
 use jaco_core::node::ingress::{InFlight, Route, RouteTable, Upstream};
 use jaco_core::ports::Sealer;
 use rustls::sign::CertifiedKey;
@@ -18,6 +18,7 @@ use rustls::sign::CertifiedKey;
 use super::telemetry::counts::{IngressCounts, RouteCounts};
 use certificate::ServedCertificate;
 use upstream::UpstreamState;
+
 pub(super) use upstream::{UpstreamUse, UseKind};
 
 /// An immutable snapshot of the routes. A request keeps the table that it started with.

@@ -7,7 +7,7 @@ use jaco_adapters::backup::repositories::RepositoryDirectory;
 use jaco_adapters::backup::s3::ObjectStore;
 use jaco_adapters::backup::store::Directory;
 use jaco_adapters::backup::{self, Backup};
-use jaco_adapters::contents::ContentStore;
+use jaco_adapters::blobs::ContentStore;
 use jaco_adapters::raft::{self, StoppedMember, Voter};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
@@ -18,12 +18,13 @@ use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::{BackupStore, BlobStore, Sealer};
+use jaco_daemon::config::Config;
+use jaco_daemon::identity::{self, StateKeys};
+use jaco_daemon::ports::{BackupError, BackupMedia};
 use tokio::runtime::Handle;
 
-use super::host::{TEST_RESTORE_DIR, clear, sealer};
-use crate::daemon::config::Config;
-use crate::daemon::identity::{self, StateKeys};
-use crate::daemon::services::backups::{BackupError, BackupMedia};
+use super::cryptography::sealer;
+use super::host::{TEST_RESTORE_DIR, clear};
 
 /// Backups as encrypted tar archives, stored in directories or buckets.
 pub(super) struct TarBackups {
@@ -73,6 +74,7 @@ impl BackupMedia for TarBackups {
         let name = NodeName::new(&self.config.hostname);
         let sealer = || Arc::clone(&self.sealer);
         let backup = Backup::open(file, sealer())?;
+
         clear(&directory).map_err(Error::internal)?;
         let restored = Handle::current().block_on(async {
             let voter = (1, &name, "127.0.0.1:1");
@@ -81,6 +83,7 @@ impl BackupMedia for TarBackups {
                 .await
                 .map(|member| member.state().clone())
         });
+
         clear(&directory).map_err(Error::internal)?;
         restored.map_err(Error::internal)
     }

@@ -1,50 +1,122 @@
 //! Access to this host's limits, environment and disk.
 
 use std::io;
-use std::path::Path;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use anyhow::Context;
+use async_trait::async_trait;
+use jaco_adapters::api::server::MANIFEST_PERMITS;
 use jaco_adapters::ingress::FdStore;
-use jaco_adapters::seal::AesSealer;
+use jaco_adapters::{netlink, system};
+use jaco_cli::failed_upgrade;
+use jaco_core::cluster::node::FailedUpgrade;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::node::advertise::Interface;
-use jaco_core::node::host::HostLimits;
-use jaco_core::node::listeners::ConnectionLimits;
-use jaco_core::ports::Keyring;
+use jaco_core::node::health::host::HostLimits;
+use jaco_core::node::ingress::listeners::ConnectionLimits;
+use jaco_core::node::network::advertise::Interface;
 use jaco_core::ports::container_runtime::Disk;
+use jaco_daemon::config::{Config, HostEnvironment};
+use jaco_daemon::ports::{Compute, LocalHost};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 
-use crate::daemon::config::{Config, HostEnvironment};
+pub(in crate::daemon) struct LinuxHost {
+    data_dir: PathBuf,
+    /// The path of `jacod`, recorded at startup because an upgrade may replace the file.
+    program: PathBuf,
+}
+
+impl LinuxHost {
+    pub(in crate::daemon) fn new(config: &Config) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            program: std::env::current_exe().unwrap_or_default(),
+        }
+    }
+}
+
+#[async_trait]
+impl LocalHost for LinuxHost {
+    fn user(&self) -> u32 {
+        system::user()
+    }
+
+    async fn interfaces(&self) -> Result<Vec<Interface>, Error> {
+        let interfaces = netlink::interfaces().await;
+        interfaces.map_err(Error::internal)
+    }
+
+    fn limits(&self, engine: Option<Disk>) -> HostLimits {
+        HostLimits {
+            data: system::disk(&self.data_dir).ok(),
+            engine,
+            files: system::file_limit().ok(),
+            inotify: system::inotify_instances(),
+            lacks_docker: !system::has_program("docker"),
+            is_iptables_locked: netlink::is_iptables_locked(),
+            ..HostLimits::default()
+        }
+    }
+
+    fn check_disk(&self) -> Result<(), Error> {
+        remove_stale_test_restore(&self.data_dir);
+        let path = self.data_dir.display();
+        system::require_room(&self.data_dir, 0).map_err(|error| {
+            let message = format!("cannot write to {path}: {error}");
+            Error::new(ErrorCode::StorageFailed, message)
+                .with("path", path)
+                .with("reason", error)
+        })
+    }
+
+    async fn resolve(&self, host: &str) -> Vec<IpAddr> {
+        let found = lookup_host((host, 0)).await.into_iter().flatten();
+        found.map(|address| address.ip()).collect()
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<()> {
+        TcpStream::connect(address).await.map(drop)
+    }
+
+    async fn mesh_mtu(&self) -> Option<u16> {
+        netlink::mesh_mtu().await
+    }
+
+    fn has_bridge_netfilter(&self) -> bool {
+        netlink::has_bridge_netfilter()
+    }
+
+    fn failed_upgrade(&self) -> Option<FailedUpgrade> {
+        self.program.parent().and_then(failed_upgrade::read)
+    }
+}
+
+/// Blocking threads, within the limit that also applies to the API server's own work on manifests.
+pub(super) struct ManifestThreads;
+
+#[async_trait]
+impl Compute for ManifestThreads {
+    async fn execute(&self, work: Box<dyn FnOnce() + Send>) -> Result<(), Error> {
+        let work = move || {
+            work();
+            Ok(())
+        };
+        MANIFEST_PERMITS.run(work).await
+    }
+}
 
 /// Disables core dumps, which could contain keys, and raises the open-file limit.
 pub(in crate::daemon) fn apply_process_limits() {
-    if let Err(error) = jaco_adapters::system::forbid_core_dumps() {
+    if let Err(error) = system::forbid_core_dumps() {
         tracing::warn!(subsystem = "cluster", %error, "failed to disable core dumps");
     }
-    match jaco_adapters::system::raise_file_limit() {
+    match system::raise_file_limit() {
         Ok(files) => tracing::info!(subsystem = "cluster", files, "raised the open-file limit"),
         Err(error) => {
             tracing::warn!(subsystem = "cluster", %error, "failed to raise the open-file limit");
         }
     }
-}
-
-/// Returns the user ID of this process.
-pub(in crate::daemon) fn user() -> u32 {
-    jaco_adapters::system::user()
-}
-
-/// Lists the network interfaces of this host.
-pub(in crate::daemon) async fn interfaces() -> Result<Vec<Interface>, Error> {
-    let interfaces = jaco_adapters::netlink::interfaces().await;
-    interfaces.map_err(Error::internal)
-}
-
-/// Creates a sealer that encrypts with the newest state key and decrypts with any of them.
-/// `state_keys` must not be empty.
-pub(in crate::daemon) fn sealer(state_keys: &[[u8; 32]]) -> AesSealer {
-    let sealer = AesSealer::new(&state_keys[0]);
-    sealer.use_keys(&state_keys[0], &state_keys[1..]);
-    sealer
 }
 
 /// Reads the environment variables and files that the configuration depends on.
@@ -63,8 +135,8 @@ pub(in crate::daemon) fn environment() -> HostEnvironment {
         log_level: text("JACO_LOG"),
         collector: text("JACO_OTLP_ENDPOINT"),
         state_key: path("JACO_STATE_KEY").or(credential),
-        hostname: jaco_adapters::system::hostname(),
-        resolv_conf: jaco_adapters::system::resolv_conf(),
+        hostname: system::hostname(),
+        resolv_conf: system::resolv_conf(),
     }
 }
 
@@ -72,8 +144,8 @@ pub(in crate::daemon) fn environment() -> HostEnvironment {
 pub(super) const TEST_RESTORE_DIR: &str = "rehearsal";
 
 /// Removes the files of an interrupted test restore, since a full disk may need the space.
-fn remove_stale_test_restore(config: &Config) {
-    if let Err(reason) = clear(&config.data_dir.join(TEST_RESTORE_DIR)) {
+fn remove_stale_test_restore(data_dir: &Path) {
+    if let Err(reason) = clear(&data_dir.join(TEST_RESTORE_DIR)) {
         tracing::warn!(subsystem = "cluster", %reason, "failed to remove the test restore");
     }
 }
@@ -86,35 +158,6 @@ pub(super) fn clear(directory: &Path) -> io::Result<()> {
             format!("{}: {error}", directory.display()),
         )),
         _ => Ok(()),
-    }
-}
-
-/// Checks that the data directory has enough space for a member's writes.
-///
-/// # Errors
-///
-/// Returns `storage_failed` if it does not.
-pub(in crate::daemon) fn check_disk(config: &Config) -> Result<(), Error> {
-    remove_stale_test_restore(config);
-    let path = config.data_dir.display();
-    jaco_adapters::system::require_room(&config.data_dir, 0).map_err(|error| {
-        let message = format!("cannot write to {path}: {error}");
-        Error::new(ErrorCode::StorageFailed, message)
-            .with("path", path)
-            .with("reason", error)
-    })
-}
-
-/// Collects this host's free disk space and resource limits.
-pub(in crate::daemon) fn host_limits(config: &Config, engine: Option<Disk>) -> HostLimits {
-    HostLimits {
-        data: jaco_adapters::system::disk(&config.data_dir).ok(),
-        engine,
-        files: jaco_adapters::system::file_limit().ok(),
-        inotify: jaco_adapters::system::inotify_instances(),
-        lacks_docker: !jaco_adapters::system::has_program("docker"),
-        is_iptables_locked: jaco_adapters::netlink::is_iptables_locked(),
-        ..HostLimits::default()
     }
 }
 
@@ -134,6 +177,12 @@ pub(in crate::daemon) fn is_managed() -> bool {
 
 /// Returns connection limits derived from the open-file limit of this process.
 pub(super) fn connection_limits() -> ConnectionLimits {
-    let files = jaco_adapters::system::file_limit().unwrap_or_default();
+    let files = system::file_limit().unwrap_or_default();
     ConnectionLimits::of(usize::try_from(files).unwrap_or(usize::MAX))
+}
+
+pub(super) async fn listen(address: std::net::SocketAddr) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(address)
+        .await
+        .with_context(|| format!("listen on {address}"))
 }

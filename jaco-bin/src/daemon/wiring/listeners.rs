@@ -6,21 +6,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use async_trait::async_trait;
 use jaco_adapters::api::server::{self, ApiGate, Authentication, Traced};
 use jaco_adapters::api::{node, volumes};
+use jaco_adapters::metrics::Metrics;
+use jaco_adapters::raft::RaftConsensus;
 use jaco_adapters::transport::gate::Gated;
 use jaco_adapters::transport::incoming;
-use jaco_core::ports::{Consensus, ControlPlane, NodeApi};
-use tokio::net::{TcpListener, UnixListener};
+use jaco_adapters::transport::tls::MemberTls;
+use jaco_core::id::NodeName;
+use jaco_core::ports::{Consensus, ConsensusError, ControlPlane};
+use jaco_daemon::Supervisor;
+use jaco_daemon::config::Config;
+use jaco_daemon::ports::{MemberApis, MemberServer};
+use tokio::net::UnixListener;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 
-use super::host::{FD_STORE, connection_limits};
-use super::storage::MemberStorage;
-use crate::daemon::address::Endpoints;
-use crate::daemon::config::Config;
-use crate::daemon::services::local_node::LocalStorage;
-use crate::daemon::supervisor::Supervisor;
+use super::host::{FD_STORE, connection_limits, listen};
+use super::telemetry::serve_metrics;
 
 /// Maximum number of pending stream resets from one member. After a network failure, all delayed
 /// calls and their cancellations arrive together, and closing the connection would cause a second
@@ -98,63 +102,66 @@ fn listen_locally(path: &Path) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Serves the remote API and the member API.
-pub(in crate::daemon) async fn serve_remote(
-    supervisor: &Arc<Supervisor>,
-    endpoints: &Endpoints,
-    storage: &MemberStorage,
-    local: Arc<dyn NodeApi>,
-    control_plane: Arc<dyn ControlPlane>,
-) -> anyhow::Result<()> {
-    let api = listen(endpoints.listen).await?;
-    let members = listen(endpoints.cluster).await?;
-    let consensus = Arc::clone(&storage.raft);
-    let is_member: incoming::IsMember = Arc::new(move |address| {
-        let state = consensus.snapshot();
-        let address = address.to_canonical().to_string();
-        state.nodes.values().any(|node| node.host() == address)
-    });
-    let api_tls = Arc::clone(&storage.tls.api);
-    let serve = Server::builder()
-        .max_concurrent_streams(MAX_STREAMS)
-        .timeout(REQUEST_TIMEOUT)
-        .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE))
-        .layer(Gated(ApiGate::new(
-            Arc::clone(&control_plane),
-            Authentication::Remote,
-        )))
-        .layer(Traced)
-        .add_routes(server::routes(control_plane))
-        .serve_with_incoming(incoming::tls(
-            api,
-            api_tls,
-            Arc::clone(&is_member),
-            connection_limits().api,
-        ));
-    supervisor.spawn_forever("remote_api", serve);
-    let shared = Arc::new(LocalStorage {
-        blobs: Arc::clone(&storage.blobs),
-        keys: Arc::clone(&storage.keys),
-    });
-    let serve = Server::builder()
-        .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
-        .layer(Gated(storage.raft.gate()))
-        .add_service(storage.raft.service())
-        .add_service(volumes::service(&*local))
-        .add_service(node::service(local, shared))
-        .serve_with_incoming(incoming::tls(
-            members,
-            Arc::clone(&storage.tls.members),
-            is_member,
-            MAX_MEMBER_CONNECTIONS,
-        ));
-    supervisor.spawn_forever("member_api", serve);
-    Ok(())
+/// The remote API, the member API and the metrics of a member.
+pub(super) struct MemberListeners {
+    pub(super) config: Arc<Config>,
+    pub(super) raft: Arc<RaftConsensus>,
+    pub(super) tls: MemberTls,
+    pub(super) metrics: Arc<Metrics>,
 }
 
-pub(super) async fn listen(address: std::net::SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address)
-        .await
-        .with_context(|| format!("listen on {address}"))
+#[async_trait]
+impl MemberServer for MemberListeners {
+    async fn initialize(&self, node: &NodeName, address: &str) -> Result<(), ConsensusError> {
+        self.raft.initialize(node, address).await
+    }
+
+    async fn serve(&self, supervisor: &Arc<Supervisor>, apis: MemberApis) -> anyhow::Result<()> {
+        let api = listen(apis.api_address).await?;
+        let members = listen(apis.cluster_address).await?;
+
+        let consensus = Arc::clone(&self.raft);
+        let is_member: incoming::IsMember = Arc::new(move |address| {
+            let state = consensus.snapshot();
+            let address = address.to_canonical().to_string();
+            state.nodes.values().any(|node| node.host() == address)
+        });
+
+        let api_tls = Arc::clone(&self.tls.api);
+        let serve = Server::builder()
+            .max_concurrent_streams(MAX_STREAMS)
+            .timeout(REQUEST_TIMEOUT)
+            .http2_keepalive_interval(Some(KEEPALIVE))
+            .http2_keepalive_timeout(Some(KEEPALIVE))
+            .layer(Gated(ApiGate::new(
+                Arc::clone(&apis.control_plane),
+                Authentication::Remote,
+            )))
+            .layer(Traced)
+            .add_routes(server::routes(apis.control_plane))
+            .serve_with_incoming(incoming::tls(
+                api,
+                api_tls,
+                Arc::clone(&is_member),
+                connection_limits().api,
+            ));
+        supervisor.spawn_forever("remote_api", serve);
+
+        let serve = Server::builder()
+            .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
+            .layer(Gated(self.raft.gate()))
+            .add_service(self.raft.service())
+            .add_service(volumes::service(&*apis.node))
+            .add_service(node::service(apis.node, apis.storage))
+            .serve_with_incoming(incoming::tls(
+                members,
+                Arc::clone(&self.tls.members),
+                is_member,
+                MAX_MEMBER_CONNECTIONS,
+            ));
+        supervisor.spawn_forever("member_api", serve);
+
+        serve_metrics(supervisor, &self.config, &self.raft, &self.metrics);
+        Ok(())
+    }
 }

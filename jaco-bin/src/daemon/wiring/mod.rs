@@ -1,31 +1,40 @@
-//! Creates and connects the adapters. This is the only daemon module that refers to them.
+//! Implements the ports of `jaco-daemon` with the adapters.
 
 mod backup;
-mod certificates;
+mod cryptography;
 mod host;
 mod listeners;
-mod ports;
+mod node;
 mod storage;
 mod telemetry;
 
+use std::sync::Arc;
+
+use jaco_adapters::system::{DataDirectory, SystemClock, SystemIds};
+use jaco_daemon::config::Config;
+use jaco_daemon::ports::DaemonPorts;
+
 pub(super) use backup::{open_backup, seed_data_dir};
-pub(super) use certificates::{
-    authority_of, key_hash, new_authority, new_request, present_join_token, sign_node,
-};
+pub(super) use cryptography::{SystemCryptography, sealer};
 pub(super) use host::{
-    apply_process_limits, check_disk, environment, host_limits, interfaces, is_managed, sealer,
-    take_inherited_sockets, user,
+    LinuxHost, apply_process_limits, environment, is_managed, take_inherited_sockets,
 };
-pub(super) use jaco_adapters::acme::read_certificate;
-pub(super) use jaco_adapters::api::server::MANIFEST_PERMITS;
-pub(super) use jaco_adapters::backup::Backup;
-pub(super) use jaco_adapters::journal;
-pub(super) use jaco_adapters::netlink::{has_bridge_netfilter, mesh_mtu};
-pub(super) use jaco_adapters::raft::StoppedMember;
-pub(super) use jaco_adapters::seal::archive::{open as open_archive, seal as seal_archive};
-pub(super) use jaco_adapters::system::manager;
-pub(super) use jaco_adapters::system::{SystemClock, SystemIds, use_small_pages};
-pub(super) use listeners::{serve_local, serve_remote};
-pub(super) use ports::{NodeComponents, node_components, use_json_access_log};
-pub(super) use storage::{MemberStorage, blob_store, from_last_state, open, open_stopped_member};
-pub(super) use telemetry::{SPANS, Spans, continue_trace, serve_metrics, spans, with_alias};
+pub(super) use listeners::serve_local;
+pub(super) use node::use_json_access_log;
+pub(super) use storage::open_stopped_member;
+pub(super) use telemetry::spans;
+
+/// Returns the ports that `jacod` runs on: Docker, raft, WireGuard, nftables and the ingress.
+///
+/// Copies of volumes need the program `jaco` in the directory of the running program.
+pub fn ports(config: &Config) -> DaemonPorts {
+    DaemonPorts::new(
+        Arc::new(SystemClock),
+        Arc::new(SystemIds),
+        Arc::new(LinuxHost::new(config)),
+        Arc::new(DataDirectory(config.data_dir.clone())),
+        Arc::new(host::ManifestThreads),
+        Arc::new(SystemCryptography),
+        Arc::new(storage::RaftAdapters(Arc::new(config.clone()))),
+    )
+}

@@ -1,144 +1,156 @@
 //! A member's persistent storage: the raft log, keys and blobs.
 
+use std::io;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
-use jaco_adapters::api::node::RemoteNode;
-use jaco_adapters::contents::ContentStore;
+use async_trait::async_trait;
+use jaco_adapters::api::client::{CallError, Client};
+use jaco_adapters::blobs::ContentStore;
 use jaco_adapters::metrics::Metrics;
 use jaco_adapters::raft::{self, Peers, RaftConsensus, StoppedMember};
-use jaco_adapters::system::{DataDirectory, SystemClock, SystemIds};
+use jaco_adapters::system::SystemClock;
 use jaco_adapters::transport::pki;
 use jaco_adapters::transport::tls::{self, MemberTls};
-use jaco_core::id::{ClusterId, NodeName};
-use jaco_core::ports::node_api::Dial;
-use jaco_core::ports::{
-    BlobStore, Clock, Consensus, ConsensusError, DataDisk, MemberLog, NodeApi, NodeError,
-    NodeStorage, Sealer,
-};
+use jaco_core::cluster::ClusterState;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
+use jaco_core::ports::{BlobStore, Consensus, Keyring, Sealer};
+use jaco_daemon::config::Config;
+use jaco_daemon::identity::{self, Identity};
+use jaco_daemon::ports::{BlobStores, MemberAdapters, NodeAdapters, StoragePorts};
 
 use super::backup::TarBackups;
-use super::host::sealer;
-use crate::daemon::config::Config;
-use crate::daemon::identity::{self, Identity, StateKeys};
-use crate::daemon::member::LocalMember;
-use crate::daemon::services::backups::BackupService;
-use crate::daemon::services::blobs::BlobService;
-use crate::daemon::services::keys::{KeyService, StoredKeys};
-use crate::daemon::services::uploads::Uploads;
+use super::listeners::MemberListeners;
+use super::node::{DockerNode, remote_node};
 
-/// The parts of a member that write to its data directory.
-pub(in crate::daemon) struct MemberStorage {
-    pub(in crate::daemon) link: ClusterLink,
-    pub(in crate::daemon) keys: Arc<KeyService>,
-    pub(in crate::daemon) blobs: Arc<BlobService>,
-    pub(in crate::daemon) uploads: Uploads,
-    pub(in crate::daemon) backups: Arc<BackupService>,
-    pub(super) raft: Arc<RaftConsensus>,
-    pub(super) tls: MemberTls,
-}
+/// A raft log and blobs in the data directory.
+pub(super) struct RaftAdapters(pub(super) Arc<Config>);
 
-impl MemberStorage {
-    pub(in crate::daemon) fn log(&self) -> Arc<dyn MemberLog> {
-        Arc::clone(&self.raft) as _
+#[async_trait]
+impl MemberAdapters for RaftAdapters {
+    async fn present_join_token(
+        &self,
+        peer: &str,
+        ca_hash: &str,
+        request: AdmissionRequest,
+    ) -> Result<Admission, Error> {
+        let client = Client::joining(peer, ca_hash)?;
+        client
+            .present_join_token(request)
+            .await
+            .map_err(|error| match error {
+                CallError::Refused(error) => error,
+                unreachable => Error::new(ErrorCode::ValidationFailed, unreachable.to_string())
+                    .with("field", "peer"),
+            })
     }
 
-    /// Starts a raft group with this node as its only member.
-    pub(in crate::daemon) async fn initialize(&self, address: &str) -> Result<(), ConsensusError> {
-        self.raft.initialize(&self.link.member.name, address).await
+    async fn open(
+        &self,
+        identity: &Identity,
+        keyring: Arc<dyn Keyring>,
+    ) -> anyhow::Result<StoragePorts> {
+        let config = &self.0;
+        let server = open_log(config, identity, Arc::clone(&keyring) as _).await?;
+
+        let store = |name: &str| {
+            let directory = config.data_dir.join(name);
+            ContentStore::open(&directory, Arc::clone(&keyring) as _)
+                .with_context(|| format!("open {}", directory.display()))
+        };
+        let blobs = BlobStores::new(
+            Arc::new(store(identity::CONTENTS_DIR)?),
+            Arc::new(store(identity::UPLOADS_DIR)?.volatile()),
+            Arc::new(store(identity::CONTAINER_LOGS_DIR)?.volatile()),
+        );
+
+        let backups = TarBackups {
+            config: Arc::clone(config),
+            sealer: Arc::clone(&keyring) as _,
+            blobs: Arc::clone(&blobs.files),
+        };
+
+        let peers = server.raft.peers();
+        let node = DockerNode {
+            config: Arc::clone(config),
+            keyring,
+            peers: peers.clone(),
+            metrics: Arc::clone(&server.metrics),
+        };
+
+        Ok(StoragePorts::new(
+            Arc::clone(&server.raft) as _,
+            Arc::new(server.tls.clone()),
+            blobs,
+            Arc::new(backups),
+            Arc::new(move |address| Ok(remote_node(&peers, address)?)),
+            Arc::new(server),
+            Arc::new(node),
+        ))
+    }
+
+    async fn saved_state(&self, keyring: Arc<dyn Keyring>) -> anyhow::Result<ClusterState> {
+        let stopped = open_stopped_member(&self.0, keyring).await?;
+        Ok(stopped.state().clone())
+    }
+
+    fn saved_blobs(&self, keyring: Arc<dyn Keyring>) -> io::Result<Arc<dyn BlobStore>> {
+        let directory = self.0.data_dir.join(identity::CONTENTS_DIR);
+        Ok(Arc::new(ContentStore::open(&directory, keyring)?))
+    }
+
+    fn without_log(
+        &self,
+        identity: &Identity,
+        keyring: Arc<dyn Keyring>,
+    ) -> anyhow::Result<Arc<dyn NodeAdapters>> {
+        let refuses_none: tls::Refused = Arc::new(|_, _| false);
+        let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), refuses_none)?;
+
+        Ok(Arc::new(DockerNode {
+            config: Arc::clone(&self.0),
+            keyring,
+            peers: Peers::new(Arc::new(client.into())),
+            metrics: Arc::new(Metrics::new()),
+        }))
     }
 }
 
-/// Opens this member's raft log and other storage.
-pub(in crate::daemon) async fn open(
+async fn open_log(
     config: &Arc<Config>,
     identity: &Identity,
-    state_keys: &StateKeys,
-) -> anyhow::Result<MemberStorage> {
+    sealer: Arc<dyn Sealer>,
+) -> anyhow::Result<MemberListeners> {
     // TLS checks membership against the state, but opening the state needs TLS, so link them later.
     let opened: Arc<OnceLock<Arc<RaftConsensus>>> = Arc::default();
-    let state = Arc::clone(&opened);
-    let refuses = move |key: &str, serial: &str| {
-        let state = state.get().map(|consensus| consensus.snapshot());
-        let state = state.filter(|state| state.cluster.is_some());
-        state.is_some_and(|state| state.refuses(key, serial))
-    };
-    let refused: tls::Refused = Arc::new(refuses);
+    let log = Arc::clone(&opened);
+    let refused: tls::Refused = Arc::new(move |key: &str, serial: &str| {
+        log.get()
+            .map(|consensus| consensus.snapshot())
+            .is_some_and(|state| state.cluster.is_some() && state.refuses(key, serial))
+    });
     let tls = MemberTls::new(&identity.ca_cert, &tls_identity(identity), refused)?;
-    let sealer = Arc::new(sealer(state_keys));
-    let dir = config.data_dir.join(identity::LOG_DIR);
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
-    let metrics = Arc::new(Metrics::new());
-    let meter = Arc::clone(&metrics) as _;
-    let (member, sealing) = (identity.member, Arc::clone(&sealer) as _);
-    let client = Arc::clone(&tls.client);
-    let consensus = raft::open(&dir, member, sealing, clock, meter, client).await?;
-    let consensus = Arc::new(consensus);
-    let _ = opened.set(Arc::clone(&consensus));
-    let store = |directory: &str| {
-        let directory = config.data_dir.join(directory);
-        ContentStore::open(&directory, Arc::clone(&sealer) as _)
-            .with_context(|| format!("open {}", directory.display()))
-    };
-    let link = ClusterLink::new(
-        identity,
-        Arc::clone(&consensus) as _,
-        consensus.peers(),
-        Arc::clone(&sealer) as _,
-        metrics,
-    );
-    let peers = consensus.peers();
-    let dial: Dial<dyn NodeStorage> = Arc::new(move |address| Ok(remote_node(&peers, address)?));
-    let disk: Arc<dyn DataDisk> = Arc::new(DataDirectory(config.data_dir.clone()));
-    let parts = Arc::new(store(identity::UPLOADS_DIR)?.volatile());
-    let uploads = Uploads::new(Arc::clone(&disk), Arc::new(SystemClock), parts);
-    let container_logs = Arc::new(store(identity::CONTAINER_LOGS_DIR)?.volatile());
-    let store: Arc<dyn BlobStore> = Arc::new(store(identity::CONTENTS_DIR)?);
-    let blobs = Arc::new(BlobService::new(
-        link.member.clone(),
-        Arc::clone(&store),
-        Arc::clone(&disk),
-        Arc::clone(&dial),
-    ));
-    let keys = Arc::new(KeyService {
-        config: Arc::clone(config),
-        member: link.member.clone(),
-        sealer: Arc::clone(&sealer) as _,
-        pki: Arc::new(tls.clone()),
-        ids: Arc::new(SystemIds),
-        dial,
-        log: Arc::clone(&consensus) as _,
-        blobs: Arc::clone(&store),
-        container_logs,
-        uploads: uploads.clone(),
-        stored: StoredKeys::new(identity.clone(), state_keys.clone()).into(),
-    });
-    let backups = Arc::new(BackupService {
-        member: link.member.clone(),
-        blobs: Arc::clone(&blobs),
-        disk,
-        media: Arc::new(TarBackups {
-            config: Arc::clone(config),
-            sealer,
-            blobs: store,
-        }),
-    });
-    Ok(MemberStorage {
-        link,
-        keys,
-        blobs,
-        uploads,
-        backups,
-        raft: consensus,
-        tls,
-    })
-}
 
-fn remote_node(peers: &Peers, address: &str) -> Result<Arc<RemoteNode>, NodeError> {
-    let node = (peers.channel(address))
-        .and_then(|channel| Ok(RemoteNode::new(channel, peers.bulk_channel(address)?)));
-    node.map(Arc::new)
-        .map_err(|error| NodeError::Failed(error.to_string()))
+    let metrics = Arc::new(Metrics::new());
+    let raft = raft::open(
+        &config.data_dir.join(identity::LOG_DIR),
+        identity.member,
+        sealer,
+        Arc::new(SystemClock),
+        Arc::clone(&metrics) as _,
+        Arc::clone(&tls.client),
+    )
+    .await
+    .map(Arc::new)?;
+    let _ = opened.set(Arc::clone(&raft));
+
+    Ok(MemberListeners {
+        config: Arc::clone(config),
+        raft,
+        tls,
+        metrics,
+    })
 }
 
 fn tls_identity(identity: &Identity) -> pki::TlsIdentity {
@@ -148,67 +160,10 @@ fn tls_identity(identity: &Identity) -> pki::TlsIdentity {
     }
 }
 
-/// Opens the blobs of a member whose log is not open.
-pub(in crate::daemon) fn blob_store(
-    config: &Config,
-    state_keys: &StateKeys,
-) -> std::io::Result<impl BlobStore + use<>> {
-    let directory = config.data_dir.join(identity::CONTENTS_DIR);
-    ContentStore::open(&directory, Arc::new(sealer(state_keys)))
-}
-
 /// Opens the log and state of a member whose daemon is not running.
 pub(in crate::daemon) async fn open_stopped_member(
     config: &Config,
-    state_keys: &StateKeys,
+    sealer: Arc<dyn Sealer>,
 ) -> Result<StoppedMember, raft::OpenError> {
-    let sealer = Arc::new(sealer(state_keys));
     StoppedMember::open(&config.data_dir.join(identity::LOG_DIR), sealer).await
-}
-
-/// The parts of a member that exist even while its disk is full.
-pub(in crate::daemon) struct ClusterLink {
-    pub(in crate::daemon) member: LocalMember,
-    pub(in crate::daemon) dial: Dial<dyn NodeApi>,
-    pub(in crate::daemon) sealer: Arc<dyn Sealer>,
-    pub(super) metrics: Arc<Metrics>,
-}
-
-impl ClusterLink {
-    fn new(
-        identity: &Identity,
-        consensus: Arc<dyn Consensus>,
-        peers: Peers,
-        sealer: Arc<dyn Sealer>,
-        metrics: Arc<Metrics>,
-    ) -> Self {
-        Self {
-            member: LocalMember {
-                name: NodeName::new(&identity.hostname),
-                cluster: ClusterId::new(&identity.cluster_id),
-                consensus,
-                clock: Arc::new(SystemClock),
-            },
-            dial: Arc::new(move |address| Ok(remote_node(&peers, address)?)),
-            sealer,
-            metrics,
-        }
-    }
-}
-
-/// Creates the link for a member that has only its last saved state.
-pub(in crate::daemon) fn from_last_state(
-    identity: &Identity,
-    state_keys: &StateKeys,
-    consensus: Arc<dyn Consensus>,
-) -> anyhow::Result<ClusterLink> {
-    let refuses_none: tls::Refused = Arc::new(|_, _| false);
-    let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), refuses_none)?;
-    Ok(ClusterLink::new(
-        identity,
-        consensus,
-        Peers::new(Arc::new(client.into())),
-        Arc::new(sealer(state_keys)),
-        Arc::new(Metrics::new()),
-    ))
 }

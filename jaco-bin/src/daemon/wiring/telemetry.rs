@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use anyhow::Context;
 use jaco_adapters::metrics::{Metrics, Samples};
-use jaco_adapters::transport::otlp::Collector;
-use jaco_core::node::supervision::LoopStatus;
+use jaco_adapters::raft::RaftConsensus;
+use jaco_adapters::transport::otlp::{Collector, Spans};
+use jaco_adapters::transport::spans::{SPANS, continue_trace, with_alias};
+use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
+use jaco_core::node::health::supervision::LoopStatus;
 use jaco_core::ports::Consensus;
+use jaco_core::trace::TraceParent;
 use jaco_core::view::volume_copies::{self, CopyRow};
 use jaco_core::view::{doctor, replica};
+use jaco_daemon::Supervisor;
+use jaco_daemon::config::Config;
+use jaco_daemon::ports::Tracer;
+use tracing::Span;
 
-pub(in crate::daemon) use jaco_adapters::transport::otlp::Spans;
-pub(in crate::daemon) use jaco_adapters::transport::spans::{SPANS, continue_trace, with_alias};
-
-use super::listeners::listen;
-use super::storage::MemberStorage;
-use crate::daemon::config::Config;
-use crate::daemon::supervisor::Supervisor;
+use super::host::listen;
 
 fn collector(config: &Config) -> Option<Collector> {
     let url = config.collector.as_ref()?;
@@ -27,9 +29,33 @@ fn collector(config: &Config) -> Option<Collector> {
 
 /// Starts exporting spans if a collector is configured.
 pub(in crate::daemon) fn spans(config: &Config) -> anyhow::Result<Option<Spans>> {
-    let spans = collector(config).map(|collector| collector.spans());
-    let spans = spans.transpose().map_err(anyhow::Error::msg);
-    spans.context("JACO_OTLP_ENDPOINT")
+    collector(config)
+        .map(|collector| collector.spans())
+        .transpose()
+        .map_err(anyhow::Error::msg)
+        .context("JACO_OTLP_ENDPOINT")
+}
+
+pub(super) struct OpenTelemetryTracer;
+
+impl Tracer for OpenTelemetryTracer {
+    fn plan_span(
+        &self,
+        deployment: &DeploymentName,
+        service: &ServiceName,
+        parent: &TraceParent,
+    ) -> Span {
+        let name = format!("scheduler.reconcile.{service}");
+        let span = tracing::info_span!(target: SPANS, "reconcile", otel.name = name, %deployment);
+        continue_trace(&span, parent);
+        span
+    }
+
+    fn start_span(&self, replica: &ReplicaId, parent: &TraceParent) -> Span {
+        let span = tracing::info_span!(target: SPANS, "start container", %replica);
+        continue_trace(&span, parent);
+        with_alias(&span, "runtime.start_container")
+    }
 }
 
 /// Delay before retrying when the metrics port cannot be bound.
@@ -39,19 +65,20 @@ const METRICS_RETRY_AFTER: Duration = Duration::from_secs(30);
 pub(in crate::daemon) fn serve_metrics(
     supervisor: &Arc<Supervisor>,
     config: &Config,
-    storage: &MemberStorage,
+    raft: &Arc<RaftConsensus>,
+    metrics: &Arc<Metrics>,
 ) {
     let collector = collector(config);
     if config.metrics.is_none() && collector.is_none() {
         return;
     }
-    let consensus = Arc::clone(&storage.raft);
+    let consensus = Arc::clone(raft);
     let replicas = move || {
         let counts = replica::counts(&consensus.snapshot()).into_iter();
         let named = counts.map(|((service, state), n)| ([service, state.as_str().to_owned()], n));
         named.collect()
     };
-    let consensus = Arc::clone(&storage.raft);
+    let consensus = Arc::clone(raft);
     let problems = move || {
         let diagnosis = doctor::examine(&consensus.snapshot(), &consensus.status());
         let mut problems = BTreeMap::new();
@@ -61,9 +88,9 @@ pub(in crate::daemon) fn serve_metrics(
         }
         problems
     };
-    let metrics = &storage.link.metrics;
+
     add_loop_metrics(metrics, supervisor);
-    add_volume_metrics(storage);
+    add_volume_metrics(raft, metrics);
     metrics.add_gauge(
         "jaco_replica_state",
         "Replicas of the cluster by state",
@@ -100,7 +127,7 @@ pub(in crate::daemon) fn serve_metrics(
 /// Returns one figure about the copies of a volume.
 type CopyFigure = fn(&CopyRow) -> Option<u64>;
 
-fn add_volume_metrics(storage: &MemberStorage) {
+fn add_volume_metrics(raft: &Arc<RaftConsensus>, metrics: &Arc<Metrics>) {
     let gauges: [(_, _, CopyFigure); 4] = [
         (
             "jaco_volume_backup_timestamp_seconds",
@@ -123,16 +150,16 @@ fn add_volume_metrics(storage: &MemberStorage) {
             |row| Some(row.standby_at?.0 / 1_000),
         ),
     ];
+
     for (name, help, figure) in gauges {
-        let consensus = Arc::clone(&storage.raft);
+        let consensus = Arc::clone(raft);
         let samples = move || {
             let rows = volume_copies::status(&consensus.snapshot(), None).volumes;
-            (rows
-                .iter()
-                .filter_map(|row| Some(([row.name()], figure(row)?))))
-            .collect()
+            rows.iter()
+                .filter_map(|row| Some(([row.name()], figure(row)?)))
+                .collect()
         };
-        (storage.link.metrics).add_gauge(name, help, ["volume"], Box::new(samples));
+        metrics.add_gauge(name, help, ["volume"], Box::new(samples));
     }
 }
 
@@ -144,40 +171,42 @@ fn add_loop_metrics(metrics: &Metrics, supervisor: &Arc<Supervisor>) {
             status
                 .loops()
                 .iter()
-                .map(|(name, it)| ([name.to_string()], value(it)))
+                .map(|(name, status)| ([name.to_string()], value(status)))
                 .collect()
         })
     };
+
     metrics.add_counter(
         "jaco_loop_passes",
         "Completed passes of a loop, including failed ones",
         ["loop"],
-        by_loop(|it| it.passes),
+        by_loop(|status| status.passes),
     );
     metrics.add_counter(
         "jaco_loop_errors",
         "Failed passes of a loop",
         ["loop"],
-        by_loop(|it| it.errors),
+        by_loop(|status| status.errors),
     );
     metrics.add_gauge(
         "jaco_loop_consecutive_errors",
         "Failed passes since the last successful one",
         ["loop"],
-        by_loop(|it| it.consecutive_errors.into()),
+        by_loop(|status| status.consecutive_errors.into()),
     );
     metrics.add_gauge(
         "jaco_loop_stalled_seconds",
         "Time for which a running pass has made no progress",
         ["loop"],
-        by_loop(|it| it.stalled_for().as_secs()),
+        by_loop(|status| status.stalled_for().as_secs()),
     );
     metrics.add_gauge(
         "jaco_loop_last_run_timestamp_seconds",
         "End of the last pass",
         ["loop"],
-        by_loop(|it| it.last_run.map_or(0, |at| at.0 / 1_000)),
+        by_loop(|status| status.last_run.map_or(0, |at| at.0 / 1_000)),
     );
+
     let supervisor = Arc::clone(supervisor);
     let crashes = move || {
         let mut samples = BTreeMap::new();

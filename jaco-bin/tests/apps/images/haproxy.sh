@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/sbin/haproxy
 
 setting USER haproxy

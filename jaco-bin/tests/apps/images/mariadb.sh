@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/sbin/mariadbd /usr/bin/mariadb-install-db /usr/bin/my_print_defaults /usr/share/mysql \
     /usr/bin/sed
 folder mysql /var/lib/mysql

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/sbin/nginx /etc/nginx/mime.types /etc/nginx/fastcgi_params
 mkdir -p var/lib/nginx var/log/nginx
 

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/bin/prometheus-node-exporter
 
 setting USER nobody

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/sbin/php-fpm8.2 '/usr/lib/php/*/pdo.so' '/usr/lib/php/*/pdo_pgsql.so' \
     /usr/share/zoneinfo/UTC
 

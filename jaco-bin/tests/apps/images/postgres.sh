@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take '/usr/lib/postgresql/15/bin/postgres' /usr/lib/postgresql/15/bin/initdb \
     /usr/lib/postgresql/15/bin/pg_isready /usr/lib/postgresql/15/lib/plpgsql.so \
     /usr/lib/postgresql/15/lib/dict_snowball.so /usr/share/postgresql/15 /usr/share/zoneinfo/UTC

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/bin/prometheus
 folder nobody /prometheus
 

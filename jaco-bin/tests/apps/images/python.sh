@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/bin/python3 /usr/bin/gunicorn /usr/bin/celery /usr/lib/python3.11 \
     /usr/lib/python3/dist-packages /usr/share/zoneinfo
 rm -rf usr/lib/python3/dist-packages/{setuptools,django/contrib/gis}

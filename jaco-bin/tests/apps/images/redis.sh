@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 take /usr/bin/redis-server /usr/bin/redis-cli
 folder redis /data
 

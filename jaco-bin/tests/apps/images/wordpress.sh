@@ -1,5 +1,7 @@
+# shellcheck shell=bash
 modules="mpm_prefork authz_core dir mime"
 extensions="opcache mysqlnd mysqli ctype xml"
+# shellcheck disable=SC2046 # One argument for each file.
 take /usr/sbin/apache2 /usr/lib/apache2/modules/libphp8.2.so /etc/mime.types /usr/share/zoneinfo \
     /usr/share/wordpress $(printf '/usr/lib/apache2/modules/mod_%s.so ' $modules) \
     $(printf '/usr/lib/php/*/%s.so ' $extensions)

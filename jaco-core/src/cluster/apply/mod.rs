@@ -1,7 +1,38 @@
 //! The deterministic step function of the state machine.
 //!
-//! Invariants (`tests/cluster_props.rs`): a rejected command changes only the index and the clock;
-//! equal logs produce byte-identical states; nothing here reads a clock or uses randomness.
+//! Every member passes each committed raft entry to `apply`, in log order. A committed command can
+//! still be rejected: the state may have changed since it was proposed, so its author's rights and
+//! its preconditions are checked here. `apply` takes these steps:
+//!
+//! 1. It advances the index and the clock. The time comes from the entry, and only a `Lead` command
+//!    can set it back.
+//! 2. It authorizes the entry's author.
+//! 3. If the entry repeats a completed write, it returns the stored outcome.
+//! 4. It runs the command on a copy of the state. `run` dispatches to the submodules.
+//! 5. If the command succeeds, it completes the audit events and replaces the state by the copy.
+//!
+//! A handler can therefore return an error halfway through its changes, without undoing them.
+//!
+//! # Invariants
+//!
+//! - A rejected command changes only the index and the clock.
+//! - Equal logs produce byte-identical states. Nothing here reads a clock or uses randomness, so
+//!   the proposer must put such values into the entry.
+//!
+//! `tests/cluster/cluster_props.rs` checks these rules.
+//!
+//! # Example: a retry and a stale plan
+//!
+//! A client scales a service, loses the reply, and retries with the same write ID. Meanwhile a node
+//! becomes unreachable, just after the scheduler has planned the new replicas.
+//!
+//! | index | command | result |
+//! |---|---|---|
+//! | 40 | `Once` around `Scale` | the service is scaled, and the outcome is stored by its ID |
+//! | 41 | the same `Once` | the stored outcome is returned; `Scale` does not run again |
+//! | 42 | `NodeCondition` | the node is marked unreachable, which invalidates earlier plans |
+//! | 43 | `Schedule`, planned at 41 | rejected as stale: it might use that node |
+//! | 44 | `Schedule`, planned at 43 | the replicas are placed |
 
 mod addresses;
 mod backups;
@@ -32,14 +63,14 @@ mod usage;
 mod volume_copies;
 mod volumes;
 
+pub use super::volume_users::volume_users;
 pub use deploy::{admits, rollback_target, service_not_found};
 pub(crate) use files::users as file_users;
 pub(crate) use membership::replace_all as replace_members;
 pub(crate) use networks::users as network_users;
 pub use tokens::check_join;
 pub(crate) use tokens::revoke_all as revoke_all_tokens;
-pub(crate) use volumes::mounts as mounts_volume;
-pub use volumes::{is_granted, users as volume_users};
+pub use volumes::is_granted;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Advances transfers, which replace volumes by a copy.
 //!
-//! Invariants (`tests/transfers_props.rs`): a volume changes its node only in the entry that
-//! completes a transfer; that entry removes the replicas on every other node; a volume that may
-//! have newer data is never marked for removal.
+//! Invariants (`tests/volumes/transfers_props.rs`): a volume changes its node only in the entry
+//! that completes a transfer; that entry removes the replicas on every other node; a volume that
+//! may have newer data is never marked for removal.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
     Arrival, FormerCopy, SnapshotIds, Transfer, TransferKind, TransferStage,
 };
+use crate::cluster::volume_users::mounts_volume;
 use crate::cluster::volumes::unnamed;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName};
@@ -279,7 +280,7 @@ fn mounting(state: &ClusterState, name: &DeploymentName, names: &[&str]) -> Vec<
     };
     let mounts = |replica: &&Arc<Replica>| {
         let mut names = names.iter();
-        names.any(|volume| volumes::mounts(deployment, replica, volume))
+        names.any(|volume| mounts_volume(deployment, replica, volume))
     };
     let replicas = deployment.replicas.values();
     replicas.filter(mounts).cloned().collect()

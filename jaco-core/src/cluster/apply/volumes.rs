@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::events::record;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::deployment::Replica;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeAccess, VolumeId, of_service, unnamed_key};
+use crate::cluster::volume_users::{unnamed_keys, volume_users};
+use crate::cluster::volumes::{VolumeAccess, VolumeId, of_service};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName, is_dns_label};
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
@@ -64,11 +65,6 @@ pub(super) fn record_unnamed(state: &mut ClusterState, replica: &Replica) {
     record_placement(state, &replica.deployment, &new, &replica.node);
 }
 
-fn unnamed_keys(replica: &Replica) -> impl Iterator<Item = String> {
-    let paths = replica.observed.volumes.iter();
-    paths.map(|path| unnamed_key(&replica.service, path))
-}
-
 /// Drops the anonymous volumes of services that are in no revision. Their nodes then remove them.
 pub(super) fn forget_unnamed(state: &mut ClusterState, name: &DeploymentName) {
     let services: BTreeSet<ServiceName> = match state.deployments.get(name) {
@@ -120,7 +116,7 @@ pub(super) fn admit(
     access: VolumeAccess,
 ) -> Applied {
     state.node(&id.node)?;
-    let users: Vec<&str> = users(state, id)
+    let users: Vec<&str> = volume_users(state, id)
         .into_iter()
         .map(ReplicaId::as_str)
         .collect();
@@ -210,27 +206,6 @@ pub(super) fn change(
     } else {
         state.volumes.insert(deployment.clone(), volumes)
     };
-}
-
-/// Returns the replicas that mount a volume, including those that are still stopping.
-pub fn users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a ReplicaId> {
-    let Some(deployment) = state.deployments.get(&id.deployment) else {
-        return Vec::new();
-    };
-    let here = deployment.replicas.values().filter(|replica| {
-        replica.node == id.node && !replica.is_stopped() && mounts(deployment, replica, &id.volume)
-    });
-    here.map(|replica| &replica.id).collect()
-}
-
-/// Returns true if a replica mounts a volume.
-pub(crate) fn mounts(deployment: &Deployment, replica: &Replica, volume: &str) -> bool {
-    let revision = deployment.revisions.get(&replica.revision);
-    let service = deployment.service_of(replica);
-    revision.zip(service).is_some_and(|(revision, service)| {
-        of_service(&revision.spec, service).any(|name| name == volume)
-            || unnamed_keys(replica).any(|key| key == volume)
-    })
 }
 
 /// Validity of a volume access grant in the log.

@@ -1,9 +1,9 @@
 //! Decides when a scheduled backup is due on a member, and which old backups to remove. See
 //! `docs/operations/backups.md`.
 //!
-//! Invariants (`tests/backups_props.rs`): a member that can write takes every backup that is due; a
-//! backup replaces an older one only after a test restore; only backups of the same schedule are
-//! ever removed.
+//! Invariants (`tests/cluster/backups_props.rs`): a member that can write takes every backup that
+//! is due; a backup replaces an older one only after a test restore; only backups of the same
+//! schedule are ever removed.
 
 use std::time::Duration;
 

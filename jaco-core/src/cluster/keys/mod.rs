@@ -5,8 +5,8 @@
 //! those that have. A new state key is sent directly between members, never through the log, where
 //! the old key and a copy of the log would reveal it.
 //!
-//! Invariants (`tests/keys_props.rs`): members always accept each other and can decrypt every value
-//! in the state; after a rotation, no member trusts or keeps the old key.
+//! Invariants (`tests/cluster/keys_props.rs`): members always accept each other and can decrypt
+//! every value in the state; after a rotation, no member trusts or keeps the old key.
 
 mod records;
 

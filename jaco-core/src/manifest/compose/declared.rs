@@ -3,8 +3,8 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
+use crate::manifest::blob_source::ContentSource;
 use crate::manifest::bounds::{MAX_SERVICES, is_name, is_volume_name};
-use crate::manifest::contents::ContentSource;
 use crate::manifest::nested_keys;
 use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, View, boolean, key_values, non_empty, string};

@@ -19,16 +19,9 @@ pub(crate) use container::ALLOW_PRIVILEGED;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use declared::Declared;
-pub(crate) use deploy::{DeploySection, default_rollback};
-pub(crate) use parts::platform_architecture;
-pub(crate) use ports::{
-    is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
-};
-
+use super::blob_source::ContentSource;
 use super::bounds::{MAX_SERVICES, is_name};
 use super::classify;
-use super::contents::ContentSource;
 use super::findings::Findings;
 use super::position::Positioned;
 use super::read::{Fields, Path, View, choice, list, string};
@@ -39,6 +32,13 @@ use super::spec::{
 use super::yaml::At;
 use crate::error::ErrorCode;
 use crate::id::ServiceName;
+
+pub(crate) use declared::Declared;
+pub(crate) use deploy::{DeploySection, default_rollback};
+pub(crate) use parts::platform_architecture;
+pub(crate) use ports::{
+    is_loopback_port, port_identity, public_port, reserved_for, tcp_port, web_port,
+};
 
 /// A decoded compose document.
 #[derive(Default)]

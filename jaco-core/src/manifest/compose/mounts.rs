@@ -4,7 +4,7 @@ use super::Declared;
 use super::file_mounts::FileMounts;
 use super::mount_request::{MountRequest, request};
 use super::tmpfs::{tmpfs_list, tmpfs_options};
-use crate::manifest::contents::CarriedFile;
+use crate::manifest::blob_source::CarriedFile;
 use crate::manifest::findings::listed;
 use crate::manifest::position::Positioned;
 use crate::manifest::read::{Fields, View, boolean, choice, list, non_empty, string};

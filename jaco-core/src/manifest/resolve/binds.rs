@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::manifest::contents::BindKind;
+use crate::manifest::blob_source::BindKind;
 use crate::manifest::findings::Findings;
 use crate::manifest::jaco::{self, BindChoice};
 use crate::manifest::paths;

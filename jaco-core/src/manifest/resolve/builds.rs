@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::id::DeploymentName;
-use crate::images::push::repository_with_registry;
+use crate::images::reference::repository_with_registry;
 use crate::manifest::findings::Findings;
 use crate::manifest::position::At;
 use crate::manifest::read::{

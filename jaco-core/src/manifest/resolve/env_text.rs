@@ -3,10 +3,10 @@
 use std::cell::Cell;
 
 use crate::manifest::findings::Findings;
+use crate::manifest::project_files::{FileError, ProjectFiles};
 use crate::manifest::size::Size;
 use crate::manifest::yaml::At;
 use crate::manifest::{decode_text, dotenv};
-use crate::ports::{FileError, ProjectFiles};
 
 /// Bytes charged for opening a file, so that a long list of empty files is limited too.
 const OPEN_COST: usize = 512;

@@ -6,13 +6,12 @@ use std::rc::Rc;
 
 use super::fill;
 use super::variables::FileVariables;
-use crate::manifest::decode_text;
 use crate::manifest::findings::Findings;
-use crate::manifest::paths;
+use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::read::Path;
 use crate::manifest::size::Size;
 use crate::manifest::yaml::{self, At, YamlNode};
-use crate::ports::ProjectFiles;
+use crate::manifest::{decode_text, paths};
 
 /// An additional compose file, parsed but not interpolated yet.
 pub(super) struct Loaded {

@@ -34,13 +34,14 @@ use super::starter::{DomainChoice, Starter};
 use super::yaml::{self, YamlEntry, YamlNode};
 use super::{merge, paths};
 use crate::error::{Error, ErrorCode, Report};
-use crate::ports::ProjectFiles;
+use crate::manifest::project_files::ProjectFiles;
 use binds::BindOverrides;
-pub use builds::{Build, Builds};
 use loader::Loader;
 use reading::ProjectReader;
 use recording::RecordingFiles;
 use variables::FileVariables;
+
+pub use builds::{Build, Builds};
 
 /// The kind that `jaco init` writes for a bind of a build context.
 const BUILD_CONTEXT_KIND: &str =

@@ -7,12 +7,12 @@ use std::rc::Rc;
 use super::binds::BindOverrides;
 use super::variables::FileVariables;
 use crate::hash::sha256_hex;
+use crate::manifest::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use crate::manifest::bounds::MAX_CONTENTS;
 use crate::manifest::bundle::{BoundAs, Bundle};
-use crate::manifest::contents::{BindKind, CarriedFile, ContentError, ContentSource};
 use crate::manifest::paths;
+use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
 use crate::manifest::spec::Content;
-use crate::ports::{FileError, ListedFile, ProjectFiles};
 
 /// Maximum size of one source, in bytes.
 const MAX_BYTES: u64 = 1024 * 1024;

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use crate::manifest::paths;
-use crate::ports::{FileError, ListedFile, ProjectFiles};
+use crate::manifest::project_files::{FileError, ListedFile, ProjectFiles};
 
 /// A `ProjectFiles` wrapper that records what was read.
 pub(super) struct RecordingFiles<'a> {

@@ -7,9 +7,9 @@ use super::env_text::EnvText;
 use super::recording::RecordingFiles;
 use crate::manifest::findings::Findings;
 use crate::manifest::interpolate::interpolate;
+use crate::manifest::project_files::ProjectFiles;
 use crate::manifest::yaml::YamlNode;
 use crate::manifest::{decode_text, dotenv, jaco, paths};
-use crate::ports::ProjectFiles;
 
 const PROFILES: &str = "COMPOSE_PROFILES";
 const FILES: &str = "COMPOSE_FILE";

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::service::StarterService;
 use super::text::{flow, is_accepted, one_line, scalar};
+use crate::web_url::WebUrl;
 
 /// The keys that decide which clients reach the service.
 const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
@@ -61,10 +62,8 @@ impl ProxySetting {
         route_path: Option<&str>,
         is_permanent: bool,
     ) -> Option<Self> {
-        let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
-        let has_path = rest
-            .filter(|rest| !rest.contains(['$', '*']))?
-            .contains('/');
+        let parts = WebUrl::split(url).filter(|_| !url.contains(['$', '*']))?;
+        let has_path = !parts.path.is_empty();
         let to = match (route_path, has_path) {
             (Some(path), true) => format!("{url}{path}/*"),
             (None, false) => format!("{url}/"),

@@ -21,19 +21,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 
-pub use self::domain::DomainChoice;
 use self::logins::LoginSecrets;
-pub use self::logins::StarterSecret;
 use self::proxy::{Proxies, ProxyKind, binds_one_address};
 use self::route::{StarterRoute, TRIAL, Withheld};
 use self::service::{StarterService, volume_source};
-pub use self::text::deployment_name;
 use self::text::scalar;
 use super::bounds::{MAX_MANIFEST, MAX_ROUTES};
 use super::compose::{is_loopback_port, web_port};
 use super::yaml::{YamlEntry, YamlNode, to_value};
+use crate::cidr;
 use crate::id::{Domain, is_address, is_domain};
-use crate::node::blocks;
+
+pub use self::domain::DomainChoice;
+pub use self::logins::StarterSecret;
+pub use self::text::deployment_name;
 
 /// Returns an sslip.io domain, which resolves to `address` without any DNS setup.
 pub fn trial_domain(deployment: &str, address: IpAddr) -> String {
@@ -57,7 +58,7 @@ pub fn trial_address<'a>(
     let routed: BTreeSet<&str> = routed.map(Domain::as_str).collect();
 
     addresses.iter().find_map(|&address| match address {
-        IpAddr::V4(public) if !blocks::private().any(|block| block.contains(address)) => {
+        IpAddr::V4(public) if !cidr::private().any(|block| block.contains(address)) => {
             (!routed.contains(&*public.to_string())).then_some(public)
         }
         _ => None,

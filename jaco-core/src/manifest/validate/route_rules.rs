@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::cidr::Block;
 use crate::id::ANY_DOMAIN;
 use crate::manifest::bounds::MAX_ROUTES;
 use crate::manifest::compose::ComposeService;
@@ -9,7 +10,6 @@ use crate::manifest::findings::Findings;
 use crate::manifest::jaco::RouteEntry;
 use crate::manifest::route_rules::RouteRules;
 use crate::manifest::spec::NetworkMode;
-use crate::node::blocks::Block;
 
 /// Checks that the services of `canary`, `forward_auth` and `on_demand` have an address on a
 /// cluster network. Unknown services are reported elsewhere.

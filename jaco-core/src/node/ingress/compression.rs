@@ -1,6 +1,7 @@
 //! Decides whether and how a response is compressed.
 //!
-//! Invariant (`tests/route_rules_props.rs`): a client never gets a coding that it does not accept.
+//! Invariant (`tests/node/ingress/route_rules_props.rs`): a client never gets a coding that it does
+//! not accept.
 
 /// Minimum size of a body that is compressed, in bytes. A smaller one fits in one packet anyway.
 pub const MIN_BYTES: u64 = 1_024;

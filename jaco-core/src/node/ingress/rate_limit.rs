@@ -4,8 +4,8 @@
 //! owes less than a burst (the generic cell rate algorithm). Nodes report these costs to each
 //! other, and charge them like their own.
 //!
-//! Invariants (`tests/route_rules_props.rs`): one node admits at most `burst + rate × time`; a
-//! client within its rate is always admitted; memory is bounded.
+//! Invariants (`tests/node/ingress/route_rules_props.rs`): one node admits at most `burst + rate ×
+//! time`; a client within its rate is always admitted; memory is bounded.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};

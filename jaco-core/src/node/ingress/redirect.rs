@@ -1,6 +1,7 @@
 //! Builds the response of a route that only redirects, and corrects the redirects of a service.
 //!
-//! Invariant (`tests/route_rules_props.rs`): no request changes the host that it is redirected to.
+//! Invariant (`tests/node/ingress/route_rules_props.rs`): no request changes the host that it is
+//! redirected to.
 
 use super::{Route, covers};
 use crate::manifest::route_rules::Redirect;

@@ -16,7 +16,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stranded::{is_avoided, is_last_resort};
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
-use crate::node::mesh;
+use crate::node::network::mesh;
 
 /// A replica that the ingress can forward to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -1,10 +1,11 @@
 //! Chooses the node for the next replica, and explains why the others were rejected. See
 //! `docs/concepts/placement.md`.
 //!
-//! Invariants (`tests/placement_props.rs`): only eligible nodes are chosen; `spread` keeps a
-//! service's per-node counts within one of each other while capacity allows; `hosts` puts at most
-//! one replica on a host; no node's reservations exceed its capacity; placement is deterministic; a
-//! replica with volumes is placed where they are (`tests/volumes_props.rs`).
+//! Invariants (`tests/scheduler/placement_props.rs`): only eligible nodes are chosen; `spread`
+//! keeps a service's per-node counts within one of each other while capacity allows; `hosts` puts
+//! at most one replica on a host; no node's reservations exceed its capacity; placement is
+//! deterministic; a replica with volumes is placed where they are
+//! (`tests/volumes/volumes_props.rs`).
 
 mod filter;
 mod occupancy;

@@ -6,6 +6,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use jaco_client::transport::convert::invalid;
 use jaco_core::id::Identity;
 use jaco_core::view::logs::search_budget;
 use parking_lot::Mutex;
@@ -14,7 +15,6 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::super::refuse;
-use crate::api::convert::invalid;
 use crate::system::turns::Turns;
 
 /// Maximum length of a pattern, in bytes.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jaco_client::transport::convert::invalid;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId};
-use jaco_core::node::log_archive::{LogSegment, SegmentFilter};
+use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::time::Timestamp;
@@ -14,7 +15,6 @@ use tokio::sync::{OnceCell, mpsc};
 use tonic::Status;
 
 use super::pattern::LinePattern;
-use crate::api::convert::invalid;
 use crate::api::server::Api;
 use crate::api::server::streams::time;
 use crate::transport::proto::v1 as proto;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::id::ReplicaId;
-use jaco_core::node::log_archive::LogCursor;
+use jaco_core::node::containers::log_archive::LogCursor;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::time::Timestamp;

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Uploads files. Django writes a file and a row, nginx serves the file, and Celery updates the row.
 site=http://gallery.test
 
@@ -9,6 +10,7 @@ verify() {
     local page
     page=$(http $site/)
     contains "release $RELEASE" <<<"$page"
+    # shellcheck disable=SC2046 # One argument for each URL.
     http $(grep -o '^/media/[^ ]*' <<<"$page" | sed "s|^|$site|") | contains_keys "$@"
 
     # The worker has measured the newest upload, or does so within seconds.

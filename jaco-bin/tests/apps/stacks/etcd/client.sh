@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Writes keys with etcdctl, which is given all three members, and verifies them through the gateway.
 etcdctl() { chroot "$DEBIAN_ROOT" etcdctl --dial-timeout 20s --command-timeout 20s "$@"; }
 

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Casts votes. Each vote is a member of a set in Redis.
 site=http://votes.test
 

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Signs a guest book. Each signature is a row.
 site=http://guests.test/
 

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Pushes samples with the remote write protocol, and runs queries.
 site=http://metrics.test
 

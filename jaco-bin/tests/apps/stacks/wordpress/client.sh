@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Installs WordPress and uploads files. Each upload is a file in one volume and a row in the other.
 site=http://blog.test
 
@@ -21,7 +22,8 @@ call() {
 member() { printf '<member><name>%s</name><value>%s</value></member>' "$1" "$2"; }
 
 store() {
-    local bits="<base64>$(base64 <<<"$1")</base64>"
+    local bits
+    bits="<base64>$(base64 <<<"$1")</base64>"
     call wp.uploadFile "$(member name "$1.txt"; member type text/plain; member bits "$bits")" |
         contains "/$1.txt"
 }

@@ -1,0 +1,255 @@
+//! Applies a route's policy to a request. A plain route never gets here.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::header::{
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, COOKIE, HeaderMap, ORIGIN,
+    UPGRADE,
+};
+use hyper::http::request::Parts;
+use hyper::{Method, Response, StatusCode};
+use jaco_core::node::ingress::error_pages::HtmlPreference;
+use jaco_core::node::ingress::redirect::{self, RedirectedRequest};
+use jaco_core::node::ingress::route_rules::{RequestCheck, RoutePolicy, UpstreamChoice};
+use jaco_core::node::ingress::{Route, Upstream, cors};
+use tokio::time::{Instant, timeout_at};
+
+use super::connection::ClientConnection;
+use super::error::ProxyError;
+use super::response_body::ResponseBody;
+use super::response_rules::{ResponseRules, change_headers, text};
+use super::{basic_auth, headers, responses, target};
+use crate::ingress::context::WorkerContext;
+use crate::ingress::table::Table;
+use crate::ingress::upstream::request_body::Upload;
+
+/// A request whose host and path are known.
+#[derive(Clone, Copy)]
+pub(super) struct RoutedRequest<'a> {
+    pub(super) context: &'a WorkerContext,
+    pub(super) client: &'a ClientConnection,
+    /// The address of the client, which may be behind trusted load balancers. `None` if they report
+    /// a malformed one.
+    pub(super) address: Option<IpAddr>,
+    pub(super) head: &'a Parts,
+    pub(super) upload: Option<&'a Upload>,
+    pub(super) host: &'a str,
+    /// The matched path.
+    pub(super) path: &'a str,
+    /// True if the client used TLS, which a load balancer may have terminated.
+    pub(super) was_tls: bool,
+}
+
+/// The response that the ingress sends instead of forwarding a request, if any.
+type OwnResponse = Result<Option<Response<ResponseBody>>, ProxyError>;
+
+const AMBIGUOUS_PATH: ProxyError =
+    ProxyError::BadRequest("the path is another spelling of a protected path\n");
+
+impl RoutedRequest<'_> {
+    /// Runs those checks before forwarding that `is_due` selects. Sets `rules` for the response.
+    pub(super) async fn screen(
+        self,
+        table: &Table,
+        route: &Route,
+        rules: &mut Option<Box<ResponseRules>>,
+        is_due: fn(RequestCheck) -> bool,
+    ) -> OwnResponse {
+        let Some(policy) = &route.policy else {
+            *rules = None;
+            return Ok(self.tls_redirect(table, route));
+        };
+        let rules = rules.insert(Box::new(ResponseRules::new(
+            policy,
+            self.head,
+            self.was_tls,
+        )));
+        if policy.rules.prefix_redirects {
+            rules.stripped = Some(redirect::PrefixedSite::new(self.origin(), route));
+        }
+
+        let shared = &self.context.shared;
+        let client = self.address.unwrap_or(self.client.ip);
+
+        for check in RequestCheck::ORDER
+            .into_iter()
+            .filter(|check| is_due(*check))
+        {
+            let response = match check {
+                RequestCheck::AddressLists if !policy.admits(self.address) => {
+                    return Err(ProxyError::Forbidden);
+                }
+                RequestCheck::RateLimit if let Some(limit) = &policy.rules.rate_limit => {
+                    let admitted = shared.rate_limits.admit((policy.id, limit), client);
+                    admitted.map_err(ProxyError::TooManyRequests)?;
+                    None
+                }
+                RequestCheck::PathSpelling
+                    if (table.routes).is_ambiguous(self.host, self.head.uri.path(), route) =>
+                {
+                    return Err(AMBIGUOUS_PATH);
+                }
+                RequestCheck::RedirectToTls => match self.tls_redirect(table, route) {
+                    None if route.tls && !self.was_tls && policy.rules.has_login() => {
+                        return Err(ProxyError::NoCertificate);
+                    }
+                    redirect => redirect,
+                },
+                // A browser sends no credentials with a preflight.
+                RequestCheck::Password if let Some(response) = self.preflight(policy) => {
+                    Some(response)
+                }
+                RequestCheck::Password if let Some(auth) = &policy.rules.basic_auth => {
+                    let (logins, headers) = (&shared.logins, &self.head.headers);
+                    rules.user = basic_auth::user(logins, policy, auth, headers, client).await?;
+                    (rules.user.is_none()).then(|| responses::unauthorized(&auth.realm))
+                }
+                RequestCheck::Maintenance => {
+                    policy.maintenance_for(self.address).map(|maintenance| {
+                        responses::maintenance(
+                            &maintenance.message,
+                            rules.html != HtmlPreference::Unwanted,
+                        )
+                    })
+                }
+                RequestCheck::BodySize
+                    if let Some((upload, limit)) = self.upload.zip(policy.rules.max_body)
+                        && !upload.limit(limit) =>
+                {
+                    return Err(ProxyError::TooLarge);
+                }
+                RequestCheck::Redirect => {
+                    (self.redirect(route, policy)).or_else(|| self.add_slash(route, policy))
+                }
+                RequestCheck::AddressLists
+                | RequestCheck::RateLimit
+                | RequestCheck::PathSpelling
+                | RequestCheck::Password
+                | RequestCheck::BodySize => None,
+            };
+            if response.is_some() {
+                return Ok(response);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns a redirect to HTTPS if the route uses TLS and has a certificate, or may get one on
+    /// demand.
+    pub(super) fn tls_redirect(
+        &self,
+        table: &Table,
+        route: &Route,
+    ) -> Option<Response<ResponseBody>> {
+        let (host, port) = (self.host, self.context.https_port);
+        let is_due = route.tls
+            && !self.was_tls
+            && (table.certificate(host).is_some() || table.routes.is_on_demand(host));
+
+        is_due.then(|| responses::redirect(target::with_tls(host, port, &self.head.uri)))
+    }
+
+    /// Returns the first table in which the route no longer holds this request, or the newest one
+    /// after `hold`. Does not wait if too many requests to the deployment are held.
+    pub(super) async fn hold(self, route: &Route, hold: Duration) -> Arc<Table> {
+        let (context, deadline) = (self.context, Instant::now() + hold);
+        let Some(_counted) = context.shared.held.enter(&route.deployment) else {
+            return context.table();
+        };
+
+        loop {
+            // Subscribe before reading the table, so that no change is missed.
+            let published = context.shared.published.notified();
+            let table = context.table();
+            let route = table.routes.find(self.host, self.path);
+            let policy = route.and_then(|route| route.policy.as_ref());
+            if policy.is_none_or(|policy| policy.hold_for(self.address).is_none()) {
+                return table;
+            }
+
+            drop(table);
+            if timeout_at(deadline, published).await.is_err() {
+                return context.table();
+            }
+        }
+    }
+
+    /// Returns the response if this is a CORS preflight, and the route has `cors`.
+    fn preflight(&self, policy: &RoutePolicy) -> Option<Response<ResponseBody>> {
+        let (settings, headers) = (policy.rules.cors.as_ref()?, &self.head.headers);
+        let method = headers.get(ACCESS_CONTROL_REQUEST_METHOD);
+        if self.head.method != Method::OPTIONS || method.and(headers.get(ORIGIN)).is_none() {
+            return None;
+        }
+
+        let names = text(headers.get(ACCESS_CONTROL_REQUEST_HEADERS));
+        let allowed = cors::preflight_headers(settings, text(method), names);
+        let mut response = responses::no_content();
+        change_headers(response.headers_mut(), allowed);
+        Some(response)
+    }
+
+    /// Returns the response of a route that only redirects.
+    fn redirect(&self, route: &Route, policy: &RoutePolicy) -> Option<Response<ResponseBody>> {
+        let target = policy.rules.redirect.as_ref()?;
+        let request = RedirectedRequest {
+            origin: &self.origin(),
+            path: self.path,
+            prefix: &route.path,
+            query: self.head.uri.query(),
+        };
+
+        let status = redirect::status(target, self.head.method.as_str());
+        moved(status, &redirect::location(target, request))
+    }
+
+    /// Redirects `/app` to `/app/`, so that the relative links of the service stay below it.
+    fn add_slash(&self, route: &Route, policy: &RoutePolicy) -> Option<Response<ResponseBody>> {
+        let is_upgrade = self.head.headers.contains_key(UPGRADE);
+        if !policy.rules.prefix_redirects
+            || self.path != route.path
+            || !redirect::needs_slash(self.head.method.as_str(), is_upgrade)
+        {
+            return None;
+        }
+
+        let query = self.head.uri.query().map(|query| format!("?{query}"));
+        let (origin, query) = (self.origin(), query.unwrap_or_default());
+        moved(308, &format!("{origin}{}/{query}", route.path))
+    }
+
+    /// Returns the scheme, host and port that the client used.
+    fn origin(&self) -> String {
+        let scheme = if self.was_tls { "https" } else { "http" };
+        format!("{scheme}://{}", self.authority())
+    }
+
+    fn authority(&self) -> String {
+        match target::port(self.head) {
+            Some(port) => format!("{}:{port}", self.host),
+            None => self.host.to_owned(),
+        }
+    }
+}
+
+fn moved(status: u16, location: &str) -> Option<Response<ResponseBody>> {
+    let location = headers::value(format_args!("{location}"), location.len());
+    Some(responses::moved(
+        StatusCode::from_u16(status).ok()?,
+        location,
+    ))
+}
+
+/// Chooses the replicas for a request, by its sticky cookie and the canary's share.
+pub(super) fn choose<'a>(
+    context: &WorkerContext,
+    policy: &'a RoutePolicy,
+    own: &'a [Upstream],
+    headers: &HeaderMap,
+) -> UpstreamChoice<'a> {
+    let cookies = headers.get_all(COOKIE).iter();
+    let cookies = cookies.filter_map(|line| std::str::from_utf8(line.as_bytes()).ok());
+    policy.choose(own, cookies, context.random())
+}

@@ -1,0 +1,6 @@
+//! Integration tests of the module `jaco_adapters::raft`.
+
+mod frames;
+mod inquiries;
+mod reads;
+mod store;

@@ -1,0 +1,20 @@
+//! The programs that `jacod` runs in helper containers. They are part of `jaco`, so that the daemon
+//! does not carry their code and every upgrade brings them.
+
+use std::ffi::OsString;
+
+use jaco_adapters::docker::{GUARD_COMMAND, WORKER_COMMAND, run_guard};
+
+/// Runs the helper that the arguments name, if any, and returns its exit code.
+pub(super) fn run(arguments: &[OsString]) -> Option<u8> {
+    let outcome = match arguments.get(1)?.to_str()? {
+        WORKER_COMMAND => jaco_restic::serve(),
+        GUARD_COMMAND => tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .and_then(|runtime| runtime.block_on(run_guard())),
+        _ => return None,
+    };
+    let outcome = outcome.inspect_err(|error| eprintln!("this helper of jacod failed: {error}"));
+    Some(outcome.is_err().into())
+}

@@ -1,0 +1,290 @@
+//! Every command prints JSON with `-o json`, whether it succeeds or fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use clap::CommandFactory;
+use jaco_bin::cli::Cli;
+use jaco_testkit::bed::{Bed, Host};
+use jaco_testkit::certificates::{EC, self_signed};
+use jaco_testkit::project::Project;
+use serde_json::{Deserializer, Map, Value};
+
+use crate::support::bed;
+
+/// Commands that succeed in this order. `{key}` is replaced with that field of an earlier output.
+const SUCCEED: &[&str] = &[
+    "cluster init",
+    "cluster status",
+    "node issue-join-token",
+    "--socket {second} node join --peer {peer} --token {token}",
+    "node list",
+    "node label node-1 zone=north",
+    "node label node-1 zone-",
+    "node drain node-2",
+    "node undrain node-2",
+    "secret set word seed/word",
+    "secret list",
+    "secret history word",
+    "secret remove word",
+    "config set word seed/word",
+    "config list",
+    "config history word",
+    "config remove word",
+    "network create shared",
+    "network list",
+    "network remove shared",
+    "image push sleep:1",
+    "volume import shop/data seed --node node-1",
+    "volume list",
+    "volume backup shop/data data.tar.gz",
+    "volume restore shop/copy data.tar.gz --node node-1",
+    "volume remove shop/copy",
+    "init --compose shop/compose.yaml --domain web.example.com",
+    "validate --jaco shop/jaco.yaml",
+    "validate --jaco shop/jaco.yaml --print",
+    "migrate check shop/jaco.yaml",
+    "apply shop/jaco.yaml --dry-run",
+    "apply shop/jaco.yaml --wait",
+    "deploy shop",
+    "status",
+    "status shop/web",
+    "ps shop",
+    "cp seed/word shop/web:/word",
+    "get deployments",
+    "get deployment shop",
+    "get replicas",
+    "get replica shop-web-1",
+    "get routes",
+    "get route shop.example.com",
+    "get network shop/_default",
+    "logs shop/web",
+    "run --now shop/nightly",
+    "why shop-web-1",
+    "plan shop/jaco.yaml",
+    "plan --lose node-2",
+    "top",
+    "top --slow",
+    "doctor",
+    "net check",
+    "image list",
+    "image prune",
+    "cert list",
+    "cert renew shop.example.com",
+    "cert import own.pem own.key",
+    "cert remove shop.example.com",
+    "volume store {backups}",
+    "volume snapshot shop",
+    "volume snapshots shop",
+    "volume status",
+    "volume restore-deployment shop",
+    "volume move shop/data --no-wait",
+    "volume cancel shop/data",
+    "scale shop/web=2",
+    "restart shop/web",
+    "maintenance on shop",
+    "maintenance off shop",
+    "rollback shop",
+    "history shop",
+    "history shop --diff",
+    "registry login {registry} --username ops --password-stdin",
+    "registry list",
+    "registry logout {registry}",
+    "notify add webhook ops",
+    "notify list",
+    "notify test",
+    "notify remove ops",
+    "token issue --name ci",
+    "token list",
+    "token revoke ci",
+    "context export --name dev",
+    "context add {line} --name away",
+    "context use away",
+    "context list",
+    "context remove away",
+    "backup --output state.backup",
+    "backup schedule {backups}",
+    "backup schedule",
+    "backup schedule remove",
+    "cluster rotate-ca",
+    "state rotate-key",
+    "audit",
+    "explain reserved_port",
+    "completion bash",
+    "version",
+    "stop shop/web",
+    "start shop/web",
+    "delete shop",
+    "node remove node-2",
+];
+
+/// Commands that print a document and then run until they are interrupted.
+const SERVE: &[&str] = &["console", "forward shop/web 18080:80"];
+
+/// Commands that fail on this cluster. `long::up`, `long::upgrade`, `bed::cluster::recover` and
+/// `bed::cluster::backup` check their output on success.
+const FAIL: &[&str] = &[
+    "up ssh://root@127.0.0.1:9 --yes",
+    "down ssh://root@127.0.0.1:9 --yes",
+    "cluster upgrade ssh://root@127.0.0.1:9 --yes --url {release}",
+    "self-upgrade --url {release}",
+    "volume promote shop/data",
+    "cluster recover --force-new-cluster --config {config}",
+    "restore --input state.backup --config {config}",
+];
+
+/// Commands that pass a container's output through instead of printing JSON.
+const RAW: &[&str] = &["exec shop/web -- true"];
+
+/// Commands that exit with 1 if they find a problem, which this machine might have.
+const CHECKS: [&str; 2] = ["doctor", "net check"];
+
+/// Adds the names of all commands that can be run, such as `backup schedule` and
+/// `backup schedule remove`.
+fn leaves(command: &clap::Command, name: &str, found: &mut BTreeSet<String>) {
+    let own = command.get_arguments().next().is_some();
+    if !name.is_empty() && (own || !command.has_subcommands()) {
+        found.insert(name.trim_start().to_owned());
+    }
+    for below in command.get_subcommands().filter(|it| !it.is_hide_set()) {
+        leaves(below, &format!("{name} {}", below.get_name()), found);
+    }
+}
+
+/// Returns the name of the command that a line runs.
+fn name(line: &str) -> String {
+    let words = ["jaco"].into_iter().chain(line.split(' '));
+    let matches = Cli::command().try_get_matches_from(words);
+    let matches = matches.unwrap_or_else(|error| panic!("{line}: {error}"));
+    let (mut names, mut rest) = (Vec::new(), &matches);
+    while let Some((name, below)) = rest.subcommand() {
+        names.push(name);
+        rest = below;
+    }
+    names.join(" ")
+}
+
+#[test]
+fn every_command_is_listed_here() {
+    let mut commands = BTreeSet::new();
+    leaves(&Cli::command(), "", &mut commands);
+    let lines = [SUCCEED, SERVE, FAIL, RAW].concat();
+    let listed: BTreeSet<String> = lines.into_iter().map(name).collect();
+    assert_eq!(listed, commands);
+}
+
+/// A user who runs commands in a home directory on a host.
+struct User<'a> {
+    host: &'a Host,
+    home: Project,
+    /// The replacements for `{key}` placeholders.
+    values: BTreeMap<String, String>,
+}
+
+impl User<'_> {
+    fn start(&self, line: &str) -> Child {
+        let mut line = line.to_owned();
+        for (key, value) in &self.values {
+            line = line.replace(&format!("{{{key}}}"), value);
+        }
+        let mut command = Command::new(env!("CARGO_BIN_EXE_jaco"));
+        command.args(line.split(' ')).args(["-o", "json"]);
+        command.envs(self.host.environment());
+        command.env("HOME", self.home.dir());
+        command.env_remove("XDG_CONFIG_HOME");
+        command.current_dir(self.home.dir());
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        self.host.enter(|| command.spawn()).unwrap().unwrap()
+    }
+
+    /// Runs a command, stores the fields of its output, and returns true if it succeeded.
+    fn run(&mut self, line: &str) -> bool {
+        println!("jaco {line}");
+        let mut child = self.start(line);
+        // The input serves as a password or as a receiver's URL; most commands ignore it.
+        let input = format!("{}\n", self.values["url"]);
+        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
+        let done = child.wait_with_output().unwrap();
+        let documents = Deserializer::from_slice(&done.stdout).into_iter();
+        let documents: Result<Vec<Map<String, Value>>, _> = documents.collect();
+        let text = String::from_utf8_lossy(&done.stdout);
+        let documents = documents.unwrap_or_else(|error| panic!("{line}: {error}: {text}"));
+        let is_stream = name(line) == "logs" && done.status.success();
+        assert!(documents.len() == 1 || is_stream, "{line}: {text}");
+        for (key, value) in documents.into_iter().flatten() {
+            if let Value::String(value) = value {
+                self.values.insert(key, value);
+            }
+        }
+        done.status.success()
+    }
+
+    /// Waits for the first document of a command, then kills it.
+    fn serve(&self, line: &str) {
+        let mut child = self.start(line);
+        let documents = Deserializer::from_reader(child.stdout.take().unwrap());
+        let first = documents.into_iter::<Map<String, Value>>().next();
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(matches!(first, Some(Ok(_))), "{line}: {first:?}");
+    }
+}
+
+/// Writes a project with a route, a certificate to order, and a yearly job.
+fn write_shop(bed: &Bed, home: &Project) {
+    let jaco = "deployment: shop\n\
+        routes: [{domain: shop.example.com, service: web, port: 80}]\n\
+        backup: '0 0 1 1 *'\n\
+        services: [{name: web}, {name: nightly, schedule: '0 0 1 1 *'}]\n";
+    let compose = format!(
+        "services:\n  web:\n    image: '{}'\n    command: sh -c 'echo open; exec sh /start'\n  \
+         nightly: {{image: '{}', volumes: ['data:/data']}}\nvolumes: {{data: {{}}}}\n",
+        bed.image("web:1"),
+        bed.image("job:1")
+    );
+    home.write("shop/jaco.yaml", jaco).unwrap();
+    home.write("shop/compose.yaml", &compose).unwrap();
+    home.write("seed/word", "secret").unwrap();
+    self_signed(home.dir(), "own", EC, &["shop.example.com"]).unwrap();
+}
+
+#[test]
+fn regression_every_command_prints_valid_json() {
+    let bed = bed("json", 2);
+    let (host, second) = (bed.host(1), bed.host(2));
+    host.load_image("sleep:1").unwrap();
+    let registry = bed.registry().address().to_owned();
+    let release = "http://x/jaco-v9.0.0-linux-none.tar.gz";
+    let path = |path: &Path| path.display().to_string();
+    let values = [
+        ("second", path(&second.daemon().socket())),
+        ("config", path(&host.daemon().config_file())),
+        ("backups", path(&host.directory().join("backups"))),
+        // The registry accepts any request for its root path.
+        ("url", format!("http://{registry}/")),
+        ("registry", registry),
+        ("release", release.to_owned()),
+    ];
+    let mut user = User {
+        host,
+        home: Project::new("json").unwrap(),
+        values: values.map(|(key, value)| (key.to_owned(), value)).into(),
+    };
+    // Most commands fail here, because neither the files nor the daemon exist yet.
+    for line in SUCCEED {
+        user.run(line);
+    }
+    write_shop(&bed, &user.home);
+    bed.start_daemons().unwrap();
+    for line in SUCCEED {
+        if *line == "stop shop/web" {
+            SERVE.iter().for_each(|line| user.serve(line));
+        }
+        assert!(user.run(line) || CHECKS.contains(line), "{line} failed");
+    }
+    for line in FAIL {
+        assert!(!user.run(line), "{line} succeeded");
+    }
+}

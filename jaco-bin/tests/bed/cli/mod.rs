@@ -1,0 +1,10 @@
+//! The commands, and the pages of the manual that show them.
+
+mod commands;
+mod contexts;
+mod examples;
+mod folder;
+mod go_users;
+mod guides;
+mod json;
+mod tour;

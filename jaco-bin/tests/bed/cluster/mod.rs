@@ -1,0 +1,10 @@
+//! Membership, consensus, rights and recovery.
+
+mod address;
+mod backup;
+mod faults;
+mod membership;
+mod recover;
+mod released;
+mod security;
+mod slow_links;

@@ -1,0 +1,5 @@
+//! Full disks, failing loops and notifications.
+
+mod disk;
+mod notify;
+mod supervision;

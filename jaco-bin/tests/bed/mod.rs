@@ -1,0 +1,9 @@
+//! Tests on clusters with real daemons and Docker Engines.
+
+mod cli;
+mod cluster;
+mod containers;
+mod health;
+mod ingress;
+mod network;
+mod volumes;

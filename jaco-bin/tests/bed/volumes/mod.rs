@@ -1,0 +1,6 @@
+//! Volumes and their copies.
+
+mod copies;
+mod data;
+mod guard;
+mod store;

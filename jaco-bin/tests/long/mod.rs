@@ -1,0 +1,17 @@
+//! Tests that boot whole machines, need a browser, take more than a minute, or repeat on a cluster
+//! what lower-level tests already cover. `make test` skips them.
+
+mod apps;
+mod blobs;
+mod browser;
+mod cuts;
+mod data_guides;
+mod forged;
+mod keys;
+mod leader;
+mod machines;
+mod packages;
+mod postgres;
+mod slow_engine;
+mod up;
+mod upgrade;

@@ -1,0 +1,66 @@
+//! Arguments of `jaco exec`, `jaco run`, `jaco cp` and `jaco forward`.
+
+use clap::Args;
+
+use super::values::{ports, variable};
+
+#[derive(Debug, Args)]
+pub(crate) struct Exec {
+    /// Replica ID, or <deployment>/<service> for one of its replicas
+    pub(crate) target: String,
+    /// Forward standard input even if it is not a terminal
+    #[arg(short = 'i', long)]
+    pub(crate) stdin: bool,
+    /// User to run the command as
+    #[arg(short, long)]
+    pub(crate) user: Option<String>,
+    /// Set a variable, or pass one on from this shell; can be repeated; needs `env` in the image
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+    pub(crate) env: Vec<String>,
+    /// Command and its arguments
+    #[arg(required = true, trailing_var_arg = true)]
+    pub(crate) command: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RunArgs {
+    /// <deployment>/<service>
+    pub(crate) target: String,
+    /// Start a run of a scheduled service now and return immediately
+    #[arg(long, conflicts_with_all = ["stdin", "user", "command"])]
+    pub(crate) now: bool,
+    /// Forward standard input even if it is not a terminal
+    #[arg(short = 'i', long)]
+    pub(crate) stdin: bool,
+    /// User to run the command as
+    #[arg(short, long)]
+    pub(crate) user: Option<String>,
+    /// Set a variable for the command, or pass one on from this shell; can be repeated; needs `env`
+    /// in the image
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+    #[arg(requires = "command")]
+    pub(crate) env: Vec<String>,
+    /// Command and its arguments (default: the service's command)
+    #[arg(trailing_var_arg = true)]
+    pub(crate) command: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Forward {
+    /// Replica ID, or <deployment>/<service> for one of its replicas
+    pub(crate) target: String,
+    /// Container port, or <local port>:<port> to use a different local port
+    #[arg(value_name = "PORT", value_parser = ports)]
+    pub(crate) ports: (u16, u16),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CopyArgs {
+    /// Local path, or <deployment>/<service>:<path> or <replica>:<path>
+    pub(crate) source: String,
+    /// Path on the other side; if it is a folder, the source is copied into it
+    pub(crate) destination: String,
+    /// User to read or write the files as
+    #[arg(short, long)]
+    pub(crate) user: Option<String>,
+}

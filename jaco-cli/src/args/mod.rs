@@ -1,0 +1,615 @@
+//! Command-line arguments. See `docs/reference/cli/index.md`.
+
+mod backup;
+mod cluster;
+mod exec;
+mod global;
+mod past;
+mod up;
+mod upgrade;
+mod values;
+mod volume;
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use clap_complete::Shell;
+
+pub(crate) use backup::BucketArgs;
+pub(crate) use backup::{
+    BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, RestoreArgs,
+};
+pub(crate) use cluster::{ClusterCommand, NodeCommand, StateCommand};
+pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
+pub(crate) use global::{Format, Global};
+pub(crate) use past::{Audit, HistoryArgs, Logs};
+pub(crate) use up::{Down, Up};
+pub(crate) use upgrade::{ClusterUpgrade, SelfUpgrade};
+pub(crate) use values::{LabelChange, Scaling, domain};
+use values::{scaling, seconds};
+pub(crate) use volume::{NoWait, VolumeCommand, VolumeName, VolumeStoreArgs};
+
+/// JACO runs compose files on a cluster of Docker hosts.
+#[derive(Debug, Parser)]
+#[command(name = "jaco", version, propagate_version = true)]
+pub struct Cli {
+    #[command(flatten)]
+    pub(crate) global: Global,
+    #[command(subcommand)]
+    pub(crate) command: CliCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CliCommand {
+    /// Create a cluster from hosts reachable over SSH, or add hosts to it
+    Up(Up),
+    /// Remove hosts from their cluster and uninstall JACO from them
+    Down(Down),
+    /// Create, inspect and recover the cluster
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Add, list and remove nodes
+    #[command(subcommand)]
+    Node(NodeCommand),
+    /// Manage the key that encrypts the cluster state
+    #[command(subcommand)]
+    State(StateCommand),
+    /// Deploy a directory: create jaco.yaml if it is missing, build, apply and print the URLs
+    Deploy(DeployArgs),
+    /// Create a jaco.yaml for a compose file
+    Init(Init),
+    /// Create or update a deployment from its files
+    Apply(Apply),
+    /// Validate deployment files without contacting a cluster
+    Validate(Validate),
+    /// Show deployments, replicas and routes
+    Status(StatusArgs),
+    /// List the replicas of a deployment or service
+    Ps {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml, or all)
+        target: Option<String>,
+    },
+    /// Show deployments, replicas, routes or networks in detail
+    #[command(subcommand)]
+    Get(GetCommand),
+    /// Show five-minute averages of CPU and memory, route traffic and changes in progress
+    Top {
+        /// Show the paths of requests that took a second or more in the last hour
+        #[arg(long)]
+        slow: bool,
+    },
+    /// Open a web console on this machine, using your own rights
+    Console {
+        /// Port to serve the console on (default: any free port)
+        #[arg(long)]
+        port: Option<u16>,
+    },
+    /// Diagnose current and upcoming problems and suggest fixes
+    Doctor,
+    /// Manage problem notifications by chat, email or webhook
+    #[command(subcommand)]
+    Notify(NotifyCommand),
+    /// Test the network between nodes
+    #[command(subcommand)]
+    Net(NetCommand),
+    /// Create, list and remove networks shared between deployments
+    #[command(subcommand)]
+    Network(NetworkCommand),
+    /// List, push and remove images on the nodes
+    #[command(subcommand)]
+    Image(ImageCommand),
+    /// Manage registry logins for pulling private images
+    #[command(subcommand)]
+    Registry(RegistryCommand),
+    /// Set, list and remove secrets that compose files use as `external: true`
+    #[command(subcommand)]
+    Secret(FileCommand),
+    /// Set, list and remove configs that compose files use as `external: true`
+    #[command(subcommand)]
+    Config(FileCommand),
+    /// List, back up, restore, move and remove the volumes of deployments
+    #[command(subcommand)]
+    Volume(VolumeCommand),
+    /// Back up the cluster state: deployments, secrets, certificates and tokens, but not volumes
+    Backup(BackupArgs),
+    /// Restore a cluster from a backup, with this host as its first member
+    Restore(RestoreArgs),
+    /// Show the logs of a deployment, a service or a replica in order of time
+    Logs(Logs),
+    /// Run a command in a container
+    Exec(Exec),
+    /// Run a command in a temporary container of a service
+    Run(RunArgs),
+    /// Copy a file or folder to or from a container that has `tar`
+    Cp(CopyArgs),
+    /// Forward a local port to a service until interrupted
+    Forward(Forward),
+    /// Stop and delete a deployment
+    Delete {
+        /// Deployment name
+        deployment: String,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Roll back to an earlier revision
+    Rollback {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+        /// Revision to restore (default: the previous healthy revision)
+        #[arg(long)]
+        to: Option<u64>,
+    },
+    /// List the revisions of a deployment, or compare two
+    History(HistoryArgs),
+    /// Set the number of replicas of a service
+    Scale {
+        /// <deployment>/<service>=<replicas>, or <service>=<replicas> next to jaco.yaml
+        #[arg(value_parser = scaling)]
+        target: Scaling,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Preview the effect of an apply or of losing a node
+    Plan(PlanArgs),
+    /// Explain a replica's placement and crashes, or why it is not running
+    Why {
+        /// Replica ID, such as shop-web-1, or <deployment>/<service>
+        replica: String,
+    },
+    /// Restart a deployment or service with a rolling update
+    Restart {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
+        target: Option<String>,
+    },
+    /// Scale a deployment or service to zero; named volumes are kept
+    Stop {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
+        target: Option<String>,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Return a stopped deployment or service to its number of replicas before the stop
+    Start {
+        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
+        target: Option<String>,
+    },
+    /// Close a deployment's routes for maintenance, or open them again
+    #[command(subcommand)]
+    Maintenance(MaintenanceCommand),
+    /// Issue, revoke and list operator tokens
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// Manage access to clusters from other machines, such as a laptop or a CI runner
+    #[command(subcommand)]
+    Context(ContextCommand),
+    /// List certificates, or renew one now
+    #[command(subcommand)]
+    Cert(CertCommand),
+    /// Show the audit log
+    Audit(Audit),
+    /// Upgrade this host to a signed release and restart its daemon
+    SelfUpgrade(SelfUpgrade),
+    /// Migrate from the Go version of JACO
+    #[command(subcommand)]
+    Migrate(MigrateCommand),
+    /// Explain an error code
+    Explain {
+        /// Error code, as in `Error: <code>: …`
+        code: String,
+    },
+    /// Print a shell completion script
+    Completion {
+        /// Shell to generate the script for
+        shell: Shell,
+    },
+    /// Write the manual pages of jaco and jacod to a directory
+    #[command(hide = true)]
+    ManPages {
+        /// Output directory
+        directory: PathBuf,
+    },
+    /// Print the version
+    Version,
+    /// Connect standard input and output to the local daemon, for `ssh` contexts
+    #[command(hide = true)]
+    DialStdio,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertCommand {
+    /// List the certificates of all domains
+    List,
+    /// Request a certificate now instead of at the next scheduled attempt
+    Renew {
+        /// Domain of the certificate
+        domain: String,
+    },
+    /// Serve your own certificate for every domain that it covers, instead of using ACME
+    Import {
+        /// PEM file with the certificate, followed by its intermediates
+        chain: PathBuf,
+        /// PEM file with the unencrypted private key
+        key: PathBuf,
+    },
+    /// Remove an imported certificate, whose domains return to ACME, or one on demand
+    Remove {
+        /// One of the certificate's names, such as '*.example.com'
+        domain: String,
+    },
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum ImageCommand {
+    /// Push an image from the local Docker to the nodes that do not have it
+    Push {
+        /// Image name, such as web:1.2
+        image: String,
+        /// Push only to these nodes, comma-separated (default: all)
+        #[arg(long, value_delimiter = ',')]
+        to: Vec<String>,
+    },
+    /// List the images on every node
+    List,
+    /// Remove unused images now (only images that JACO pulled or pushed)
+    Prune,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NetCommand {
+    /// Test connectivity, DNS and the firewall on every node; exit with 1 if a test fails
+    Check,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NetworkCommand {
+    /// Create a network that compose files join with `external: true`
+    Create {
+        /// Network name
+        name: String,
+    },
+    /// List shared networks and the deployments that use them
+    List,
+    /// Remove an unused shared network
+    Remove {
+        /// Network name
+        name: String,
+    },
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct ComposeFiles {
+    /// Compose file, or - for standard input (default: the compose file next to jaco.yaml, plus its
+    /// override file); repeat to merge later files over earlier ones
+    #[arg(long)]
+    pub(crate) compose: Vec<PathBuf>,
+    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
+    #[arg(long = "profile")]
+    pub(crate) profiles: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
+    /// Domain for the services that publish a web port, or <domain>=<service>:<port> (default:
+    /// prompt on a terminal)
+    #[arg(long, value_parser = domain)]
+    pub(crate) domain: Option<String>,
+    /// Use a node's public IP address, or else a temporary domain over plain HTTP
+    #[arg(long = "try", conflicts_with = "domain")]
+    pub(crate) is_trial: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeployArgs {
+    /// Directory that contains the compose file
+    #[arg(default_value = ".")]
+    pub(crate) directory: PathBuf,
+    /// Compose profile to enable; can be repeated (default: COMPOSE_PROFILES in .env)
+    #[arg(long = "profile")]
+    pub(crate) profiles: Vec<String>,
+    /// Domain for the services that publish a web port, or <domain>=<service>:<port>, used to write
+    /// a missing jaco.yaml
+    #[arg(long, value_parser = domain)]
+    pub(crate) domain: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Apply {
+    /// Path to the deployment's jaco.yaml
+    pub(crate) jaco: PathBuf,
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
+    /// Reject files outside the project and variables from your environment
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Build the images of services with `build:` first, using the local Docker; a dry run builds
+    /// nothing and assumes the current images
+    #[arg(long)]
+    pub(crate) build: bool,
+    /// Resolve image tags again and update to the images that they now point to
+    #[arg(long)]
+    pub(crate) pull: bool,
+    /// Show what would change without applying it
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Wait until the deployment is ready (default on a terminal)
+    #[arg(long, overrides_with = "no_wait")]
+    pub(crate) wait: bool,
+    /// Return as soon as the revision is committed
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// Maximum time to wait, such as 90s or 10m
+    #[arg(long, default_value = "10m", value_parser = seconds)]
+    pub(crate) timeout: u64,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PlanArgs {
+    /// Path to the deployment's jaco.yaml (default: ./jaco.yaml, or none with --lose)
+    pub(crate) jaco: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
+    /// Simulate the loss of this node, after applying jaco.yaml if you specify one
+    #[arg(long, value_name = "NODE")]
+    pub(crate) lose: Option<String>,
+    /// Resolve image tags again, as `apply --pull` does
+    #[arg(long)]
+    pub(crate) pull: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Validate {
+    /// Path to the deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
+    #[arg(long)]
+    pub(crate) jaco: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) files: ComposeFiles,
+    /// Reject files outside the project and variables from your environment
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Print the resolved compose document
+    #[arg(long)]
+    pub(crate) print: bool,
+    /// List every key, not only those that are not honoured
+    #[arg(long)]
+    pub(crate) all: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct StatusArgs {
+    /// <deployment> or <deployment>/<service>
+    pub(crate) target: Option<String>,
+    /// Keep running and show every change
+    #[arg(short, long)]
+    pub(crate) watch: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum GetCommand {
+    /// List deployments
+    Deployments,
+    /// Show a deployment and its manifests
+    Deployment {
+        /// Deployment name
+        name: String,
+        /// Show values instead of redacting them
+        #[arg(long)]
+        show_secrets: bool,
+    },
+    /// List replicas
+    Replicas {
+        /// Show only replicas of this deployment
+        #[arg(long)]
+        deployment: Option<String>,
+        /// Show only replicas of this service
+        #[arg(long)]
+        service: Option<String>,
+    },
+    /// Show a replica, its dependencies and its placement
+    Replica {
+        /// Replica ID, such as shop-web-1
+        id: String,
+    },
+    /// List routes
+    Routes {
+        /// Show only routes of this domain
+        #[arg(long)]
+        domain: Option<String>,
+    },
+    /// Show the routes of a domain in matching order
+    Route {
+        /// Domain or published port
+        domain: String,
+    },
+    /// Show the nodes of a network and the address of each replica
+    Network {
+        /// <deployment>/<network>, or @<network> for a shared network
+        name: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContextCommand {
+    /// Create a token and print a line for `context add` or $JACO_CONTEXT_LINE on another machine
+    Export(IssueToken),
+    /// Save a cluster's connection details on this machine
+    Add {
+        /// Line from `jaco context export`, or ssh://[user@]host[:port] to connect through a node's
+        /// SSH server (default: prompt, or read standard input)
+        line: Option<String>,
+        /// Context name (default: the cluster's name)
+        #[arg(long)]
+        name: Option<String>,
+    },
+    /// Set the default context
+    Use {
+        /// Context name
+        name: String,
+    },
+    /// List the contexts
+    List,
+    /// Remove a context from this machine
+    Remove {
+        /// Context name
+        name: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum FileCommand {
+    /// Set a value and update the services that use it, one at a time
+    Set {
+        /// Name of the secret or config
+        name: String,
+        /// File that contains the value (default: prompt on a terminal, otherwise read standard
+        /// input)
+        file: Option<PathBuf>,
+    },
+    /// List names and the deployments that use them
+    List,
+    /// Show when a value was changed and who changed it
+    History {
+        /// Name of the secret or config
+        name: String,
+    },
+    /// Remove an unused value
+    Remove {
+        /// Name of the secret or config
+        name: String,
+        /// Do not ask for confirmation on a terminal
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MigrateCommand {
+    /// Show how migrating affects the settings, deployments and volumes of the Go version of JACO;
+    /// exit with 1 if you must change something first
+    Check {
+        /// Path to each deployment's jaco.yaml (default: ./jaco.yaml, if it exists)
+        deployments: Vec<PathBuf>,
+        /// Compose file (default: the compose file next to each jaco.yaml); can be repeated
+        #[arg(long)]
+        compose: Vec<PathBuf>,
+        /// Configuration file of jacod (default: /etc/jaco/jacod.yaml, if it exists)
+        #[arg(long, env = "JACO_CONFIG", value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NotifyCommand {
+    /// Add a receiver of problem notifications and send it a test message
+    ///
+    /// The receiver's URL is read from standard input, or prompted for on a terminal. For email,
+    /// the URL specifies the mail server:
+    /// smtps://user:password@mail.example.com/?from=jaco@example.com&to=ops@example.com
+    Add {
+        /// Receiver type: slack (also for Mattermost and Rocket.Chat), email, or webhook for JSON
+        #[arg(value_parser = ["webhook", "slack", "email"])]
+        kind: String,
+        /// Receiver name, such as ops
+        name: String,
+    },
+    /// List receivers, without their URLs
+    List,
+    /// Remove a receiver
+    Remove {
+        /// Receiver name
+        name: String,
+    },
+    /// Send a test message now
+    Test {
+        /// Receiver name (default: all)
+        name: Option<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegistryCommand {
+    /// Verify a login and distribute it to all nodes
+    Login {
+        /// Registry, such as registry.example:5000, ghcr.io/team or docker.io
+        registry: String,
+        /// Username (default: prompt on a terminal)
+        #[arg(short, long)]
+        username: Option<String>,
+        /// Read the password from standard input (default: prompt on a terminal)
+        #[arg(long)]
+        password_stdin: bool,
+    },
+    /// Remove a login
+    Logout {
+        /// Registry to log out of
+        registry: String,
+    },
+    /// List logins, without their passwords
+    List,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Create a token and print it once
+    Issue(IssueToken),
+    /// Revoke a token
+    Revoke {
+        /// Name that the token was issued for
+        name: String,
+        /// Revoke the token even if it is the last admin token
+        #[arg(long)]
+        force: bool,
+    },
+    /// List tokens, without their secrets
+    List,
+}
+
+/// The holder and the rights of a new token.
+#[derive(Debug, Args)]
+pub(crate) struct IssueToken {
+    /// Name of the user or program, as shown in the audit log
+    #[arg(long)]
+    pub(crate) name: String,
+    /// Role of the token; each role includes the rights of the roles before it
+    #[arg(long, default_value = "deploy", value_parser = ["read", "deploy", "admin"])]
+    pub(crate) role: String,
+    /// Limit the token to these deployments, comma-separated (default: all)
+    #[arg(long = "deployment", value_delimiter = ',')]
+    pub(crate) deployments: Vec<String>,
+    /// Limit its routes to these domains, comma-separated; *.example.com covers all names below
+    #[arg(long = "domain", value_delimiter = ',', requires = "deployments")]
+    pub(crate) domains: Vec<String>,
+    /// Allow services that access their host: bind mounts, devices, added capabilities
+    #[arg(long)]
+    pub(crate) allow_host: bool,
+    /// Allow privileged containers
+    #[arg(long)]
+    pub(crate) allow_privileged: bool,
+    /// Lifetime of the token, such as 12h or 90d (default: until revoked)
+    #[arg(long, value_parser = seconds)]
+    pub(crate) ttl: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MaintenanceCommand {
+    /// Answer new requests with 503 and a page, or hold them
+    On {
+        /// Deployment name
+        deployment: String,
+        /// Text for clients, unless the route has an error page for 503
+        #[arg(long)]
+        message: Option<String>,
+        /// Let each request wait this long for `jaco maintenance off`, such as 30s
+        #[arg(long, value_name = "DURATION", value_parser = seconds)]
+        hold: Option<u64>,
+    },
+    /// Forward requests again, including those that are being held
+    Off {
+        /// Deployment name
+        deployment: String,
+    },
+}

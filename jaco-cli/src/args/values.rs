@@ -1,0 +1,142 @@
+//! Parsers for structured argument values.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+
+use jaco_core::id::is_address;
+use jaco_core::manifest::{DomainChoice, is_domain};
+use jaco_core::view::revision_diff::RevisionRange;
+
+/// An argument that does not have the expected form.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidArgument {
+    #[error("\"{0}\" is neither <key>=<value> nor <key>-")]
+    Label(String),
+    #[error("\"{0}\" is not <deployment>/<service>=<replicas>")]
+    Scaling(String),
+    #[error("\"{0}\" is not a duration like 90s, 10m or 24h")]
+    Duration(String),
+    #[error("\"{0}\" is not a domain name like shop.example.com, or shop.example.com=web:8080")]
+    Domain(String),
+    #[error("\"{0}\" is not a revision like 3, or two like 2..5")]
+    Revisions(String),
+    #[error("\"{0}\" is neither <name>=<value> nor the name of a variable that is set")]
+    Variable(String),
+    #[error("expected a port such as 5432, or 15432:5432")]
+    Ports,
+    #[error("expected [user@]host or ssh://[user@]host[:port]")]
+    Host,
+    #[error("\"{0}\" is not <deployment>/<volume>")]
+    Volume(String),
+}
+
+/// A label to set (`<key>=<value>`) or to remove (`<key>-`).
+#[derive(Clone, Debug)]
+pub(crate) struct LabelChange {
+    pub(crate) key: String,
+    pub(crate) value: Option<String>,
+}
+
+pub(super) fn label_change(text: &str) -> Result<LabelChange, InvalidArgument> {
+    let (key, value) = match text.split_once('=') {
+        Some((key, value)) => (key, Some(value.to_owned())),
+        None => (text.strip_suffix('-').unwrap_or_default(), None),
+    };
+    if key.is_empty() {
+        return Err(InvalidArgument::Label(text.to_owned()));
+    }
+    let key = key.to_owned();
+    Ok(LabelChange { key, value })
+}
+
+/// A parsed `<deployment>/<service>=<replicas>` argument.
+#[derive(Clone, Debug)]
+pub(crate) struct Scaling {
+    /// `None` for the deployment of the current folder.
+    pub(crate) deployment: Option<String>,
+    pub(crate) service: String,
+    pub(crate) replicas: u32,
+}
+
+pub(super) fn scaling(text: &str) -> Result<Scaling, InvalidArgument> {
+    let shape = || InvalidArgument::Scaling(text.to_owned());
+    let (target, replicas) = text.split_once('=').ok_or_else(shape)?;
+    let (deployment, service) = match target.split_once('/') {
+        Some((deployment, service)) => (Some(deployment), service),
+        None => (None, target),
+    };
+    let replicas = replicas.parse().map_err(|_| shape())?;
+
+    Ok(Scaling {
+        deployment: deployment.map(str::to_owned),
+        service: service.to_owned(),
+        replicas,
+    })
+}
+
+/// Parses `3`, `2..5`, or `2..` for everything since revision 2.
+pub(super) fn revisions(text: &str) -> Result<RevisionRange, InvalidArgument> {
+    let number = |part: &str| {
+        let number = (!part.is_empty()).then(|| part.parse()).transpose();
+        number.map_err(|_| InvalidArgument::Revisions(text.to_owned()))
+    };
+    let (from, to) = text.split_once("..").unwrap_or(("", text));
+    Ok(RevisionRange {
+        from: number(from)?,
+        to: number(to)?,
+    })
+}
+
+/// Parses a duration such as `90s`, `10m`, `24h` or `7d` into seconds.
+pub(crate) fn seconds(text: &str) -> Result<u64, InvalidArgument> {
+    let shape = || InvalidArgument::Duration(text.to_owned());
+    let unit = text.chars().last().ok_or_else(shape)?;
+    let factor = match unit {
+        's' => 1,
+        'm' => 60,
+        'h' => 3_600,
+        'd' => 86_400,
+        _ => return Err(shape()),
+    };
+
+    let number: u64 = text[..text.len() - 1].parse().map_err(|_| shape())?;
+    number.checked_mul(factor).ok_or_else(shape)
+}
+
+/// Checks that `text` is a valid domain for a route, optionally followed by `=<service>:<port>`.
+pub(crate) fn domain(text: &str) -> Result<String, InvalidArgument> {
+    match DomainChoice::parse(text) {
+        Some(choice) if is_domain(choice.domain()) || is_address(choice.domain()) => {
+            Ok(text.to_owned())
+        }
+        _ => Err(InvalidArgument::Domain(text.to_owned())),
+    }
+}
+
+/// Parses `<name>=<value>`, or completes `<name>` with its value in this process.
+pub(super) fn variable(text: &str) -> Result<String, InvalidArgument> {
+    let invalid = || InvalidArgument::Variable(text.to_owned());
+    if text.is_empty() || text.starts_with(['=', '-']) {
+        return Err(invalid());
+    }
+    if text.contains('=') {
+        return Ok(text.to_owned());
+    }
+
+    let value = std::env::var(text).map_err(|_| invalid())?;
+    Ok(format!("{text}={value}"))
+}
+
+/// Converts a path to an absolute path, so that it survives a change of working directory.
+pub(super) fn absolute(path: &str) -> Result<PathBuf, Infallible> {
+    Ok(std::path::absolute(path).unwrap_or_else(|_| path.into()))
+}
+
+/// Parses `<port>` or `<local port>:<port>` into the local port and the container port.
+pub(super) fn ports(text: &str) -> Result<(u16, u16), InvalidArgument> {
+    let (local, port) = text.split_once(':').unwrap_or((text, text));
+    let parsed = local.parse().ok().zip(port.parse().ok());
+    parsed
+        .filter(|(_, port)| *port != 0)
+        .ok_or(InvalidArgument::Ports)
+}

@@ -1,0 +1,300 @@
+//! `jaco apply`: resolves the manifests, shows the changes, commits them and waits for the rollout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use jaco_client::project::{self, Manifests};
+use jaco_client::{RolloutError, messages};
+use jaco_core::error::Error;
+use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::manifest::{Builds, Bundle};
+use jaco_core::view::brief::brief;
+use jaco_core::view::changes::{AppliedRevision, Change, ChangeAction};
+use jaco_core::view::progress::RolloutProgress;
+use jaco_core::view::replica::ReplicaRow;
+use jaco_core::view::status::{Status, first_failure_reason};
+
+use super::build::{self, ImageReuse};
+use super::logs;
+use crate::args::Apply;
+use crate::connection::{client, print_retry, with_retries};
+use crate::printer::Printer;
+use crate::{Context, Failure, diagnostics};
+
+pub(crate) async fn run(context: &Context, args: &Apply) -> Result<(), Failure> {
+    apply(context, args).await.map(drop)
+}
+
+/// Applies the deployment, printing its progress, and returns the resulting revision.
+pub(super) async fn apply(context: &Context, args: &Apply) -> Result<AppliedRevision, Failure> {
+    let manifests = project::read(&args.jaco, &args.files.compose)?;
+    let profiles = &args.files.profiles;
+    let images = match (args.build, args.dry_run) {
+        (true, false) => build::images(context, &manifests, args).await?,
+        (true, true) => {
+            build::current_images(context, &manifests, profiles, ImageReuse::AsIfBuilt).await?
+        }
+        (false, _) => {
+            let reuse = ImageReuse::Apply { pull: args.pull };
+            build::current_images(context, &manifests, profiles, reuse).await?
+        }
+    };
+
+    let mut bundle = resolve(context, &manifests, profiles, args.strict, &images)?;
+    let client = client(&context.global)?;
+    let contents = take_bytes(&mut bundle.contents);
+    let bytes = serde_json::to_vec(&bundle).map_err(Error::internal)?;
+    let request = |dry_run| messages::ApplyRequest {
+        bundle: bytes.clone(),
+        dry_run,
+        pull: args.pull,
+    };
+
+    let planned: AppliedRevision = with_retries(|| client.apply(request(true))).await?;
+    for change in &planned.changes {
+        context.printer.note(&describe(change));
+    }
+    print_notices(context, &planned.notices);
+
+    if args.dry_run {
+        context.printer.document(&planned, |planned| {
+            if planned.changed {
+                format!("Would apply revision: {}\n", planned.revision)
+            } else {
+                format!("Nothing would change: revision {}\n", planned.revision)
+            }
+        })?;
+        return Ok(planned);
+    }
+
+    let name = planned.deployment.as_str();
+    // Retry both calls together: a retry may go to a node that does not have the blobs.
+    let mut applied: AppliedRevision = with_retries(|| async {
+        client.send_contents(name, &contents).await?;
+        client.apply(request(false)).await
+    })
+    .await?;
+
+    let on_terminal = std::io::stdout().is_terminal() && context.printer.is_table();
+    let wait = args.wait || (on_terminal && !args.no_wait);
+    if context.printer.is_table() {
+        context.printer.document(&applied, revision_line)?;
+    }
+
+    let converged = if wait {
+        Some(converge(context, &applied, args.timeout).await?)
+    } else {
+        None
+    };
+    if let Some(Ok(status)) = &converged {
+        print_implicit_volumes(context, &planned.changes, status);
+        print_urls(context.printer, status);
+    }
+    if let Some(Err(_)) = converged {
+        logs::show_failed(context, &applied.deployment, applied.revision).await;
+    }
+
+    if !context.printer.is_table() {
+        applied.converged = converged.as_ref().map(Result::is_ok);
+        context.printer.document(&applied, |_| String::new())?;
+    }
+    match converged {
+        Some(Err(reason)) => Err(Failure::NotConverged(brief(&reason.to_string()))),
+        _ => Ok(applied),
+    }
+}
+
+fn revision_line(applied: &AppliedRevision) -> String {
+    if applied.changed {
+        format!("Applied revision: {}\n", applied.revision)
+    } else {
+        format!("Applied revision: {} (unchanged)\n", applied.revision)
+    }
+}
+
+/// Resolves the manifests into the bundle to send, and prints notices and violations.
+pub(super) fn resolve(
+    context: &Context,
+    manifests: &Manifests,
+    profiles: &[String],
+    strict: bool,
+    built_images: &BTreeMap<String, String>,
+) -> Result<Bundle, Failure> {
+    let resolved = manifests.resolve(profiles, strict, Builds::Done(built_images));
+    for notice in &resolved.notices {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+    match resolved.bundle {
+        Some(bundle) if resolved.report.is_empty() => Ok(bundle),
+        _ => Err(diagnostics::refused(context, manifests, resolved.report)),
+    }
+}
+
+/// Prints the notices that the cluster returned for an apply.
+pub(super) fn print_notices(context: &Context, notices: &[String]) {
+    for notice in notices {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+}
+
+/// Formats a change as one line.
+pub(super) fn describe(change: &Change) -> String {
+    let sign = match change.action {
+        ChangeAction::Added => '+',
+        ChangeAction::Changed => '~',
+        ChangeAction::Removed => '-',
+    };
+
+    let key = |key: &String| match change.replicas {
+        Some([old, new]) if key == "replicas" => format!("replicas {old} -> {new}"),
+        _ => key.clone(),
+    };
+    let keys: Vec<String> = change.keys.iter().map(key).collect();
+    let keys = if keys.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", keys.join(", "))
+    };
+
+    format!("{sign} {} {}{keys}", change.kind, change.name)
+}
+
+/// The reason why a revision did not converge.
+#[derive(Debug, thiserror::Error)]
+enum NotConverged {
+    #[error("timed out after {timeout} s")]
+    TimedOut { timeout: u64 },
+    #[error("timed out after {timeout} s: {obstacle}")]
+    Blocked { timeout: u64, obstacle: String },
+    #[error(transparent)]
+    Ended(RolloutError),
+}
+
+/// Watches the deployment until it converges, gets stuck or times out. The inner error is the
+/// reason why it did not converge.
+async fn converge(
+    context: &Context,
+    applied: &AppliedRevision,
+    timeout: u64,
+) -> Result<Result<Status, NotConverged>, Failure> {
+    let mut last = Status::default();
+    let mut display = ProgressDisplay::new(context.printer);
+
+    let client = client(&context.global)?.on_retry(print_retry);
+    let follow = client.follow_rollout(applied, |status| {
+        display.update(status);
+        last.clone_from(status);
+    });
+
+    match tokio::time::timeout(Duration::from_secs(timeout), follow).await {
+        Ok(Ok(status)) => {
+            print_replica_notices(context.printer, &status);
+            Ok(Ok(status))
+        }
+        Ok(Err(RolloutError::Call(error))) => Err(error.into()),
+        Ok(Err(reason)) => Ok(Err(NotConverged::Ended(reason))),
+        Err(_) => Ok(Err(match first_failure_reason(&last) {
+            Some(obstacle) => NotConverged::Blocked { timeout, obstacle },
+            None => NotConverged::TimedOut { timeout },
+        })),
+    }
+}
+
+/// Prints the URL of each route that leads to a service.
+fn print_urls(printer: Printer, status: &Status) {
+    for route in status
+        .routes
+        .iter()
+        .filter(|route| route.redirect.is_none())
+    {
+        let scheme = if route.tls { "https" } else { "http" };
+        let path = route.path.trim_end_matches('/');
+        let url = format!("{scheme}://{}{path}/", route.domain);
+
+        let mut missing = status.certs.iter().filter(|cert| cert.not_after.is_none());
+        let later = if missing.any(|cert| cert.domain == route.domain) {
+            " once its certificate is issued (see `jaco cert list`)"
+        } else {
+            ""
+        };
+        printer.note(&format!("{} is at {url}{later}", route.service));
+    }
+}
+
+/// Prints warnings about running replicas.
+fn print_replica_notices(printer: Printer, status: &Status) {
+    for row in &status.replicas {
+        if let Some((code, message)) = row.code.as_ref().zip(row.message.as_ref()) {
+            printer.note(&format!("notice: {}: {code}: {}", row.id, brief(message)));
+        }
+    }
+}
+
+/// Prints a notice for each volume of a new service that its manifests do not declare.
+fn print_implicit_volumes(context: &Context, changes: &[Change], status: &Status) {
+    let is_new = |row: &&ReplicaRow| {
+        let mut added = changes
+            .iter()
+            .filter(|change| change.action == ChangeAction::Added);
+        added.any(|change| change.kind == "service" && change.name == row.service.as_str())
+    };
+
+    let mut reported = BTreeSet::new();
+    for row in status.replicas.iter().filter(is_new) {
+        for path in &row.volumes {
+            if reported.insert((&row.service, path)) {
+                context.printer.note(&format!(
+                    "notice: service \"{}\" stores {path} in a volume on {}; if you do not need \
+                     that data, list it under `disposable` in jaco.yaml",
+                    row.service, row.host
+                ));
+            }
+        }
+    }
+}
+
+/// A display with one line per service. A terminal redraws the lines in place; other output gets a
+/// line for each milestone.
+struct ProgressDisplay {
+    printer: Printer,
+    started: Instant,
+    progress: RolloutProgress,
+    /// The lines that are on the terminal.
+    drawn: Vec<String>,
+}
+
+impl ProgressDisplay {
+    fn new(printer: Printer) -> Self {
+        Self {
+            printer,
+            started: Instant::now(),
+            progress: RolloutProgress::default(),
+            drawn: Vec::new(),
+        }
+    }
+
+    fn update(&mut self, status: &Status) {
+        let milestones = self.progress.update(status, self.started.elapsed());
+        if !self.printer.is_live() {
+            for line in milestones {
+                self.printer.note(&line);
+            }
+            return;
+        }
+
+        let lines = self.progress.lines();
+        if lines == self.drawn {
+            return;
+        }
+
+        // `Printer::note` removes control characters, so it cannot move the cursor.
+        if !self.drawn.is_empty() {
+            eprint!("\x1b[{}A\x1b[J", self.drawn.len());
+        }
+        for line in &lines {
+            self.printer.note(line);
+        }
+        self.drawn = lines;
+    }
+}

@@ -1,0 +1,425 @@
+//! `jaco cp`: copies files to or from a container, as a tar archive through `jaco exec`.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::StreamExt;
+use jaco_client::messages;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::ports::container_exec::{ExecInput, ExecInputs};
+use jaco_core::ports::container_runtime::Archive;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use super::target;
+use crate::args::CopyArgs;
+use crate::connection::client;
+use crate::{Context, Failure, archive, exit};
+
+/// The name in an archive of a folder whose contents are copied, as in `jaco cp site/. web:/www`.
+const CONTENTS: &str = ".";
+/// Maximum number of bytes of the container's error output that are kept.
+const MAX_ERROR_BYTES: usize = 4 << 10;
+/// A command that prints the first of its arguments that exists and is not a real folder.
+const FIND_NON_FOLDER: [&str; 4] = [
+    "sh",
+    "-c",
+    r#"for path; do
+        if [ -L "$path" ] || { [ -e "$path" ] && [ ! -d "$path" ]; }; then echo "$path"; break; fi
+    done"#,
+    "sh",
+];
+/// Number of paths that one command checks.
+const PATHS_PER_CHECK: usize = 200;
+
+pub(crate) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failure> {
+    let container = async |text: &str| {
+        Ok::<_, Failure>(CopyContainer {
+            context,
+            target: target::container(context, text).await?,
+            user: args.user.clone().unwrap_or_default(),
+        })
+    };
+
+    if args.source == "-" || args.destination == "-" {
+        return Err(invalid(
+            "`-` is not supported; to stream an archive, run `tar` with `jaco exec`",
+        ));
+    }
+
+    let copied = match (remote(&args.source), remote(&args.destination)) {
+        (Some((target, path)), None) => {
+            container(target)
+                .await?
+                .download(path, Path::new(&args.destination))
+                .await
+        }
+        (None, Some((target, path))) => container(target).await?.upload(&args.source, path).await,
+        _ => Err(invalid(
+            "exactly one path must be in a container, such as shop/web:/etc/hosts; start a local \
+             path that has a colon with ./",
+        )),
+    };
+    copied?;
+
+    let receipt = json!({"source": args.source, "destination": args.destination});
+    context.printer.document(&receipt, |_| String::new())
+}
+
+/// Splits `<target>:<path>`. A local path with a colon must start with `.` or be absolute.
+fn remote(argument: &str) -> Option<(&str, &str)> {
+    if argument.starts_with('.') || Path::new(argument).is_absolute() {
+        return None;
+    }
+
+    argument.split_once(':')
+}
+
+/// Splits a path in a container into its folder and its last name.
+fn split(path: &str) -> Result<(&str, &str), Failure> {
+    let (folder, name) = match path.trim_end_matches('/').rsplit_once('/') {
+        Some(("", name)) => ("/", name),
+        Some(parts) => parts,
+        None => (".", path.trim_end_matches('/')),
+    };
+
+    if matches!(name, "" | "..") {
+        return Err(invalid(format!(
+            "\"{path}\" does not end in the name of a file or folder"
+        )));
+    }
+    Ok((folder, name))
+}
+
+/// The container on the other side of a copy.
+struct CopyContainer<'a> {
+    context: &'a Context,
+    target: String,
+    user: String,
+}
+
+/// The result of a command in the container.
+struct CommandExit {
+    code: i64,
+    errors: String,
+}
+
+impl CopyContainer<'_> {
+    async fn download(&self, path: &str, destination: &Path) -> Result<(), Failure> {
+        let (folder, name) = split(path)?;
+        let failed = |error| exit::file("write", destination, &error);
+
+        let (parent, destination) = if destination.is_dir() {
+            (destination, destination.join(name))
+        } else {
+            (
+                destination.parent().unwrap_or(destination),
+                destination.to_owned(),
+            )
+        };
+
+        let existing = fs::metadata(&destination);
+        if existing.is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir()) {
+            return Err(invalid(format!(
+                "{} is neither a file nor a folder",
+                destination.display()
+            )));
+        }
+
+        let staging = StagingFolder::create(parent).map_err(failed)?;
+
+        // A trailing slash follows a symlink to a folder.
+        let inside = if path.ends_with('/') { "/." } else { "" };
+        let command = [
+            "tar",
+            "-cf",
+            "-",
+            "-C",
+            folder,
+            &format!("./{name}{inside}"),
+        ];
+
+        let mut spool = File::create(staging.archive()).map_err(failed)?;
+        let exit = self
+            .exec(&command, ArchiveInput::default(), &mut spool)
+            .await?;
+        self.check(&exit)?;
+
+        staging.unpack(name, &destination).map_err(failed)
+    }
+
+    async fn upload(&self, source: &str, path: &str) -> Result<(), Failure> {
+        let local = PathBuf::from(source);
+        fs::symlink_metadata(&local).map_err(|error| exit::file("read", &local, &error))?;
+
+        let is_folder = self.test("-d", path).await?;
+        let path = &if !is_folder && self.test("-L", path).await? {
+            self.link_target(path).await?
+        } else {
+            path.to_owned()
+        };
+
+        let (folder, name) = match local.file_name() {
+            _ if !is_folder && path.ends_with('/') && !local.is_dir() => {
+                return Err(invalid(format!("{} has no folder {path}", self.target)));
+            }
+            _ if !is_folder => split(path).map(|(folder, name)| (folder, PathBuf::from(name)))?,
+            Some(name) if !source.ends_with("/.") => (path.as_str(), PathBuf::from(name)),
+            // An entry for the folder itself would replace the mode of the destination.
+            _ => (path.as_str(), PathBuf::new()),
+        };
+        self.check_folders(&local, folder, &name).await?;
+
+        let input = ArchiveInput {
+            archive: Some(archive::produce(move |output| pack(&local, &name, output))),
+            error: Arc::default(),
+        };
+        let read_error = Arc::clone(&input.error);
+        // With `-o` the files belong to the user in the container, not to the local one.
+        let command = ["tar", "-xof", "-", "-C", folder];
+        let exit = self.exec(&command, input, &mut io::sink()).await?;
+
+        // `tar` can accept an archive that ends early, so its exit code is not enough.
+        if let Some(reason) = read_error.lock().take() {
+            return Err(invalid(format!(
+                "the copy is incomplete: read {source}: {reason}"
+            )));
+        }
+        self.check(&exit)
+    }
+
+    /// Fails if a local folder would replace a file or a symlink, which `tar` deletes silently.
+    async fn check_folders(&self, local: &Path, parent: &str, name: &Path) -> Result<(), Failure> {
+        if !local.is_dir() {
+            return Ok(());
+        }
+
+        let top = match name.to_string_lossy() {
+            name if name.is_empty() => format!("{parent}/."),
+            name => format!("{parent}/{name}"),
+        };
+        let mut folders = Vec::new();
+        list_folders(local, top, &mut folders)
+            .map_err(|error| exit::file("read", local, &error))?;
+
+        for batch in folders.chunks(PATHS_PER_CHECK) {
+            let paths = batch.iter().map(String::as_str);
+            let command: Vec<&str> = FIND_NON_FOLDER.into_iter().chain(paths).collect();
+            let mut found = Vec::new();
+            let exit = self
+                .exec(&command, ArchiveInput::default(), &mut found)
+                .await?;
+
+            self.check(&exit)?;
+            if !found.is_empty() {
+                return Err(invalid(format!(
+                    "cannot copy a folder onto the file or symlink {}",
+                    String::from_utf8_lossy(&found).trim_end()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the path that a symlink in the container leads to.
+    async fn link_target(&self, path: &str) -> Result<String, Failure> {
+        let mut target = Vec::new();
+        let command = ["readlink", "-f", path];
+        let exit = self
+            .exec(&command, ArchiveInput::default(), &mut target)
+            .await?;
+
+        if exit.code != 0 {
+            return Err(invalid(format!("cannot follow the symlink {path}")));
+        }
+        Ok(String::from_utf8_lossy(&target).trim_end().to_owned())
+    }
+
+    /// Returns the result of `test` for a path in the container.
+    async fn test(&self, flag: &str, path: &str) -> Result<bool, Failure> {
+        let command = ["test", flag, path];
+        let exit = self
+            .exec(&command, ArchiveInput::default(), &mut io::sink())
+            .await?;
+
+        Ok(exit.code == 0)
+    }
+
+    /// Runs a command and writes its standard output to `output`.
+    async fn exec(
+        &self,
+        command: &[&str],
+        input: ArchiveInput,
+        output: &mut impl Write,
+    ) -> Result<CommandExit, Failure> {
+        let start = messages::ExecStart {
+            target: self.target.clone(),
+            command: command.iter().map(ToString::to_string).collect(),
+            user: self.user.clone(),
+            ..messages::ExecStart::default()
+        };
+        let client = client(&self.context.global)?;
+        let mut parts = Box::pin(client.exec(start, Box::new(input)).await?);
+
+        let mut errors = Vec::new();
+        while let Some(part) = parts.next().await {
+            let part = part?;
+            if let Some(code) = part.exit_code {
+                let errors = String::from_utf8_lossy(&errors).trim().to_owned();
+                return Ok(CommandExit { code, errors });
+            }
+
+            if !part.stderr {
+                output
+                    .write_all(&part.data)
+                    .map_err(|error| invalid(format!("write the copy: {error}")))?;
+            } else if errors.len() < MAX_ERROR_BYTES {
+                errors.extend(part.data);
+            }
+        }
+
+        Err(Error::internal("the command finished without an exit code").into())
+    }
+
+    fn check(&self, exit: &CommandExit) -> Result<(), Failure> {
+        let target = &self.target;
+
+        match exit.code {
+            0 => Ok(()),
+            126 | 127 => Err(invalid(format!(
+                "cannot run `tar` or `sh` in {target}, which `jaco cp` needs"
+            ))),
+            code => Err(invalid(format!(
+                "`tar` in {target} exited with code {code}: {}",
+                exit.errors
+            ))),
+        }
+    }
+}
+
+/// Adds `remote`, and the path in the container of each folder below `local`.
+fn list_folders(local: &Path, remote: String, folders: &mut Vec<String>) -> io::Result<()> {
+    for entry in fs::read_dir(local)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            let below = format!("{remote}/{}", entry.file_name().to_string_lossy());
+            list_folders(&entry.path(), below, folders)?;
+        }
+    }
+
+    folders.push(remote);
+    Ok(())
+}
+
+/// Writes an archive that has the file or folder `local` under `name`.
+fn pack(local: &Path, name: &Path, output: &mut dyn Write) -> io::Result<()> {
+    let mut archive = tar::Builder::new(output);
+    archive.follow_symlinks(false);
+    archive.sparse(false);
+
+    if local.is_dir() {
+        archive.append_dir_all(name, local)?;
+    } else {
+        archive.append_path_with_name(local, name)?;
+    }
+    archive.finish()
+}
+
+/// The standard input of a command: an archive, or nothing.
+#[derive(Default)]
+struct ArchiveInput {
+    archive: Option<Box<dyn Archive>>,
+    /// The reason why the archive ended early.
+    error: Arc<Mutex<Option<String>>>,
+}
+
+#[async_trait]
+impl ExecInputs for ArchiveInput {
+    async fn next(&mut self) -> Option<ExecInput> {
+        match self.archive.as_mut()?.next().await? {
+            Ok(bytes) => Some(ExecInput::Data(bytes)),
+            Err(reason) => {
+                *self.error.lock() = Some(reason);
+                None
+            }
+        }
+    }
+}
+
+/// A temporary folder next to the destination. The container controls the archive, so it is
+/// unpacked here, and only the requested name is moved out.
+struct StagingFolder(PathBuf);
+
+impl StagingFolder {
+    fn create(parent: &Path) -> io::Result<Self> {
+        let path = parent.join(format!(".jaco-cp-{}", std::process::id()));
+        fs::create_dir(&path)?;
+
+        Ok(Self(path))
+    }
+
+    fn archive(&self) -> PathBuf {
+        self.0.join("archive.tar")
+    }
+
+    fn unpack(&self, name: &str, destination: &Path) -> io::Result<()> {
+        let files = self.0.join("files");
+        tar::Archive::new(File::open(self.archive())?).unpack(&files)?;
+
+        if name == CONTENTS {
+            merge(&files, destination)
+        } else {
+            merge(&files.join(name), destination)
+        }
+    }
+}
+
+impl Drop for StagingFolder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Moves a file or folder. A folder that exists keeps its other files. No symlink is followed.
+fn merge(from: &Path, to: &Path) -> io::Result<()> {
+    let is_folder =
+        |path: &Path| fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir());
+    if !is_folder(from) || !is_folder(to) {
+        return fs::rename(from, to);
+    }
+
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        merge(&entry.path(), &to.join(entry.file_name()))?;
+    }
+    Ok(())
+}
+
+fn invalid(message: impl Into<String>) -> Failure {
+    Error::new(ErrorCode::ValidationFailed, message).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_split_into_target_folder_and_name() {
+        assert_eq!(remote("shop/web:/etc/a:b"), Some(("shop/web", "/etc/a:b")));
+        assert_eq!(remote("./a:b"), None);
+
+        for (path, expected) in [
+            ("/etc/hosts", Some(("/etc", "hosts"))),
+            ("/www/", Some(("/", "www"))),
+            ("/www/.", Some(("/www", "."))),
+            ("notes", Some((".", "notes"))),
+            ("/www/..", None),
+            ("/", None),
+        ] {
+            assert_eq!(split(path).ok(), expected, "{path}");
+        }
+    }
+}

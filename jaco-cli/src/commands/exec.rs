@@ -1,0 +1,190 @@
+//! `jaco exec` and `jaco run`: run a command in a container, with or without a terminal.
+
+use std::io::{self, IsTerminal, Read, Write};
+
+use async_trait::async_trait;
+use crossterm::terminal;
+use futures::StreamExt;
+use jaco_client::{messages, platform};
+use jaco_core::error::Error;
+use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
+use tokio::sync::mpsc;
+
+use super::target;
+use crate::args::{Exec, RunArgs};
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure};
+
+/// Maximum number of bytes per read from standard input.
+const CHUNK_BYTES: usize = 32 << 10;
+
+/// Keyboard input and terminal resize events.
+struct TerminalInput(mpsc::Receiver<ExecInput>);
+
+#[async_trait]
+impl ExecInputs for TerminalInput {
+    async fn next(&mut self) -> Option<ExecInput> {
+        self.0.recv().await
+    }
+}
+
+/// A guard that keeps the terminal in raw mode, so that every key reaches the command.
+struct RawMode;
+
+impl RawMode {
+    fn new() -> Result<Self, Failure> {
+        terminal::enable_raw_mode().map_err(Error::internal)?;
+        Ok(Self)
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        let _ = terminal::disable_raw_mode();
+    }
+}
+
+pub(crate) async fn exec(context: &Context, args: Exec) -> Result<(), Failure> {
+    let start = messages::ExecStart {
+        target: target::container(context, &args.target).await?,
+        command: with_variables(args.env, args.command),
+        user: args.user.unwrap_or_default(),
+        ..messages::ExecStart::default()
+    };
+    attach(context, start, args.stdin).await
+}
+
+pub(crate) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure> {
+    let target = target::container(context, &args.target).await?;
+    if args.now {
+        return run_now(context, &target).await;
+    }
+
+    let start = messages::ExecStart {
+        target,
+        command: with_variables(args.env, args.command),
+        user: args.user.unwrap_or_default(),
+        one_off: true,
+        ..messages::ExecStart::default()
+    };
+    attach(context, start, args.stdin).await
+}
+
+/// Runs the command through `env`, which works with nodes of every version.
+fn with_variables(variables: Vec<String>, command: Vec<String>) -> Vec<String> {
+    if variables.is_empty() {
+        return command;
+    }
+
+    [vec!["env".to_owned()], variables, command].concat()
+}
+
+async fn run_now(context: &Context, target: &str) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let (deployment, service) = target.split_once('/').unwrap_or((target, ""));
+    let request = messages::RestartRequest {
+        deployment: deployment.to_owned(),
+        service: service.to_owned(),
+    };
+    let started = with_retries(|| client.run_now(request.clone())).await?;
+
+    let id = &started.replica;
+    context
+        .printer
+        .document(&started, |_| format!("Started {id}\n"))
+}
+
+/// Starts a command, attaches to it and exits with its exit code.
+async fn attach(
+    context: &Context,
+    mut start: messages::ExecStart,
+    has_input: bool,
+) -> Result<(), Failure> {
+    let is_interactive = io::stdin().is_terminal();
+    let has_terminal = is_interactive && io::stdout().is_terminal();
+    let (sender, inputs) = mpsc::channel(1);
+    let size = has_terminal.then(size).flatten();
+    start.terminal = size.map(|size| messages::TerminalSize {
+        rows: size.rows.into(),
+        columns: size.columns.into(),
+    });
+
+    let client = client(&context.global)?;
+    let mut output = Box::pin(client.exec(start, Box::new(TerminalInput(inputs))).await?);
+    let mut next = output.next().await;
+
+    // Read input only once the command is running. Earlier input may be a passphrase for `ssh`, or
+    // Ctrl-C during a long pull.
+    if is_interactive || has_input {
+        read_input(sender.clone());
+    }
+    if has_terminal {
+        follow_size(sender)?;
+    } else {
+        // The input stream ends when the last sender is dropped.
+        drop(sender);
+    }
+
+    let raw = has_terminal.then(RawMode::new).transpose()?;
+    while let Some(part) = next {
+        let part = part?;
+        if let Some(code) = part.exit_code {
+            drop(raw);
+            return match u8::try_from(code) {
+                Ok(0) => Ok(()),
+                Ok(code) => Err(Failure::Silent(code)),
+                Err(_) => Err(Failure::Silent(1)),
+            };
+        }
+
+        let written = if part.stderr {
+            write(&mut io::stderr(), &part.data)
+        } else {
+            write(&mut io::stdout(), &part.data)
+        };
+        written.map_err(|_| Failure::Silent(0))?;
+        next = output.next().await;
+    }
+
+    Err(Error::internal("the command finished without an exit code").into())
+}
+
+fn write(to: &mut impl Write, data: &[u8]) -> io::Result<()> {
+    to.write_all(data)?;
+    to.flush()
+}
+
+/// Reads standard input on a detached thread, because a blocking read cannot be cancelled.
+fn read_input(sender: mpsc::Sender<ExecInput>) {
+    std::thread::spawn(move || {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while let Ok(count @ 1..) = io::stdin().read(&mut chunk) {
+            let data = chunk[..count].to_vec();
+            if sender.blocking_send(ExecInput::Data(data)).is_err() {
+                return;
+            }
+        }
+    });
+}
+
+fn follow_size(sender: mpsc::Sender<ExecInput>) -> Result<(), Failure> {
+    let mut changes = platform::resizes().map_err(Error::internal)?;
+    tokio::spawn(async move {
+        // The size may have changed during the image pull.
+        let mut has_changed = true;
+        while has_changed {
+            if let Some(size) = size()
+                && sender.send(ExecInput::Resize(size)).await.is_err()
+            {
+                return;
+            }
+            has_changed = changes.next().await.is_some();
+        }
+    });
+    Ok(())
+}
+
+fn size() -> Option<TerminalSize> {
+    let (columns, rows) = terminal::size().ok()?;
+    Some(TerminalSize { rows, columns })
+}

@@ -1,0 +1,121 @@
+//! `jaco history`: lists the revisions of a deployment, or compares two.
+
+use std::time::Duration;
+
+use jaco_client::messages;
+use jaco_core::view::changes::ChangeAction;
+use jaco_core::view::deployment::History;
+use jaco_core::view::revision_diff::{FileDiff, RevisionDiff};
+use serde_json::Value;
+use similar::TextDiff;
+
+use super::apply;
+use super::target::deployment_or_local;
+use crate::args::HistoryArgs;
+use crate::connection::{client, with_retries};
+use crate::printer::{plain, row, table};
+use crate::{Context, Failure};
+
+/// Time after which the comparison of a file settles for a diff that is longer than necessary.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn run(context: &Context, args: HistoryArgs) -> Result<(), Failure> {
+    let deployment = deployment_or_local(args.deployment)?;
+    let Some(range) = args.diff.map(Option::unwrap_or_default) else {
+        return list(context, deployment).await;
+    };
+
+    let client = client(&context.global)?;
+    let request = messages::DiffRequest {
+        deployment,
+        from: range.from,
+        to: range.to,
+        show_secrets: args.show_secrets,
+        consistent: context.global.consistent,
+    };
+    let diff: RevisionDiff = with_retries(|| client.diff(request.clone())).await?;
+    context
+        .printer
+        .document(&diff, |diff| render(diff, args.show_secrets))
+}
+
+async fn list(context: &Context, deployment: String) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let consistent = context.global.consistent;
+    let request = messages::NameRequest {
+        name: deployment,
+        consistent,
+    };
+    let history: History = with_retries(|| client.history(request.clone())).await?;
+
+    context.printer.document(&history, |history| {
+        let rows = history.revisions.iter().map(|row| {
+            let current = if row.current { "*" } else { "" };
+            let images = row
+                .images
+                .iter()
+                .map(|(service, image)| format!("{service}={image}"));
+            row![
+                format!("{}{current}", row.revision),
+                row.at,
+                row.identity,
+                row.cause,
+                images.collect::<Vec<_>>().join(", ")
+            ]
+        });
+        table(&["REVISION", "APPLIED", "BY", "CAUSE", "IMAGES"], rows)
+    })
+}
+
+fn render(diff: &RevisionDiff, show_secrets: bool) -> String {
+    let name = &diff.deployment;
+    let from = diff.from;
+    let to = diff.to;
+    let mut lines = vec![format!("{name} from revision {from} to {to}:")];
+    lines.extend(diff.changes.iter().map(apply::describe));
+    if diff.changes.is_empty() && diff.files.is_empty() {
+        lines.push("  no differences".to_owned());
+    }
+
+    for file in &diff.files {
+        lines.push(String::new());
+        let text = unified(diff, file).unwrap_or_else(|| summary(file, show_secrets));
+        lines.extend(text.lines().map(plain));
+    }
+    lines.join("\n") + "\n"
+}
+
+/// Formats a file as a unified diff, if its versions are included.
+fn unified(diff: &RevisionDiff, file: &FileDiff) -> Option<String> {
+    let [old, new] = file
+        .versions
+        .as_ref()?
+        .each_ref()
+        .map(|version| match version {
+            Value::String(text) => text.clone(),
+            document => serde_saphyr::to_string(document).unwrap_or_default(),
+        });
+
+    let name = |revision| format!("{} (revision {revision})", file.path);
+    let lines = TextDiff::configure()
+        .timeout(DIFF_TIMEOUT)
+        .diff_lines(&old, &new);
+    let mut unified = lines.unified_diff();
+    let text = unified.header(&name(diff.from), &name(diff.to)).to_string();
+    Some(text).filter(|text| !text.is_empty())
+}
+
+fn summary(file: &FileDiff, show_secrets: bool) -> String {
+    let action = match file.action {
+        ChangeAction::Added => "added",
+        ChangeAction::Changed => "changed",
+        ChangeAction::Removed => "removed",
+    };
+
+    let note = match (&file.versions, show_secrets) {
+        (Some(_), _) => "",
+        (None, true) => "; it is binary or too large to show",
+        (None, false) => "; --show-secrets shows the text",
+    };
+    format!("{} was {action}{note}", file.path)
+}

@@ -1,0 +1,71 @@
+//! `jaco image`: lists, pushes and prunes images on the nodes.
+
+use jaco_client::messages;
+use jaco_core::images::short;
+use jaco_core::view::image::{ImageList, ImagePush, ImageRow, PushOutcome};
+
+use super::build;
+use crate::args::ImageCommand;
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure};
+
+pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), Failure> {
+    if let ImageCommand::Push { image, to } = &command {
+        let pushed = build::push(context, image, to).await?;
+        return context.printer.document(&pushed, render_push);
+    }
+
+    let client = client(&context.global)?;
+    let list: ImageList = match command {
+        ImageCommand::List => with_retries(|| client.images(messages::Empty {})).await?,
+        _ => with_retries(|| client.prune_images(messages::Empty {})).await?,
+    };
+
+    for (node, reason) in &list.silent {
+        context.printer.note(&format!("notice: {node}: {reason}"));
+    }
+    context.printer.document(&list, |list| match command {
+        ImageCommand::List => render(&list.images),
+        _ if list.images.is_empty() => "Nothing to remove\n".to_owned(),
+        _ => format!("Removed:\n{}", render(&list.images)),
+    })
+}
+
+fn render_push(pushed: &ImagePush) -> String {
+    let rows = pushed.nodes.iter().map(|(node, outcome)| match outcome {
+        PushOutcome::Loaded => row![node, "LOADED", ""],
+        PushOutcome::Present => row![node, "PRESENT", ""],
+        PushOutcome::OtherPlatform(arch) => row![node, "OTHER PLATFORM", arch],
+        PushOutcome::Failed(reason) => row![node, "FAILED", reason],
+    });
+    table(&["NODE", "RESULT", "WHY"], rows)
+}
+
+fn render(rows: &[ImageRow]) -> String {
+    let rows = rows.iter().map(|row| {
+        let (name, own) = match row.name.split_once('@') {
+            Some((name, digest)) => (name, Some(digest)),
+            None => (row.name.as_str(), None),
+        };
+        let listed = row
+            .image
+            .digests
+            .iter()
+            .find_map(|name| Some(name.split_once('@')?.1));
+        let digest = own.or(listed).unwrap_or(&row.image.id);
+        let used = row.last_used.map(|at| at.to_string());
+
+        row![
+            row.node,
+            name,
+            short(digest),
+            format!("{} MB", row.image.size.div_ceil(1_000_000)),
+            used.unwrap_or_default(),
+            row.image.used_by.join(", ")
+        ]
+    });
+
+    let header = ["NODE", "IMAGE", "DIGEST", "SIZE", "LAST USED", "USED BY"];
+    table(&header, rows)
+}

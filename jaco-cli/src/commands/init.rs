@@ -1,0 +1,160 @@
+//! `jaco init`: generates a `jaco.yaml` for a compose file.
+
+use std::fs::OpenOptions;
+use std::io::{self, IsTerminal, Write};
+use std::net::IpAddr;
+use std::path::Path;
+
+use jaco_client::project::{self, JACO, Manifests};
+use jaco_client::{GetQuery, messages};
+use jaco_core::context::addresses;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::{
+    DomainChoice, Starter, StarterSecret, is_private, trial_address, trial_domain,
+};
+use jaco_core::view::cluster::ClusterStatus;
+use serde_json::json;
+
+use crate::args::{self, Init};
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure, diagnostics, exit};
+
+pub(crate) async fn run(context: &Context, args: &Init) -> Result<(), Failure> {
+    let path = Path::new(JACO);
+    if path.exists() {
+        let message = format!("{JACO} already exists; `jaco init` does not overwrite it");
+        return Err(Error::new(ErrorCode::ValidationFailed, message).into());
+    }
+
+    let manifests = project::read_for_init(&args.files.compose)?;
+    let profiles = &args.files.profiles;
+    let mut starter = generate(context, &manifests, profiles, args.domain.as_deref())?;
+    if !starter.without_domain.is_empty() {
+        let domain = if args.is_trial {
+            Some(choose_trial_domain(context).await?)
+        } else {
+            prompt_domain(&starter, "leave it empty for now")?
+        };
+        if domain.is_some() {
+            starter = generate(context, &manifests, profiles, domain.as_deref())?;
+        }
+    }
+
+    write(context, &starter)?;
+    report_unused_domain(context, &starter, args.domain.as_deref());
+
+    let secrets = starter
+        .secrets
+        .iter()
+        .map(|secret| json!({"name": secret.name, "command": secret.command}));
+    let answer = json!({
+        "file": JACO,
+        "without_domain": starter.without_domain,
+        "withheld_routes": starter.withheld_routes().collect::<Vec<_>>(),
+        "secrets": secrets.collect::<Vec<_>>(),
+    });
+    context.printer.document(&answer, |_| {
+        let next = if !starter.without_domain.is_empty() {
+            "Add your domain to it, then run `jaco validate`."
+        } else if args.files.compose.is_empty() {
+            "Next: `jaco validate`, then `jaco deploy`."
+        } else {
+            "Next: `jaco validate`, then `jaco apply jaco.yaml --build`, with the same --compose."
+        };
+        format!("Wrote {JACO}. {next}\n")
+    })
+}
+
+/// Generates the content of `jaco.yaml`, using `domain` where the compose file specifies none.
+pub(super) fn generate(
+    context: &Context,
+    manifests: &Manifests,
+    profiles: &[String],
+    domain: Option<&str>,
+) -> Result<Starter, Failure> {
+    let starter = manifests.starter(profiles, domain);
+    starter.map_err(|report| diagnostics::refused(context, manifests, report))
+}
+
+/// Prints a notice if the value of `--domain` did not result in a route.
+pub(super) fn report_unused_domain(context: &Context, starter: &Starter, text: Option<&str>) {
+    let Some(domain) = text.and_then(DomainChoice::parse).map(DomainChoice::domain) else {
+        return;
+    };
+
+    if !starter.routes(domain) {
+        context.printer.note(&format!(
+            "notice: {domain} has no route, because the compose file does not show which service \
+             and port should get it. Add this under `routes:` in {JACO}:\n  \
+             - {{domain: {domain}, service: <service>, port: <port>}}\n\
+             Or remove {JACO}, and pass --domain {domain}=<service>:<port>"
+        ));
+    }
+}
+
+/// Prompts for the domain on a terminal. `otherwise` describes the effect of an empty answer.
+pub(super) fn prompt_domain(starter: &Starter, otherwise: &str) -> Result<Option<String>, Failure> {
+    if !io::stdin().is_terminal() {
+        return Ok(None);
+    }
+
+    let services = starter.without_domain.join(", ");
+    eprint!("Domain for {services} (press Enter to {otherwise}): ");
+    let mut domain = String::new();
+    let read = io::stdin().read_line(&mut domain);
+    read.map_err(|error| exit::file("read", Path::new("-"), &error))?;
+
+    let domain = Some(domain.trim()).filter(|domain| !domain.is_empty());
+    let checked = domain.map(args::domain).transpose();
+    Ok(checked.map_err(|error| Error::new(ErrorCode::ValidationFailed, error.to_string()))?)
+}
+
+/// Returns the public address of a node, or else a trial domain, which resolves to a node without
+/// DNS setup.
+pub(super) async fn choose_trial_domain(context: &Context) -> Result<String, Failure> {
+    let client = client(&context.global)?;
+    let read = messages::ReadRequest { consistent: false };
+    let status: ClusterStatus = with_retries(|| client.status_of_member(read)).await?;
+    let hosts = addresses(&status)
+        .into_iter()
+        .filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
+    let known: Vec<IpAddr> = hosts
+        .filter_map(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok())
+        .collect();
+
+    let routed = with_retries(|| client.get_routes(GetQuery::default())).await?;
+    if let Some(address) = trial_address(&known, routed.routes.iter().map(|route| &route.domain)) {
+        return Ok(address.to_string());
+    }
+
+    let public = known.iter().find(|address| !is_private(**address));
+    let address = *public.or(known.first()).ok_or_else(|| {
+        let message = "no node has an IP address that a trial domain could use: pass --domain";
+        Error::new(ErrorCode::ValidationFailed, message).with("field", "--domain")
+    })?;
+    if is_private(address) {
+        let note = format!(
+            "{address} is a private address: the domain is reachable only from that network"
+        );
+        context.printer.note(&note);
+    }
+    Ok(trial_domain(&project::default_deployment_name(), address))
+}
+
+pub(super) fn write(context: &Context, starter: &Starter) -> Result<(), Failure> {
+    for reason in starter.withheld_routes() {
+        context
+            .printer
+            .note(&format!("notice: {reason} It is commented out in {JACO}."));
+    }
+    for StarterSecret { name, command } in &starter.secrets {
+        context.printer.note(&format!(
+            "notice: `basic_auth` needs the secret {name}. Before you apply, run:\n  {command}"
+        ));
+    }
+
+    let path = Path::new(JACO);
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    let written = file.and_then(|mut file| file.write_all(starter.text.as_bytes()));
+    written.map_err(|error| exit::file("write", path, &error))
+}

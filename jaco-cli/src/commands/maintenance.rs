@@ -1,0 +1,38 @@
+//! `jaco maintenance`: closes and opens the routes of a deployment.
+
+use jaco_client::messages;
+use jaco_core::view::receipt::MaintenanceSet;
+
+use crate::args::MaintenanceCommand;
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure};
+
+pub(crate) async fn run(context: &Context, command: MaintenanceCommand) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = match command {
+        MaintenanceCommand::On {
+            deployment,
+            message,
+            hold,
+        } => messages::MaintenanceRequest {
+            deployment,
+            on: true,
+            message: message.unwrap_or_default(),
+            hold_seconds: hold.unwrap_or_default(),
+        },
+        MaintenanceCommand::Off { deployment } => messages::MaintenanceRequest {
+            deployment,
+            ..messages::MaintenanceRequest::default()
+        },
+    };
+
+    let set: MaintenanceSet = with_retries(|| client.maintenance(request.clone())).await?;
+    context.printer.document(&set, |set| {
+        let name = &set.deployment;
+        if set.maintenance {
+            format!("{name} is under maintenance; end it with `jaco maintenance off {name}`\n")
+        } else {
+            format!("{name} is serving requests\n")
+        }
+    })
+}

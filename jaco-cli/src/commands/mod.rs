@@ -1,0 +1,50 @@
+//! Command implementations, one module per command or command group.
+
+pub(crate) mod apply;
+pub(crate) mod audit;
+pub(crate) mod backup;
+mod build;
+pub(crate) mod cert;
+pub(crate) mod cluster;
+mod confirm;
+pub(crate) mod console;
+pub(crate) mod context;
+pub(crate) mod copy;
+pub(crate) mod deploy;
+#[cfg(target_os = "linux")]
+pub(crate) mod dial_stdio;
+pub(crate) mod doctor;
+pub(crate) mod exec;
+pub(crate) mod explain;
+pub(crate) mod file;
+pub(crate) mod forward;
+pub(crate) mod get;
+pub(crate) mod history;
+pub(crate) mod image;
+pub(crate) mod init;
+pub(crate) mod logs;
+pub(crate) mod maintenance;
+#[cfg(target_os = "linux")]
+pub(crate) mod migrate;
+pub(crate) mod net;
+pub(crate) mod network;
+pub(crate) mod node;
+pub(crate) mod notify;
+#[cfg(target_os = "linux")]
+pub(crate) mod offline;
+pub(crate) mod plan;
+pub(crate) mod registry;
+pub(crate) mod revisions;
+pub(crate) mod rotate;
+#[cfg(target_os = "linux")]
+pub(crate) mod self_upgrade;
+pub(crate) mod status;
+pub(crate) mod stop;
+mod target;
+pub(crate) mod token;
+pub(crate) mod top;
+pub(crate) mod up;
+pub(crate) mod validate;
+pub(crate) mod volume;
+mod volume_copies;
+mod volume_store;

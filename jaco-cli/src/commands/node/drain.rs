@@ -1,0 +1,100 @@
+//! `jaco node drain` and `undrain`: start or cancel a drain, and wait for it to finish.
+
+use std::time::Duration;
+
+use jaco_client::messages;
+use jaco_core::cluster::node::NodeStatus;
+use jaco_core::view::cluster::{NodeInventory, NodeRow};
+use jaco_core::view::receipt::NodeDraining;
+
+use crate::commands::volume_copies;
+use crate::connection::{client, with_retries};
+use crate::{Context, Failure};
+
+/// Interval between polls of a draining node.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+pub(super) async fn run(
+    context: &Context,
+    hostname: String,
+    waits: bool,
+    moves_volumes: bool,
+) -> Result<(), Failure> {
+    let answer = set(context, &hostname, true).await?;
+    if moves_volumes {
+        volume_copies::move_all(context, &hostname).await?;
+    }
+    if waits {
+        wait(context, &hostname).await?;
+    }
+
+    let message = if waits {
+        format!("{hostname} is drained\n")
+    } else {
+        format!("{hostname} is draining\n")
+    };
+    context.printer.document(&answer, |_| message)
+}
+
+/// Starts or cancels the drain of a node.
+pub(super) async fn set(
+    context: &Context,
+    hostname: &str,
+    drain: bool,
+) -> Result<NodeDraining, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::DrainNodeRequest {
+        hostname: hostname.to_owned(),
+        drain,
+    };
+    with_retries(|| client.drain_node(request.clone())).await
+}
+
+/// Returns the node's row in the node list, or `None` if it is not a member.
+async fn find_node(context: &Context, hostname: &str) -> Result<Option<NodeRow>, Failure> {
+    let client = client(&context.global)?;
+    let request = messages::ReadRequest { consistent: true };
+    let list: NodeInventory = with_retries(|| client.nodes(request)).await?;
+    let mut nodes = list.nodes.into_iter().map(|row| row.node);
+    Ok(nodes.find(|node| node.hostname.as_str() == hostname))
+}
+
+/// Returns the node's status, or `None` if it is not a member.
+pub(super) async fn status(
+    context: &Context,
+    hostname: &str,
+) -> Result<Option<NodeStatus>, Failure> {
+    Ok(find_node(context, hostname).await?.map(|node| node.status))
+}
+
+/// Waits until all movable replicas have left the node.
+pub(super) async fn wait(context: &Context, hostname: &str) -> Result<(), Failure> {
+    let mut shown = None;
+    loop {
+        let Some(node) = find_node(context, hostname).await? else {
+            return Ok(());
+        };
+        let Some(drain) = &node.drain else {
+            // The drain was cancelled.
+            return Ok(());
+        };
+
+        if drain.remaining.is_empty() {
+            for replica in &drain.staying {
+                let note = format!("{replica} is pinned to its data");
+                context.printer.note(&note);
+            }
+            return Ok(());
+        }
+        if let Some(error) = node.drain_failure() {
+            return Err(error.into());
+        }
+
+        if shown != Some(drain.remaining.len()) {
+            shown = Some(drain.remaining.len());
+            let note = format!("replicas left on {hostname}: {}", drain.remaining.len());
+            context.printer.note(&note);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,208 @@
+//! `jaco status`: shows or watches deployments, replicas, schedules, routes and certificates.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use futures::StreamExt;
+use jaco_client::{messages, project};
+use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::view::brief::brief;
+use jaco_core::view::replica::ReplicaRow;
+use jaco_core::view::route::RouteRow;
+use jaco_core::view::status::{DeploymentRow, ReplicaList, ScheduledJobRow, Status as StatusView};
+
+use super::cert;
+use super::target::CommandTarget;
+use crate::args::StatusArgs;
+use crate::clock::now;
+use crate::connection::{client, with_retries};
+use crate::printer::{out, row, table, upper};
+use crate::{Context, Failure};
+
+pub(crate) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = request(context, args.target.as_deref()).await?;
+
+    if !args.watch {
+        let status: StatusView = with_retries(|| client.status(request.clone())).await?;
+        return context.printer.document(&status, render);
+    }
+
+    let in_place = std::io::stdout().is_terminal() && context.printer.is_table();
+    loop {
+        let mut stream = Box::pin(with_retries(|| client.watch_status(request.clone())).await?);
+        while let Some(status) = stream.next().await {
+            let Ok(status) = status else { break };
+            if in_place {
+                out("\x1b[H\x1b[2J")?;
+            }
+            context.printer.item(&status, render)?;
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// Lists replicas only. Unlike `jaco status`, it defaults to the deployment of the current folder.
+pub(crate) async fn ps(context: &Context, target: Option<&str>) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let local = project::local_deployment();
+    let request = request(context, target.or(local.as_deref())).await?;
+
+    let status: StatusView = with_retries(|| client.status(request.clone())).await?;
+    let list = ReplicaList {
+        replicas: status.replicas,
+    };
+    context
+        .printer
+        .document(&list, |list| replicas(&list.replicas))
+}
+
+/// Builds the request for a target, or for all deployments.
+async fn request(
+    context: &Context,
+    target: Option<&str>,
+) -> Result<messages::StatusRequest, Failure> {
+    let target = match target {
+        Some(text) => CommandTarget::resolve(context, Some(text)).await?,
+        None => CommandTarget::default(),
+    };
+
+    Ok(messages::StatusRequest {
+        deployment: target.deployment,
+        service: target.service,
+        consistent: context.global.consistent,
+    })
+}
+
+pub(super) fn render(status: &StatusView) -> String {
+    if status.deployments.is_empty() {
+        return "no deployments: run `jaco apply <jaco.yaml>` to create one\n".to_owned();
+    }
+
+    let mut parts = vec![deployments(&status.deployments)];
+    if !status.replicas.is_empty() {
+        parts.push(replicas(&status.replicas));
+    }
+    if !status.schedules.is_empty() {
+        parts.push(schedules(&status.schedules));
+    }
+    if !status.routes.is_empty() {
+        parts.push(routes(&status.routes));
+    }
+    if !status.certs.is_empty() {
+        parts.push(cert::render(&status.certs));
+    }
+    if !status.volumes.is_empty() {
+        parts.push(super::volume_copies::render(&status.volumes));
+    }
+    parts.join("\n")
+}
+
+pub(super) fn deployments(rows: &[DeploymentRow]) -> String {
+    let rows = rows.iter().map(|row| {
+        let why: Vec<String> = row.reasons().iter().map(|reason| brief(reason)).collect();
+        row![
+            row.name,
+            row.applied_revision,
+            upper(&row.status),
+            why.join("; ")
+        ]
+    });
+    table(&["DEPLOYMENT", "REVISION", "STATUS", "WHY"], rows)
+}
+
+pub(super) fn replicas(rows: &[ReplicaRow]) -> String {
+    let now = now();
+    let rows = rows.iter().map(|row| {
+        let up = row
+            .started_at
+            .map(|started| age(now.since(started)))
+            .unwrap_or_default();
+        let code = row.code.map(|code| format!("{code}: ")).unwrap_or_default();
+        let message = row
+            .message
+            .as_deref()
+            .map(|words| format!("{code}{}", brief(words)));
+
+        row![
+            row.id,
+            upper(&row.state),
+            row.host,
+            row.image,
+            row.address
+                .map(|address| address.to_string())
+                .unwrap_or_default(),
+            up,
+            message.unwrap_or_default()
+        ]
+    });
+
+    let header = ["REPLICA", "STATE", "NODE", "IMAGE", "ADDRESS", "UP", "WHY"];
+    table(&header, rows)
+}
+
+fn schedules(rows: &[ScheduledJobRow]) -> String {
+    let now = now();
+    let rows = rows.iter().map(|row| {
+        let next = row
+            .next_run_at
+            .map(|at| format!("{at} (in {})", age(at.since(now))));
+        row![
+            format!("{}/{}", row.deployment, row.service),
+            row.cron,
+            row.timezone,
+            next.unwrap_or_default()
+        ]
+    });
+    table(&["JOB", "SCHEDULE", "TIME ZONE", "NEXT RUN"], rows)
+}
+
+/// Formats where a route leads: a service and its port, or the target of its redirect.
+pub(super) fn destination(
+    deployment: &DeploymentName,
+    (service, port): (&ServiceName, u16),
+    redirect: Option<&str>,
+) -> String {
+    match redirect {
+        Some(target) => format!("redirect {target}"),
+        None => format!("{deployment}/{service}:{port}"),
+    }
+}
+
+pub(super) fn routes(rows: &[RouteRow]) -> String {
+    let mut header = vec!["ROUTE", "TO", "TLS"];
+    if rows.iter().any(|row| !row.rules.is_empty()) {
+        header.push("RULES");
+    }
+
+    let rows = rows.iter().map(|row| {
+        let keys = row
+            .rules
+            .iter()
+            .filter_map(|rule| rule.split([' ', ',']).next());
+        let mut cells = vec![
+            format!("{}{}", row.domain, row.path),
+            destination(
+                &row.deployment,
+                (&row.service, row.port),
+                row.redirect.as_deref(),
+            ),
+            if row.tls { "auto" } else { "off" }.to_owned(),
+            keys.collect::<Vec<_>>().join(", "),
+        ];
+        cells.truncate(header.len());
+        cells
+    });
+    table(&header, rows)
+}
+
+/// Formats a duration with a single unit, such as `5s`, `12m`, `3h` or `8d`.
+fn age(span: Duration) -> String {
+    let seconds = span.as_secs();
+    match seconds {
+        0..120 => format!("{seconds}s"),
+        120..7_200 => format!("{}m", seconds / 60),
+        7_200..172_800 => format!("{}h", seconds / 3_600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}

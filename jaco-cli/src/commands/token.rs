@@ -1,0 +1,122 @@
+//! `jaco token`: issues, revokes and lists operator tokens.
+
+use jaco_client::{Client, messages};
+use jaco_core::access::Rights;
+use jaco_core::id::DeploymentName;
+use jaco_core::time::Timestamp;
+use jaco_core::view::cluster::DetailedTokenList;
+use serde_json::json;
+
+use crate::args::{IssueToken, TokenCommand};
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure, go_output};
+
+pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    match command {
+        TokenCommand::Issue(args) => {
+            let answer = issue(&client, args).await?;
+            let document = json!({"name": answer.name, "token": answer.token});
+            let name = &answer.name;
+            let token = &answer.token;
+            let go = format!("Token for {name} (save this; not recoverable): {token}\n");
+            let text = go_output::either(format!("{token}\n"), go);
+            context.printer.document(&document, |_| text)?;
+            context
+                .printer
+                .note("Save the token: it will not be shown again.");
+            Ok(())
+        }
+        TokenCommand::Revoke { name, force } => {
+            let request = messages::RevokeTokenRequest {
+                name: name.clone(),
+                force,
+            };
+            let answer = with_retries(|| client.revoke_token(request.clone())).await?;
+            context
+                .printer
+                .document(&answer, |_| format!("Revoked {name}\n"))
+        }
+        TokenCommand::List => {
+            let consistent = context.global.consistent;
+            let list: DetailedTokenList =
+                with_retries(|| client.tokens(messages::ReadRequest { consistent })).await?;
+            context.printer.document(&list, render)
+        }
+    }
+}
+
+/// Issues a token with the requested rights.
+pub(super) async fn issue(
+    client: &Client,
+    args: IssueToken,
+) -> Result<messages::IssueTokenAnswer, Failure> {
+    let domains = args
+        .domains
+        .iter()
+        .map(|domain| Rights::domain_entry(domain));
+    let request = messages::IssueTokenRequest {
+        name: args.name,
+        allow_privileged: args.allow_privileged,
+        role: args.role,
+        deployments: args.deployments.into_iter().chain(domains).collect(),
+        allow_host: args.allow_host,
+        ttl_seconds: args.ttl,
+    };
+    with_retries(|| client.issue_token(request.clone())).await
+}
+
+fn render(list: &DetailedTokenList) -> String {
+    let time = |at: Option<Timestamp>| at.map_or("-".to_owned(), |at| at.to_string());
+    let rows = list.tokens.iter().map(|detailed| {
+        let token = &detailed.row;
+        let rights = &token.rights;
+        let names: Vec<&str> = rights
+            .deployments
+            .iter()
+            .flatten()
+            .map(DeploymentName::as_str)
+            .collect();
+        let flags = [
+            (rights.allow_host, "host"),
+            (rights.allow_privileged, "privileged"),
+        ];
+        let extra: Vec<&str> = flags
+            .iter()
+            .filter(|(has, _)| *has)
+            .map(|(_, name)| *name)
+            .chain(detailed.domains.iter().map(String::as_str))
+            .collect();
+
+        let or = |words: Vec<&str>, none: &str| {
+            if words.is_empty() {
+                none.to_owned()
+            } else {
+                words.join(",")
+            }
+        };
+        row![
+            token.name,
+            rights.role,
+            or(names, "all"),
+            or(extra, "-"),
+            token.issued_at,
+            time(token.expires_at),
+            time(token.revoked_at)
+        ]
+    });
+
+    table(
+        &[
+            "NAME",
+            "ROLE",
+            "DEPLOYMENTS",
+            "ALLOWS",
+            "ISSUED",
+            "EXPIRES",
+            "REVOKED",
+        ],
+        rows,
+    )
+}

@@ -1,0 +1,232 @@
+//! `jaco volume`: lists, backs up, restores, imports and removes volumes.
+
+use std::path::Path;
+
+use futures::StreamExt;
+use jaco_client::messages;
+use jaco_core::cluster::keys::state_keys_in;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::view::volume::{VolumeList, VolumeRow};
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use super::confirm::confirm;
+use super::{volume_copies as copies, volume_store};
+use crate::args::{VolumeCommand, VolumeName};
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure, archive, exit};
+
+pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(), Failure> {
+    match command {
+        VolumeCommand::List { deployment } => list(context, deployment.as_deref()).await,
+        VolumeCommand::Backup {
+            volume,
+            file,
+            live,
+            sealed,
+        } => {
+            let request = messages::VolumeRequest {
+                live,
+                sealed,
+                ..request(&volume)
+            };
+            backup(context, &volume, &file, request).await
+        }
+        VolumeCommand::Restore {
+            volume,
+            file: Some(file),
+            state_key,
+            ..
+        } => {
+            let archive = archive::read(&file)?;
+            let Some(state_key) = state_key else {
+                return fill(context, &volume, archive).await;
+            };
+
+            // Decrypt here, since the cluster might not have this key.
+            let keys = read_state_keys(&state_key)?;
+            let (archive, check_decryption) = context.ports.open_archive(&keys, archive);
+            let filled = fill(context, &volume, archive).await;
+            check_decryption()?;
+            filled
+        }
+        VolumeCommand::Restore {
+            volume,
+            snapshot,
+            at,
+            risks,
+            yes,
+            no_wait,
+            ..
+        } => {
+            let request = messages::SnapshotRequest {
+                deployment: volume.name.0,
+                volume: volume.name.1,
+                node: volume.node.unwrap_or_default(),
+                snapshot: snapshot.unwrap_or_default(),
+                at: copies::time_argument(at.as_deref())?,
+                no_save: risks.no_save,
+                overwrite: risks.overwrite,
+            };
+            copies::restore(context, request, yes, no_wait).await
+        }
+        VolumeCommand::RestoreDeployment {
+            deployment,
+            at,
+            risks,
+            yes,
+            no_wait,
+        } => {
+            let request = messages::SnapshotRequest {
+                deployment,
+                at: copies::time_argument(at.as_deref())?,
+                no_save: risks.no_save,
+                overwrite: risks.overwrite,
+                ..messages::SnapshotRequest::default()
+            };
+            copies::restore(context, request, yes, no_wait).await
+        }
+        VolumeCommand::Status { deployment } => copies::status(context, deployment).await,
+        VolumeCommand::Store(args) => volume_store::set(context, args).await,
+        VolumeCommand::Snapshot { target, no_wait } => {
+            copies::snapshot(context, &target, no_wait).await
+        }
+        VolumeCommand::Snapshots { deployment } => {
+            volume_store::snapshots(context, deployment).await
+        }
+        VolumeCommand::Move { name, to, no_wait } => {
+            let request = request(&VolumeName { name, node: to });
+            copies::move_volume(context, request, no_wait).await
+        }
+        VolumeCommand::Promote { name, yes, no_wait } => {
+            let request = request(&VolumeName { name, node: None });
+            copies::promote(context, request, yes, no_wait).await
+        }
+        VolumeCommand::Cancel { name } => {
+            copies::cancel(context, request(&VolumeName { name, node: None })).await
+        }
+        VolumeCommand::Import { volume, directory } => {
+            fill(context, &volume, archive::from_directory(&directory)?).await
+        }
+        VolumeCommand::Remove { volume, yes } => {
+            let consequence = format!("This deletes {} and its data.", full_name(&volume));
+            confirm(context, &consequence, yes)?;
+            let client = client(&context.global)?;
+            let request = request(&volume);
+            let removed = with_retries(|| client.remove_volume(request.clone())).await?;
+            context.printer.document(&removed, |removed| {
+                let node = &removed.node;
+                format!("Removed {} from {node}\n", full_name(&volume))
+            })
+        }
+    }
+}
+
+fn request(volume: &VolumeName) -> messages::VolumeRequest {
+    let (deployment, key) = volume.name.clone();
+    messages::VolumeRequest {
+        deployment,
+        volume: key,
+        node: volume.node.clone().unwrap_or_default(),
+        ..messages::VolumeRequest::default()
+    }
+}
+
+fn full_name(volume: &VolumeName) -> String {
+    format!("{}/{}", volume.name.0, volume.name.1)
+}
+
+async fn list(context: &Context, deployment: Option<&str>) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let consistent = context.global.consistent;
+    let read = || client.volumes(messages::ReadRequest { consistent });
+    let mut list: VolumeList = with_retries(read).await?;
+    let is_wanted = |row: &VolumeRow| deployment.is_none_or(|name| row.deployment.as_str() == name);
+    list.volumes.retain(is_wanted);
+
+    for (node, reason) in &list.silent {
+        context.printer.note(&format!("notice: {node}: {reason}"));
+    }
+    context.printer.document(&list, |list| {
+        let rows = list.volumes.iter().map(|volume| {
+            let users: Vec<&str> = volume.used_by.iter().map(|id| id.as_str()).collect();
+            let name = format!("{}/{}", volume.deployment, volume.volume);
+            row![name, volume.node, users.join(", ")]
+        });
+        table(&["VOLUME", "NODE", "USED BY"], rows)
+    })
+}
+
+async fn backup(
+    context: &Context,
+    volume: &VolumeName,
+    file: &Path,
+    request: messages::VolumeRequest,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let is_compressed = request.sealed;
+    let mut chunks = Box::pin(client.backup_volume(request).await?);
+    let mut saved = archive::ArchiveWriter::new(file, is_compressed)?;
+
+    let mut bytes = 0;
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk?;
+        if is_compressed && bytes == 0 && !context.ports.is_sealed(&chunk) {
+            let message = "this node is too old to encrypt archives: upgrade it first";
+            return Err(Error::new(ErrorCode::ValidationFailed, message).into());
+        }
+        saved.add(&chunk)?;
+        bytes += chunk.len();
+    }
+    saved.finish()?;
+
+    let name = full_name(volume);
+    let in_file = std::fs::metadata(file)
+        .ok()
+        .and_then(|file| usize::try_from(file.len()).ok())
+        .filter(|_| file != Path::new("-"))
+        .unwrap_or(bytes);
+    let text = format!("Saved {name}: {}", archive::size(in_file));
+    if file == Path::new("-") {
+        context.printer.note(&text);
+        return Ok(());
+    }
+
+    let (deployment, key) = &volume.name;
+    let saved = json!({
+        "deployment": deployment, "volume": key, "file": file,
+        "bytes": bytes, "file_bytes": in_file,
+    });
+    let line = format!("{text} in {}\n", file.display());
+    context.printer.document(&saved, |_| line)
+}
+
+async fn fill(
+    context: &Context,
+    volume: &VolumeName,
+    archive: Box<dyn jaco_core::ports::container_runtime::Archive>,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let filled: VolumeRow = client.restore_volume(request(volume), archive).await?;
+    context.printer.document(&filled, |row| {
+        format!(
+            "Copied the data into {} on {}\n",
+            full_name(volume),
+            row.node
+        )
+    })
+}
+
+fn read_state_keys(path: &Path) -> Result<Zeroizing<Vec<[u8; 32]>>, Failure> {
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| exit::file("read state key", path, &error))?;
+    let keys = state_keys_in(&Zeroizing::new(text)).map(Zeroizing::new);
+
+    keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
+        let path = path.display();
+        let message = format!("{path} is not a state key file (expected lines of 64 hex digits)");
+        let error = Error::new(ErrorCode::ValidationFailed, message);
+        error.with("field", "--state-key").into()
+    })
+}

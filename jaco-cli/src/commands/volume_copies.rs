@@ -1,0 +1,486 @@
+//! The `jaco volume` commands that show, begin and wait for copies and transfers.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jaco_client::messages;
+use jaco_core::cluster::volume_copies::{CopyKind, TransferKind, TransferStage};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::manifest::is_same_path;
+use jaco_core::time::{Timestamp, format_duration};
+use jaco_core::view::status::{WaitOutcome, wait_outcome};
+use jaco_core::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
+
+use super::confirm::{confirm, is_asking};
+use super::target::{target, time, time_field};
+use crate::args::NoWait;
+use crate::clock::now;
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure, archive};
+
+/// Interval between polls of work in progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Maximum time to wait for services to start once their volumes are in place.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Converts an `--at` value to the text of a request.
+pub(super) fn time_argument(text: Option<&str>) -> Result<String, Failure> {
+    Ok(time_field(time("at", text)?.map(|range| range.last)))
+}
+
+pub(super) fn size(bytes: u64) -> String {
+    archive::size(usize::try_from(bytes).unwrap_or(usize::MAX))
+}
+
+fn age(at: Timestamp) -> String {
+    format_duration(Duration::from_secs(now().since(at).as_secs()))
+}
+
+fn status_request(deployment: &str, consistent: bool) -> messages::StatusRequest {
+    messages::StatusRequest {
+        deployment: deployment.to_owned(),
+        consistent,
+        ..Default::default()
+    }
+}
+
+async fn read(
+    context: &Context,
+    deployment: &str,
+    consistent: bool,
+) -> Result<CopyStatus, Failure> {
+    let client = client(&context.global)?;
+    let request = status_request(deployment, consistent);
+    with_retries(|| client.volume_status(request.clone())).await
+}
+
+pub(super) async fn status(context: &Context, deployment: Option<String>) -> Result<(), Failure> {
+    let status = read(
+        context,
+        &deployment.unwrap_or_default(),
+        context.global.consistent,
+    )
+    .await?;
+    context.printer.document(&status, |status| {
+        let store = status
+            .store
+            .iter()
+            .map(|store| format!("Store: {store}\n\n"));
+        let notices = status
+            .notices
+            .iter()
+            .map(|notice| format!("notice: {notice}\n"));
+
+        let table = render(&status.volumes);
+        store.collect::<String>() + &table + &notices.collect::<String>()
+    })
+}
+
+/// Returns the time of the backup that a volume was restored from, which the store still has.
+fn restored_data_at(row: &CopyRow) -> Option<Timestamp> {
+    let arrival = row.arrival.as_ref()?;
+
+    arrival
+        .data_at
+        .filter(|_| arrival.kind == TransferKind::Restore)
+}
+
+/// Renders the table of volumes, which `jaco status` shows too.
+pub(super) fn render(rows: &[CopyRow]) -> String {
+    let ago = |at| format!("{} ago", age(at));
+    let rows = rows.iter().map(|row| {
+        let backup = match (&row.backup, row.next_backup_at) {
+            (Some(last), _) => format!("{}, {}", ago(last.at), size(last.bytes)),
+            (None, Some(next)) => match restored_data_at(row) {
+                Some(at) => format!("{}, restored", ago(at)),
+                None => format!("first at {next}"),
+            },
+            (None, None) => "none".to_owned(),
+        };
+        let standby = match (
+            row.standby_node.as_ref().zip(row.standby_at),
+            row.standby_seconds,
+        ) {
+            (Some((node, at)), _) => format!("{node}, {}", ago(at)),
+            (None, Some(_)) => "not yet".to_owned(),
+            (None, None) => "none".to_owned(),
+        };
+        let node = row.node.as_ref().map_or("", |node| node.as_str());
+        let tested = row.tested_at.map(ago).unwrap_or_default();
+        row![
+            row.name(),
+            node,
+            backup,
+            tested,
+            standby,
+            notes(row).join("; ")
+        ]
+    });
+
+    table(
+        &["VOLUME", "NODE", "BACKUP", "TESTED", "STANDBY", "NOTES"],
+        rows,
+    )
+}
+
+fn notes(row: &CopyRow) -> Vec<String> {
+    let transfer = row.transfer.iter().map(progress);
+    let errors = row
+        .errors
+        .iter()
+        .map(|(kind, error)| format!("{} failed: {error}", kind.as_str()));
+    let aside = row
+        .set_aside_on
+        .iter()
+        .map(|node| format!("{node} keeps newer data aside"));
+    transfer.chain(errors).chain(aside).collect()
+}
+
+fn progress(transfer: &TransferRow) -> String {
+    let stage = match (&transfer.error, transfer.stage) {
+        (Some(error), _) => return format!("{} is failing: {error}", transfer.kind.as_str()),
+        (None, TransferStage::Sending) => "copying while the service runs",
+        (None, TransferStage::Loading) => "unpacking and verifying while the service runs",
+        (None, TransferStage::Stopping) => "stopping the service and saving its last changes",
+        (None, TransferStage::Finishing) => "writing the volume",
+    };
+    format!("{} to {}: {stage}", transfer.kind.as_str(), transfer.to)
+}
+
+/// Returns the keys of the volumes that `is_busy` selects.
+fn busy(status: &CopyStatus, is_busy: impl Fn(&CopyRow) -> bool) -> BTreeSet<String> {
+    let rows = status.volumes.iter().filter(|row| is_busy(row));
+    rows.map(|row| row.volume.clone()).collect()
+}
+
+/// Returns true if `key` refers to the volume of a row. An empty one refers to all.
+fn is_named(row: &CopyRow, key: &str) -> bool {
+    key.is_empty() || is_same_path(&row.volume, key)
+}
+
+fn failed(row: &CopyRow, reason: &str) -> Failure {
+    Error::new(
+        ErrorCode::VolumeCopyFailed,
+        format!("volume {}: {reason}", row.name()),
+    )
+    .into()
+}
+
+/// Polls a deployment's volumes with the given keys until `is_done` holds for all of them.
+async fn wait(
+    context: &Context,
+    mut status: CopyStatus,
+    keys: &BTreeSet<String>,
+    mut is_done: impl FnMut(&CopyRow) -> Result<bool, Failure>,
+) -> Result<CopyStatus, Failure> {
+    loop {
+        status.volumes.retain(|row| keys.contains(&row.volume));
+        let done = status
+            .volumes
+            .iter()
+            .map(&mut is_done)
+            .collect::<Result<Vec<_>, _>>()?;
+        if !done.contains(&false) {
+            return Ok(status);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let current = read(context, status.volumes[0].deployment.as_str(), true).await?;
+        status.volumes = current.volumes;
+
+        for notice in current.notices {
+            if !status.notices.contains(&notice) {
+                status.notices.push(notice);
+            }
+        }
+    }
+}
+
+pub(super) async fn snapshot(
+    context: &Context,
+    name: &str,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let (deployment, volume) = target(Some(name));
+    let request = messages::VolumeRequest {
+        deployment,
+        volume,
+        ..Default::default()
+    };
+    let status = with_retries(|| client.snapshot(request.clone())).await?;
+
+    let is_done = |row: &CopyRow| {
+        let failure = row
+            .errors
+            .iter()
+            .find(|(kind, _)| **kind != CopyKind::Standby);
+        match failure {
+            Some((kind, reason)) => {
+                Err(failed(row, &format!("{} failed: {reason}", kind.as_str())))
+            }
+            None => Ok(no_wait.is_set || !row.is_requested),
+        }
+    };
+    let keys = busy(&status, |row| {
+        row.is_requested && is_named(row, &request.volume)
+    });
+    let status = wait(context, status, &keys, is_done).await?;
+
+    report(context, &status, |row| match &row.backup {
+        Some(backup) if !row.is_requested => format!(
+            "Backed up and tested {}: {}, of which {} were uploaded",
+            row.name(),
+            size(backup.bytes),
+            size(backup.added_bytes)
+        ),
+        _ => format!("Backing up {}", row.name()),
+    })
+}
+
+fn report(
+    context: &Context,
+    status: &CopyStatus,
+    line: impl Fn(&CopyRow) -> String,
+) -> Result<(), Failure> {
+    let lines = status.volumes.iter().map(|row| line(row) + "\n");
+    context.printer.document(status, |_| lines.collect())
+}
+
+/// Waits for the transfers in `status`, showing their progress.
+async fn transferred(
+    context: &Context,
+    status: CopyStatus,
+    no_wait: NoWait,
+) -> Result<CopyStatus, Failure> {
+    for notice in &status.notices {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+    let early_notices = status.notices.len();
+
+    let mut shown = BTreeSet::new();
+    let is_done = |row: &CopyRow| match (&row.transfer, &row.abandoned) {
+        (Some(transfer), _) if transfer.error.is_some() => {
+            let advice = if row.node.as_ref() == Some(&transfer.to)
+                && transfer.kind == TransferKind::Restore
+            {
+                "JACO keeps trying, unless you restore another snapshot"
+            } else {
+                "JACO keeps trying; `jaco volume cancel` gives up"
+            };
+            Err(failed(row, &format!("{}; {advice}", progress(transfer))))
+        }
+        (Some(transfer), _) => {
+            let note = format!("{}: {}", row.name(), progress(transfer));
+            if shown.insert(note.clone()) {
+                context.printer.note(&note);
+            }
+            Ok(no_wait.is_set)
+        }
+        (None, Some(reason)) => Err(failed(row, &format!("nothing was changed: {reason}"))),
+        (None, None) => Ok(true),
+    };
+
+    let keys = busy(&status, |row| row.transfer.is_some());
+    let status = wait(context, status, &keys, is_done).await?;
+    for notice in &status.notices[early_notices..] {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+
+    if let Some(row) = status.volumes.first().filter(|_| !no_wait.is_set) {
+        let started = services_started(context, row.deployment.as_str());
+        let late = || Ok(Some("the services are still starting".to_owned()));
+        let problem = tokio::time::timeout(START_TIMEOUT, started).await;
+        if let Some(problem) = problem.unwrap_or_else(|_| late())? {
+            context
+                .printer
+                .note(&format!("notice: {problem}; see `jaco status`"));
+        }
+    }
+    Ok(status)
+}
+
+/// Waits for the services of a deployment to run. Returns the reason if they will not.
+async fn services_started(context: &Context, deployment: &str) -> Result<Option<String>, Failure> {
+    let client = client(&context.global)?;
+    let request = status_request(deployment, true);
+    loop {
+        match wait_outcome(&with_retries(|| client.status(request.clone())).await?) {
+            WaitOutcome::Steady => return Ok(None),
+            WaitOutcome::Stuck(reason) => return Ok(Some(reason)),
+            WaitOutcome::Moving => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+fn arrival(row: &CopyRow) -> String {
+    match (&row.transfer, &row.arrival) {
+        (None, Some(arrival))
+            if arrival.kind == TransferKind::Restore && arrival.data_at.is_none() =>
+        {
+            format!("{} is on {}, and is empty", row.name(), arrival.node)
+        }
+        (None, Some(arrival)) => {
+            let data = arrival
+                .data_at
+                .map(|at| format!(", with the data of {at} ({} old)", age(at)));
+            format!(
+                "{} is on {}{}",
+                row.name(),
+                arrival.node,
+                data.unwrap_or_default()
+            )
+        }
+        _ => format!("{} is on its way", row.name()),
+    }
+}
+
+async fn finish(context: &Context, status: CopyStatus, no_wait: NoWait) -> Result<(), Failure> {
+    report(
+        context,
+        &transferred(context, status, no_wait).await?,
+        arrival,
+    )
+}
+
+pub(super) async fn move_volume(
+    context: &Context,
+    request: messages::VolumeRequest,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let status = with_retries(|| client.move_volume(request.clone())).await?;
+    finish(context, status, no_wait).await
+}
+
+/// Moves all volumes of a node to other nodes, one group at a time. A volume that cannot move does
+/// not hold up the others.
+pub(super) async fn move_all(context: &Context, node: &str) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let mut tried = BTreeSet::new();
+    let mut outcome = Ok(());
+
+    // Read the volumes again after each move, and try each of them only once.
+    loop {
+        let mut rows = read(context, "", true).await?.volumes.into_iter();
+        let is_here = |row: &CopyRow| row.node.as_ref().is_some_and(|name| name.as_str() == node);
+        let Some(row) = rows.find(|row| is_here(row) && tried.insert(row.name())) else {
+            return outcome;
+        };
+
+        let request = messages::VolumeRequest {
+            deployment: row.deployment.to_string(),
+            volume: row.volume.clone(),
+            ..Default::default()
+        };
+        let moved = async {
+            let status = with_retries(|| client.move_volume(request.clone())).await?;
+            transferred(context, status, NoWait { is_set: false }).await
+        };
+
+        match moved.await {
+            Ok(status) => {
+                for volume in &status.volumes {
+                    context.printer.note(&arrival(volume));
+                }
+            }
+            Err(failure) => {
+                context
+                    .printer
+                    .note(&format!("{} stays on {node}", row.name()));
+                outcome = outcome.and(Err(failure));
+            }
+        }
+    }
+}
+
+pub(super) async fn promote(
+    context: &Context,
+    request: messages::VolumeRequest,
+    yes: bool,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let status = read(context, &request.deployment, true).await?;
+    let row = status
+        .volumes
+        .iter()
+        .find(|row| row.volume == request.volume);
+    if let Some((node, at)) = row.and_then(|row| row.node.as_ref().zip(row.standby_at)) {
+        let mut consequence = format!(
+            "The standby copy is {} old. Make sure that {node} is off: if it is only cut off, its \
+             containers may still be writing.",
+            age(at)
+        );
+
+        let backup = row.and_then(|row| row.backup.as_ref());
+        if let Some(newer) = backup.filter(|backup| backup.at > at) {
+            consequence += &format!(
+                "\nA newer backup is {} old; see `jaco volume restore`.",
+                age(newer.at)
+            );
+        }
+        confirm(context, &consequence, yes)?;
+    }
+    let client = client(&context.global)?;
+    let status = with_retries(|| client.promote_volume(request.clone())).await?;
+    finish(context, status, no_wait).await
+}
+
+/// Restores a volume, or a whole deployment if the request names none.
+pub(super) async fn restore(
+    context: &Context,
+    request: messages::SnapshotRequest,
+    yes: bool,
+    no_wait: NoWait,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let is_whole = request.volume.is_empty();
+    let name = format!("{}/{}", request.deployment, request.volume);
+    let fate = if request.no_save {
+        "is not saved"
+    } else {
+        "is saved first"
+    };
+    let mut consequence = format!(
+        "This replaces {} with a backup, and stops its services meanwhile. The current data \
+         {fate}.",
+        name.trim_end_matches('/')
+    );
+
+    // The restore itself reports any error, and an older node has no preview.
+    if is_asking(yes)
+        && let Ok(preview) = client.preview_restore(request.clone()).await
+    {
+        consequence.extend(preview.notices.iter().map(|notice| format!("\n- {notice}")));
+    }
+    confirm(context, &consequence, yes)?;
+
+    let status = if is_whole {
+        with_retries(|| client.restore_deployment(request.clone())).await?
+    } else {
+        with_retries(|| client.restore_snapshot(request.clone())).await?
+    };
+    finish(context, status, no_wait).await
+}
+
+pub(super) async fn cancel(
+    context: &Context,
+    request: messages::VolumeRequest,
+) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let status = with_retries(|| client.cancel_transfer(request.clone())).await?;
+
+    // A volume that had no data before the transfer is now lost, and the notice has the remedies.
+    let name = format!("{}/{}", request.deployment, request.volume);
+    let notices = read(context, &request.deployment, true).await?.notices;
+    for notice in notices
+        .iter()
+        .filter(|notice| notice.contains(&format!("{name} ")))
+    {
+        context.printer.note(&format!("notice: {notice}"));
+    }
+
+    let line = format!("{name} stays as it was\n");
+    context.printer.document(&status, |_| line)
+}

@@ -1,0 +1,123 @@
+//! `jaco volume store` and `jaco volume snapshots`.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+
+use jaco_client::{messages, platform};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::volumes::store::TestResult;
+
+use super::backup::store_request;
+use super::volume_copies::size;
+use crate::args::VolumeStoreArgs;
+use crate::connection::{client, with_retries};
+use crate::printer::{row, table};
+use crate::{Context, Failure, exit};
+
+pub(super) async fn set(context: &Context, args: VolumeStoreArgs) -> Result<(), Failure> {
+    let password = args.password_file.as_deref().map(read_password);
+    let request = messages::VolumeStoreRequest {
+        password: password.transpose()?.unwrap_or_default(),
+        store: Some(store_request(context, args.destination, args.bucket)?),
+        is_new: args.new,
+        is_read_only: args.read_only,
+        min_age_seconds: args.min_age,
+    };
+
+    if let Some(path) = args
+        .save_password
+        .as_deref()
+        .filter(|path| args.new && path.exists())
+    {
+        return Err(exit::file(
+            "write",
+            path,
+            &io::ErrorKind::AlreadyExists.into(),
+        ));
+    }
+
+    let client = client(&context.global)?;
+    let receipt = with_retries(|| client.set_volume_store(request.clone())).await?;
+    if receipt.is_new != args.new || receipt.min_age_seconds != args.min_age {
+        let message = "the store was set, but this node ignores --new and --min-age: upgrade it";
+        return Err(Error::new(ErrorCode::ValidationFailed, message).into());
+    }
+
+    let set = &receipt.set;
+    if let Some(path) = &args.save_password {
+        save_password(path, &set.password).map_err(|error| {
+            context
+                .printer
+                .note("The store was set. Run the command again with another file.");
+            exit::file("write", path, &error)
+        })?;
+    }
+
+    context.printer.note(&format!(
+        "Volumes are backed up to {}. Keep the password on another machine: without it, the \
+         backups are lost with the cluster.",
+        set.destination
+    ));
+    context
+        .printer
+        .document(&receipt, |_| match &args.save_password {
+            Some(path) => format!("The password is in {}\n", path.display()),
+            None => format!("{}\n", set.password),
+        })
+}
+
+fn read_password(path: &Path) -> Result<String, Failure> {
+    let text = fs::read_to_string(path).map_err(|error| exit::file("read", path, &error))?;
+    if text.trim().is_empty() {
+        return Err(exit::file(
+            "read",
+            path,
+            &io::Error::other("the file is empty"),
+        ));
+    }
+    Ok(text.trim().to_owned())
+}
+
+/// Writes a password to a new file. Another password may be the only key to other backups, so an
+/// existing file is never replaced.
+fn save_password(path: &Path, password: &str) -> io::Result<()> {
+    if fs::read_to_string(path).is_ok_and(|text| text.trim() == password) {
+        return Ok(());
+    }
+
+    let mut file = platform::private_file()
+        .write(true)
+        .create_new(true)
+        .open(path)?;
+    writeln!(file, "{password}")?;
+    file.sync_all()
+}
+
+pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let prefix = format!("jaco_{deployment}_");
+    let request = messages::SnapshotRequest {
+        deployment,
+        ..Default::default()
+    };
+    let history = with_retries(|| client.snapshots(request.clone())).await?;
+
+    context.printer.document(&history, |history| {
+        let rows = history.volumes.iter().flat_map(|(volume, snapshots)| {
+            let volume = volume.strip_prefix(&prefix).unwrap_or(volume);
+
+            snapshots.iter().map(move |snapshot| {
+                let note = match history.tests.get(&snapshot.id) {
+                    _ if snapshot.is_replaced => "replaced by a restore",
+                    Some(TestResult::Passed) => "tested",
+                    Some(TestResult::Failed) => "failed its test",
+                    _ => "",
+                };
+                let id = format!("{:.8}", snapshot.id);
+                row![volume, id, snapshot.at, size(snapshot.bytes), note]
+            })
+        });
+        table(&["VOLUME", "SNAPSHOT", "TAKEN", "SIZE", "NOTES"], rows)
+    })
+}

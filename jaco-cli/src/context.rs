@@ -1,0 +1,12 @@
+//! State shared by all commands.
+
+use crate::args::Global;
+use crate::ports::CliPorts;
+use crate::printer::Printer;
+
+/// The global flags, the printer that they configure, and the program's ports.
+pub(crate) struct Context {
+    pub(crate) global: Global,
+    pub(crate) printer: Printer,
+    pub(crate) ports: &'static dyn CliPorts,
+}

@@ -1,0 +1,203 @@
+//! The `jaco` CLI: parses arguments, calls the API and prints the result. See
+//! `docs/reference/cli/index.md`.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
+
+mod archive;
+mod args;
+mod clock;
+mod commands;
+mod completion;
+mod connection;
+mod context;
+mod diagnostics;
+mod docker;
+mod exit;
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+pub mod failed_upgrade;
+mod go_output;
+#[cfg(target_os = "linux")]
+mod installation;
+pub mod ports;
+mod printer;
+mod releases;
+mod spellings;
+mod ssh;
+mod systemd;
+
+pub use args::Cli;
+pub use completion::complete;
+pub use exit::Failure;
+
+use std::ffi::OsString;
+
+use clap::{CommandFactory, FromArgMatches};
+use futures::future::LocalBoxFuture;
+use jaco_core::manifest::spec::FileKind;
+use jaco_core::view::keys::RotatedKey;
+
+use args::{CliCommand, StateCommand};
+use context::Context;
+use ports::CliPorts;
+use printer::Printer;
+
+/// One command with its flags.
+pub struct Invocation {
+    name: String,
+    command: CliCommand,
+    context: Context,
+}
+
+impl Invocation {
+    /// Parses a command line, which starts with the program's name.
+    ///
+    /// # Errors
+    ///
+    /// Returns the text to print for wrong arguments, `--help` and `--version`.
+    pub fn parse(
+        arguments: Vec<OsString>,
+        ports: &'static dyn CliPorts,
+    ) -> Result<Self, clap::Error> {
+        let matches = Cli::command().try_get_matches_from(spellings::translated(arguments))?;
+        let cli = Cli::from_arg_matches(&matches)?;
+
+        Ok(Self {
+            name: matches.subcommand_name().unwrap_or_default().to_owned(),
+            command: cli.command,
+            context: Context {
+                printer: Printer::new(&cli.global),
+                global: cli.global,
+                ports,
+            },
+        })
+    }
+
+    /// Returns the name of the command, such as `apply`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the log level that the flags select.
+    pub fn log_level(&self) -> &str {
+        let global = &self.context.global;
+        if global.verbose {
+            "debug"
+        } else {
+            &global.log_level
+        }
+    }
+
+    /// Prints a line on standard error, unless the command is quiet.
+    pub fn note(&self, text: &str) {
+        self.context.printer.note(text);
+    }
+
+    /// Prints a failure in the selected format, and returns its exit code.
+    pub fn fail(&self, failure: &Failure) -> u8 {
+        report(self.context.printer, failure)
+    }
+
+    /// Runs the command, and prints the reason if it fails. Returns the exit code.
+    pub fn run(self) -> LocalBoxFuture<'static, u8> {
+        // Without the box, the caller's crate would compile every command.
+        Box::pin(self.execute())
+    }
+
+    async fn execute(mut self) -> u8 {
+        connection::complete_server_flags(&mut self.context.global).await;
+
+        if let Err(failure) = dispatch(&self.context, self.command).await {
+            return report(self.context.printer, &failure);
+        }
+
+        connection::refresh_context(&self.context.global).await;
+        0
+    }
+}
+
+fn report(printer: Printer, failure: &Failure) -> u8 {
+    printer.failure(failure);
+    failure.exit_code()
+}
+
+async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure> {
+    match command {
+        CliCommand::Up(args) => commands::up::run(context, args).await,
+        CliCommand::Down(args) => commands::up::down::run(context, args).await,
+        CliCommand::Cluster(command) => commands::cluster::run(context, command).await,
+        CliCommand::Node(command) => commands::node::run(context, command).await,
+        CliCommand::State(StateCommand::RotateKey) => {
+            commands::rotate::run(context, RotatedKey::StateKey).await
+        }
+        CliCommand::Deploy(args) => commands::deploy::run(context, args).await,
+        CliCommand::Init(args) => commands::init::run(context, &args).await,
+        CliCommand::Apply(args) => commands::apply::run(context, &args).await,
+        CliCommand::Validate(args) => commands::validate::run(context, &args),
+        CliCommand::Status(args) => commands::status::run(context, &args).await,
+        CliCommand::Ps { target } => commands::status::ps(context, target.as_deref()).await,
+        CliCommand::Get(command) => commands::get::run(context, command).await,
+        CliCommand::Net(command) => commands::net::run(context, command).await,
+        CliCommand::Network(command) => commands::network::run(context, command).await,
+        CliCommand::Top { slow: false } => commands::top::run(context).await,
+        CliCommand::Top { slow: true } => commands::top::slow(context).await,
+        CliCommand::Console { port } => commands::console::run(context, port).await,
+        CliCommand::Doctor => commands::doctor::run(context).await,
+        CliCommand::Registry(command) => commands::registry::run(context, command).await,
+        CliCommand::Notify(command) => commands::notify::run(context, command).await,
+        CliCommand::Image(command) => commands::image::run(context, command).await,
+        CliCommand::Secret(command) => {
+            commands::file::run(context, FileKind::Secret, command).await
+        }
+        CliCommand::Config(command) => {
+            commands::file::run(context, FileKind::Config, command).await
+        }
+        CliCommand::Volume(command) => commands::volume::run(context, command).await,
+        CliCommand::Backup(args) => commands::backup::run(context, args).await,
+        #[cfg(target_os = "linux")]
+        CliCommand::Restore(args) => commands::offline::restore(context, &args).await,
+        CliCommand::Exec(args) => commands::exec::exec(context, args).await,
+        CliCommand::Run(args) => commands::exec::run(context, args).await,
+        CliCommand::Cp(args) => commands::copy::run(context, &args).await,
+        CliCommand::Forward(args) => commands::forward::run(context, args).await,
+        CliCommand::Logs(args) => commands::logs::run(context, &args).await,
+        CliCommand::Delete { deployment, yes } => {
+            commands::revisions::delete(context, deployment, yes).await
+        }
+        CliCommand::Rollback { deployment, to } => {
+            commands::revisions::rollback(context, deployment, to).await
+        }
+        CliCommand::History(args) => commands::history::run(context, args).await,
+        CliCommand::Scale { target, yes } => commands::revisions::scale(context, target, yes).await,
+        CliCommand::Plan(args) => commands::plan::run(context, &args).await,
+        CliCommand::Why { replica } => commands::plan::why(context, replica).await,
+        CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
+        CliCommand::Restart { target } => {
+            commands::revisions::restart(context, target.as_deref()).await
+        }
+        CliCommand::Stop { target, yes } => {
+            commands::stop::stop(context, target.as_deref(), yes).await
+        }
+        CliCommand::Start { target } => commands::stop::start(context, target.as_deref()).await,
+        CliCommand::Cert(command) => commands::cert::run(context, command).await,
+        CliCommand::Token(command) => commands::token::run(context, command).await,
+        CliCommand::Context(command) => commands::context::run(context, command).await,
+        CliCommand::Audit(args) => commands::audit::run(context, &args).await,
+        #[cfg(target_os = "linux")]
+        CliCommand::SelfUpgrade(args) => commands::self_upgrade::run(context, &args).await,
+        #[cfg(target_os = "linux")]
+        CliCommand::Migrate(command) => commands::migrate::run(context, command),
+        CliCommand::Explain { code } => commands::explain::explain(context, &code),
+        #[cfg(target_os = "linux")]
+        CliCommand::ManPages { directory } => commands::explain::man_pages(context, &directory),
+        CliCommand::Completion { shell } => commands::explain::completion(context, shell),
+        CliCommand::Version => commands::explain::version(context),
+        #[cfg(target_os = "linux")]
+        CliCommand::DialStdio => commands::dial_stdio::run(context),
+        #[cfg(not(target_os = "linux"))]
+        CliCommand::Restore(_)
+        | CliCommand::SelfUpgrade(_)
+        | CliCommand::Migrate(_)
+        | CliCommand::ManPages { .. }
+        | CliCommand::DialStdio => Err(exit::needs_node()),
+    }
+}

@@ -1,0 +1,40 @@
+//! The Rust client of JACO's API, with retries, failover and the contexts of `jaco`.
+//!
+//! ```no_run
+//! use jaco_client::{Client, Contexts, messages};
+//!
+//! # async fn list() -> Result<(), jaco_client::CallError> {
+//! let client = Client::connect(&Contexts::of_user().read("production")?)?;
+//!
+//! let request = messages::ReadRequest::default();
+//! let status = client.retry(async |client| client.cluster_status(request).await).await?;
+//! println!("{} nodes", status.nodes.len());
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! `examples/deploy-and-watch` deploys a project and follows its rollout.
+
+#[macro_use]
+mod stubs;
+
+#[doc(hidden)]
+pub mod calls;
+pub mod client;
+pub mod contexts;
+#[doc(hidden)]
+pub mod files;
+#[doc(hidden)]
+#[cfg_attr(unix, path = "platform/unix.rs")]
+#[cfg_attr(windows, path = "platform/windows.rs")]
+pub mod platform;
+pub mod project;
+#[doc(hidden)]
+pub mod retries;
+mod rollout;
+pub mod system;
+pub mod transport;
+
+pub use client::{CallError, Client, GetQuery, Trust, messages};
+pub use contexts::Contexts;
+pub use rollout::RolloutError;

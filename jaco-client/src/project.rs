@@ -1,0 +1,483 @@
+//! Finds and reads a project's manifests and the files that they refer to.
+
+use std::collections::BTreeMap;
+use std::io::{ErrorKind, Read};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
+
+use jaco_core::error::{Error, ErrorCode, Report};
+use jaco_core::manifest::bounds::{MAX_CONTENTS, MAX_MANIFEST};
+use jaco_core::manifest::{
+    Build, Builds, Bundle, ResolveRequest, Resolved, Source, Starter, builds, compose_files,
+    decode_text, deployment_name, resolve, starter,
+};
+use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
+
+use crate::files::file_error;
+use crate::platform;
+
+/// Compose file names to look for next to `jaco.yaml`, in order of preference.
+const COMPOSE_NAMES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
+
+/// The source text of a project's `jaco.yaml` and compose files.
+pub struct Manifests {
+    jaco: Source,
+    compose: Source,
+    overrides: Vec<Source>,
+    from_stdin: bool,
+}
+
+/// Default file name of the deployment manifest.
+#[doc(hidden)]
+pub const JACO: &str = "jaco.yaml";
+
+/// Reads `jaco.yaml` and its compose files. If `compose` is empty, finds them as `jaco apply` does.
+pub fn read(jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
+    if !jaco.exists() {
+        let message = format!(
+            "{} does not exist; run `jaco init` to create it from a compose file",
+            jaco.display()
+        );
+        return Err(Error::new(ErrorCode::ValidationFailed, message));
+    }
+    with_compose(source(jaco)?, jaco, compose)
+}
+
+/// Reads the manifests like [`read`], but tolerates a missing `jaco.yaml` if no path is specified.
+#[doc(hidden)]
+pub fn read_or_default(jaco: Option<&Path>, compose: &[PathBuf]) -> Result<Manifests, Error> {
+    let default = Path::new(JACO);
+    if jaco.is_some() || default.exists() {
+        return read(jaco.unwrap_or(default), compose);
+    }
+    with_compose(minimal_jaco("unnamed"), default, compose)
+}
+
+/// Reads only the compose files, for generating a `jaco.yaml`. If they have no `name`, the
+/// deployment is named after the current directory.
+#[doc(hidden)]
+pub fn read_for_init(compose: &[PathBuf]) -> Result<Manifests, Error> {
+    with_compose(
+        minimal_jaco(&default_deployment_name()),
+        Path::new(JACO),
+        compose,
+    )
+}
+
+/// Returns a minimal `jaco.yaml` to use in place of a missing one.
+fn minimal_jaco(name: &str) -> Source {
+    let has_variables = Path::new(".env").is_file();
+    let environment = if has_variables {
+        "environment: .env\n"
+    } else {
+        ""
+    };
+    Source {
+        name: JACO.to_owned(),
+        text: format!("deployment: {name}\n{environment}"),
+    }
+}
+
+/// Returns the default deployment name for the current directory.
+#[doc(hidden)]
+pub fn default_deployment_name() -> String {
+    let directory = std::env::current_dir().unwrap_or_default();
+    let folder = directory.file_name().unwrap_or_default().to_string_lossy();
+    deployment_name(&folder).unwrap_or_else(|| "my-app".to_owned())
+}
+
+/// Returns the deployment that `./jaco.yaml` names, if that file exists and can be read.
+#[doc(hidden)]
+pub fn local_deployment() -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct DeploymentKey {
+        deployment: String,
+    }
+
+    let text = source(Path::new(JACO)).ok()?.text;
+    let key: DeploymentKey = serde_saphyr::from_str(&text).ok()?;
+    Some(key.deployment)
+}
+
+fn with_compose(jaco_source: Source, jaco: &Path, compose: &[PathBuf]) -> Result<Manifests, Error> {
+    let discovered = match compose {
+        [] => match &compose_files(
+            &jaco_source,
+            &LocalFiles::in_directory_of(&jaco_source.name),
+        )?[..]
+        {
+            [] => discover(jaco)?,
+            listed => listed.iter().map(|path| expand_home(path)).collect(),
+        },
+        _ => Vec::new(),
+    };
+    let (first, others) = compose
+        .split_first()
+        .or(discovered.split_first())
+        .expect("discover() returns at least one file");
+
+    let from_stdin = first == Path::new("-");
+    let compose = if from_stdin {
+        let mut bytes = Vec::new();
+        let text = std::io::stdin()
+            .take(MAX_MANIFEST as u64 + 1)
+            .read_to_end(&mut bytes)
+            .and_then(|_| decode_text(bytes).map_err(std::io::Error::other))
+            .map_err(|error| file_error("read", Path::new("-"), &error))?;
+        Source {
+            name: "-".to_owned(),
+            text,
+        }
+    } else {
+        source(first)?
+    };
+
+    let overrides = others.iter().map(|path| source(path));
+    Ok(Manifests {
+        jaco: jaco_source,
+        compose,
+        overrides: overrides.collect::<Result<_, _>>()?,
+        from_stdin,
+    })
+}
+
+impl Manifests {
+    /// Returns the bundle to deploy, with no compose profile enabled and no image built.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the manifests are invalid. [`Self::resolve`] returns each violation by itself.
+    pub fn bundle(&self) -> Result<Bundle, Error> {
+        let resolved = self.resolve(&[], false, Builds::Done(&BTreeMap::new()));
+
+        match resolved.bundle {
+            Some(bundle) if resolved.report.is_empty() => Ok(bundle),
+            _ => Err(resolved.report.into()),
+        }
+    }
+
+    /// Resolves the manifests, reading the files that they refer to.
+    pub fn resolve(&self, profiles: &[String], strict: bool, builds: Builds<'_>) -> Resolved {
+        let request = self.request(profiles, strict);
+        resolve(
+            &ResolveRequest { builds, ..request },
+            &LocalFiles::in_directory_of(&self.compose.name),
+        )
+    }
+
+    /// Returns the image builds that the services define.
+    pub fn builds(&self, profiles: &[String]) -> Result<Vec<Build>, Report> {
+        builds(
+            &self.request(profiles, false),
+            &LocalFiles::in_directory_of(&self.compose.name),
+        )
+    }
+
+    /// Generates an initial `jaco.yaml`. See [`starter`].
+    pub fn starter(&self, profiles: &[String], domain: Option<&str>) -> Result<Starter, Report> {
+        starter(
+            &self.request(profiles, false),
+            domain,
+            &LocalFiles::in_directory_of(&self.compose.name),
+        )
+    }
+
+    fn request<'a>(&'a self, profiles: &'a [String], strict: bool) -> ResolveRequest<'a> {
+        ResolveRequest {
+            jaco: &self.jaco,
+            compose: &self.compose,
+            overrides: &self.overrides,
+            compose_has_base_dir: !self.from_stdin,
+            profiles,
+            strict,
+            builds: Builds::Assumed,
+        }
+    }
+
+    /// Returns the text of the file `name`, so that a violation can quote it.
+    pub fn text(&self, name: &str) -> Option<String> {
+        [&self.jaco, &self.compose]
+            .into_iter()
+            .find(|source| source.name == name)
+            .map(|source| source.text.clone())
+            .or_else(|| decode_text(read_file(Path::new(name), MAX_MANIFEST).ok()?).ok())
+    }
+}
+
+fn source(path: &Path) -> Result<Source, Error> {
+    let failed = |error: &std::io::Error| file_error("read", path, error);
+    let bytes = read_file(path, MAX_MANIFEST).map_err(|error| failed(&error))?;
+    let text = decode_text(bytes).map_err(|error| failed(&std::io::Error::other(error)))?;
+    Ok(Source {
+        // `jaco_core` joins paths with slashes, which Windows also accepts.
+        name: path.display().to_string().replace(MAIN_SEPARATOR, "/"),
+        text,
+    })
+}
+
+/// Finds the compose file next to `jaco.yaml`, and its override file if there is one.
+fn discover(jaco: &Path) -> Result<Vec<PathBuf>, Error> {
+    let dir = jaco.parent().unwrap_or(Path::new(""));
+    let first = |names: &[String]| {
+        let mut paths = names.iter().map(|name| dir.join(name));
+        paths.find(|path| path.is_file())
+    };
+
+    let found = first(&COMPOSE_NAMES.map(str::to_owned)).ok_or_else(|| {
+        let place = if dir.as_os_str().is_empty() {
+            "this directory".to_owned()
+        } else {
+            dir.display().to_string()
+        };
+        let names = COMPOSE_NAMES.join(", ");
+        let message = format!("no compose file in {place}: looked for {names}");
+        Error::new(ErrorCode::ValidationFailed, message)
+    })?;
+
+    let stem = found.file_stem().unwrap_or_default().to_string_lossy();
+    let over = first(&["yaml", "yml"].map(|extension| format!("{stem}.override.{extension}")));
+    Ok([found].into_iter().chain(over).collect())
+}
+
+/// Reads a regular file of at most `max_bytes` bytes. Checks the open descriptor, not the path, to
+/// avoid a race.
+fn read_file(path: &Path, max_bytes: usize) -> std::io::Result<Vec<u8>> {
+    let file = platform::open_without_waiting(path)?;
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
+        return Err(std::io::Error::other("not a regular file"));
+    }
+
+    let max_bytes = u64::try_from(max_bytes).unwrap_or(u64::MAX);
+    let too_large = || std::io::Error::other(format!("larger than {max_bytes} bytes"));
+    if metadata.len() > max_bytes {
+        return Err(too_large());
+    }
+
+    let mut bytes = Vec::new();
+    // Files in `/proc` report a size of 0, so limit the read too.
+    file.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        return Err(too_large());
+    }
+    Ok(bytes)
+}
+
+/// Project files on the local file system.
+struct LocalFiles {
+    /// Directory of the compose file. Symlinks must not point outside it.
+    project: PathBuf,
+}
+
+impl LocalFiles {
+    fn in_directory_of(compose: &str) -> Self {
+        let folder = Path::new(compose).parent().unwrap_or(Path::new(""));
+        let folder = Path::new(".").join(folder);
+        let project = folder.canonicalize().unwrap_or(folder);
+        Self { project }
+    }
+}
+
+impl ProjectFiles for LocalFiles {
+    fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
+        read_file(&expand_home(path), MAX_CONTENTS).map_err(|error| reason(&error))
+    }
+
+    fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
+        let top = &expand_home(path);
+        let mut inside = vec![self.project.clone()];
+        if top.is_absolute() || !top.is_symlink() {
+            inside.extend(top.canonicalize());
+        }
+
+        let mut walk = Walk {
+            inside,
+            ..Walk::default()
+        };
+        walk.visit(top, String::new())?;
+        walk.files.sort_by(|a, b| a.path.cmp(&b.path));
+        Ok(walk.files)
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
+    }
+
+    fn real_path(&self, path: &str) -> Option<String> {
+        let real = expand_home(path).canonicalize().ok()?;
+        Some(real.display().to_string().replace(MAIN_SEPARATOR, "/"))
+    }
+}
+
+/// Expands a leading `~` to the home directory.
+fn expand_home(path: &str) -> PathBuf {
+    match (Path::new(path).strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => PathBuf::from(path),
+    }
+}
+
+/// Maximum directory depth. A deeper tree is assumed to be a symlink loop.
+const MAX_DEPTH: usize = 64;
+/// Maximum number of entries in a tree. Larger trees cannot be sent, so the walk stops there.
+const MAX_FILES: usize = 10_000;
+const MAX_TREE_BYTES: u64 = 1 << 30;
+
+/// The state of a directory walk.
+#[derive(Default)]
+struct Walk {
+    /// Directories that symlinks may point into.
+    inside: Vec<PathBuf>,
+    files: Vec<ListedFile>,
+    bytes: u64,
+    /// Number of files and directories visited. Directories count too, because symlinks can
+    /// multiply a few empty ones without limit.
+    seen: usize,
+}
+
+impl Walk {
+    fn visit(&mut self, path: &Path, relative: String) -> Result<(), FileError> {
+        if path.is_symlink() {
+            let lost = |why| FileError::Other(format!("{} is {why}", path.display()));
+            let real = path
+                .canonicalize()
+                .map_err(|_| lost("a dangling symlink"))?;
+            if !self.inside.iter().any(|folder| real.starts_with(folder)) {
+                return Err(lost("a symlink that points outside the project"));
+            }
+        }
+
+        let metadata = std::fs::metadata(path).map_err(|error| reason(&error))?;
+        self.seen += 1;
+        if metadata.is_file() {
+            self.bytes = self.bytes.saturating_add(metadata.len());
+        }
+        if self.seen > MAX_FILES || self.bytes > MAX_TREE_BYTES {
+            let message = format!(
+                "more than {MAX_FILES} entries or {} GiB",
+                MAX_TREE_BYTES >> 30
+            );
+            return Err(FileError::Other(message));
+        }
+
+        if metadata.is_file() {
+            self.files.push(ListedFile {
+                path: relative,
+                mode: platform::mode(&metadata),
+                size: metadata.len(),
+            });
+            return Ok(());
+        }
+
+        if !metadata.is_dir() {
+            return Err(FileError::Other(
+                "not a regular file or directory".to_owned(),
+            ));
+        }
+        if relative.matches('/').count() > MAX_DEPTH {
+            return Err(FileError::Other(
+                "directories are nested too deeply".to_owned(),
+            ));
+        }
+
+        for entry in std::fs::read_dir(path).map_err(|error| reason(&error))? {
+            let entry = entry.map_err(|error| reason(&error))?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let below = if relative.is_empty() {
+                name
+            } else {
+                format!("{relative}/{name}")
+            };
+            self.visit(&entry.path(), below)?;
+        }
+        Ok(())
+    }
+}
+
+fn reason(error: &std::io::Error) -> FileError {
+    match error.kind() {
+        ErrorKind::NotFound => FileError::NotFound,
+        ErrorKind::PermissionDenied => FileError::PermissionDenied,
+        _ => FileError::Other(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // a panic is an adequate test failure
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    fn scratch(name: &str) -> PathBuf {
+        let dir = std::env::temp_dir().join(format!("jaco-files-{name}-{}", std::process::id()));
+        let _ = std::fs::remove_dir_all(&dir);
+        std::fs::create_dir_all(&dir).unwrap();
+        dir
+    }
+
+    #[test]
+    fn directory_walk_is_bounded_for_symlink_trees() {
+        let dir = scratch("links");
+        symlink(".", dir.join("a")).unwrap();
+        symlink(".", dir.join("b")).unwrap();
+        let listed = LocalFiles::in_directory_of("").list(dir.to_str().unwrap());
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert!(matches!(listed, Err(FileError::Other(_))));
+    }
+
+    #[test]
+    fn symlinks_must_stay_inside_project() {
+        let dir = scratch("project");
+        for folder in ["conf", "shared"] {
+            std::fs::create_dir(dir.join(folder)).unwrap();
+        }
+        std::fs::write(dir.join("shared/a"), "a").unwrap();
+        symlink("../shared/a", dir.join("conf/a")).unwrap();
+
+        let disk = LocalFiles::in_directory_of(dir.join("compose.yaml").to_str().unwrap());
+        let list = || disk.list(dir.join("conf").to_str().unwrap());
+        let inside = list().map(|files| files.len());
+
+        symlink("/etc/hostname", dir.join("conf/b")).unwrap();
+        let outside = list().unwrap_err().to_string();
+
+        std::fs::remove_file(dir.join("conf/b")).unwrap();
+        symlink("nowhere", dir.join("conf/b")).unwrap();
+        let lost = list().unwrap_err().to_string();
+
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(inside, Ok(1));
+        assert!(outside.ends_with("points outside the project"), "{outside}");
+        assert!(lost.ends_with("a dangling symlink"), "{lost}");
+    }
+
+    #[test]
+    fn directory_with_too_many_files_is_rejected() {
+        let dir = scratch("flat");
+        for number in 0..=MAX_FILES {
+            std::fs::File::create(dir.join(number.to_string())).unwrap();
+        }
+        let listed = LocalFiles::in_directory_of("").list(dir.to_str().unwrap());
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert!(matches!(listed, Err(FileError::Other(_))));
+    }
+
+    #[test]
+    fn read_file_rejects_special_and_oversized_files() {
+        let dir = scratch("read");
+        let file = dir.join("file");
+        std::fs::write(&file, "abc").unwrap();
+        let within = read_file(&file, 3);
+        let beyond = read_file(&file, 2);
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(within.unwrap(), b"abc");
+        assert!(beyond.is_err());
+        assert!(read_file(Path::new("/dev/zero"), MAX_MANIFEST).is_err());
+        assert!(read_file(Path::new("/"), MAX_MANIFEST).is_err());
+    }
+}

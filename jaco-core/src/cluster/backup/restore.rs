@@ -1,0 +1,36 @@
+//! Derives the first state of a restored cluster from the state in a backup.
+
+use crate::cluster::apply::{replace_members, revoke_all_tokens};
+use crate::cluster::command::NewNode;
+use crate::cluster::state::ClusterState;
+use crate::error::Error;
+use crate::id::MemberId;
+use crate::time::Timestamp;
+
+/// Converts a backed-up state into that of a cluster whose only member is `node`.
+///
+/// The backup schedule is removed, and later backups get different names. The old cluster may still
+/// be running, as in a restore drill, and the two would otherwise delete each other's backups.
+///
+/// # Errors
+///
+/// `config_invalid` if the mesh pool has no address for the node.
+pub fn restored(
+    state: &ClusterState,
+    node: &NewNode,
+    at: Timestamp,
+) -> Result<(ClusterState, MemberId), Error> {
+    let mut state = state.clone();
+    state.index += 1;
+    state.clock = state.clock.max(at);
+    state.backup_schedule = None;
+    state.restored_at = Some(state.clock);
+    let member = replace_members(&mut state, node)?;
+    Ok((state, member))
+}
+
+/// Revokes all operator tokens and join tokens in a restored state.
+pub fn without_tokens(mut state: ClusterState) -> ClusterState {
+    revoke_all_tokens(&mut state);
+    state
+}

@@ -1,0 +1,172 @@
+//! Checks on a caller's command before it is written to the log.
+//!
+//! These rules cannot be added to `apply`, because an entry that one version accepted must have the
+//! same effect in the next.
+
+mod deployments;
+mod domains;
+mod host;
+
+use std::time::Duration;
+
+use super::audit::EventType;
+use super::command::Command;
+use super::state::ClusterState;
+use super::volumes::VolumeId;
+use super::voter_label;
+use crate::access::{Author, Caller, Rights, Role};
+use crate::cluster::volume_users::volume_users;
+use crate::error::{Error, ErrorCode};
+use crate::id::{DeploymentName, NodeName};
+
+pub use deployments::{MAX_CLUSTER_PORTS, check_revision, may_publish_ports};
+pub(crate) use host::check_shared_network;
+
+/// Failed logins can fill at most one in this many entries of the audit log.
+const LOGIN_SHARE_DIVISOR: usize = 10;
+/// The time between two `login_failed` events once that share is used up.
+const LOGIN_INTERVAL_BEYOND_SHARE: Duration = Duration::from_secs(86_400);
+
+/// Checks a command against the state on the caller's node.
+///
+/// # Errors
+///
+/// `node_hosts_pinned_replicas` when removing a node that holds the latest copy of a volume;
+/// `validation_failed` when removing something that does not exist, or when failed logins exceed
+/// their share of the audit log; and the errors of [`check_revision`].
+pub fn check(state: &ClusterState, caller: &Caller, command: &Command) -> Result<(), Error> {
+    if is_repeated(state, command) {
+        return Ok(());
+    }
+    if matches!(command, Command::LoginFailed { .. }) {
+        return check_login_share(state);
+    }
+    deployments::check(state, &caller.rights, command.plain())?;
+    // Leave unauthorized callers for `apply` to reject, so that these errors leak nothing.
+    if !caller.rights.has(Role::Admin, None) {
+        return Ok(());
+    }
+    let unknown = |field: &str, message: String| {
+        Err(Error::new(ErrorCode::ValidationFailed, message).with("field", field))
+    };
+    match command.plain() {
+        Command::NodeRemove {
+            node,
+            force: false,
+            is_compromised: false,
+        } => check_volumes(state, node),
+        Command::NodeLabel { node, set, .. } => voter_label::check_change(state, node, set),
+        // A repeated logout is harmless, but a logout that silently misses the login is not.
+        Command::RegistryLogout { registry } if !state.registries.contains_key(registry) => {
+            let logins = state.registries.keys();
+            let others = logins.filter(|login| login.host() == registry.host());
+            let others: Vec<String> = others.map(ToString::to_string).collect();
+            if others.is_empty() {
+                Ok(())
+            } else {
+                let others = others.join(", ");
+                unknown(
+                    "registry",
+                    format!("the stored login is for {others}, not for {registry}"),
+                )
+            }
+        }
+        Command::ReceiverRemove { name } if !state.notifications.receivers.contains_key(name) => {
+            let message = format!("no receiver \"{name}\"; see `jaco notify list`");
+            unknown("name", message)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Repeats the deployment checks on the leader, since the caller's node may have stale state or an
+/// older version.
+///
+/// # Errors
+///
+/// The same errors as [`check_revision`].
+pub fn check_on_leader(
+    state: &ClusterState,
+    author: &Author,
+    command: &Command,
+) -> Result<(), Error> {
+    let rights = match author {
+        Author::Local { .. } => Some(Rights::every()),
+        Author::Token(hash) => {
+            let token = state.authenticate(hash, state.clock).ok();
+            token.map(|token| token.rights.clone())
+        }
+        Author::Member(_) => None,
+    };
+    match rights {
+        Some(rights) if !is_repeated(state, command) => {
+            deployments::check(state, &rights, command.plain())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn is_repeated(state: &ClusterState, command: &Command) -> bool {
+    matches!(command, Command::Once { id, .. } if state.written.contains_key(id))
+}
+
+/// Keeps unauthenticated clients from pushing other events out of the audit log.
+fn check_login_share(state: &ClusterState) -> Result<(), Error> {
+    let logins = || {
+        state
+            .audit
+            .iter()
+            .filter(|event| event.kind == EventType::LoginFailed)
+    };
+    let age = logins()
+        .next_back()
+        .map(|newest| state.clock.since(newest.at));
+    if age.is_none_or(|age| age >= LOGIN_INTERVAL_BEYOND_SHARE)
+        || logins().count() < state.audit_retention / LOGIN_SHARE_DIVISOR
+    {
+        return Ok(());
+    }
+    let message = "failed logins have used up their share of the audit log";
+    Err(Error::new(ErrorCode::ValidationFailed, message))
+}
+
+/// Protects the data of deleted or scaled-down services, and the standby copies of lost volumes.
+/// `apply` only checks existing replicas.
+fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
+    let all = state.volumes.iter();
+    let all = all.flat_map(|(deployment, volumes)| volumes.iter().map(move |it| (deployment, it)));
+    let latest_here = all.filter(|(deployment, (volume, nodes))| {
+        let latest = nodes.iter().max_by_key(|(_, index)| **index);
+        let is_used = |node: &NodeName| {
+            let id = VolumeId {
+                deployment: (*deployment).clone(),
+                volume: (*volume).clone(),
+                node: node.clone(),
+            };
+            !volume_users(state, &id).is_empty()
+        };
+        latest.is_some_and(|(holder, _)| holder == node) && !nodes.keys().any(is_used)
+    });
+    let target = |deployment: &DeploymentName, engine_name: &str| {
+        let name = engine_name.strip_prefix(&format!("jaco_{deployment}_"));
+        format!("{deployment}/{}", name.unwrap_or(engine_name))
+    };
+    let names = latest_here.map(|(deployment, (volume, _))| target(deployment, volume));
+    let mut names: Vec<String> = names.collect();
+
+    for (deployment, records) in &state.volume_copies.records {
+        for (volume, record) in records {
+            let copy = record.standby.as_ref().filter(|copy| copy.node == *node);
+            if copy.is_some_and(|copy| record.lost_with.is_some() || state.is_lost(&copy.from)) {
+                names.push(format!("{} (its standby copy)", target(deployment, volume)));
+            }
+        }
+    }
+
+    if names.is_empty() {
+        return Ok(());
+    }
+    let message = format!("node \"{node}\" has the latest copy of volumes");
+    let error = Error::new(ErrorCode::NodeHostsPinnedReplicas, message);
+    Err(error.with("volumes", names.join(", ")))
+}

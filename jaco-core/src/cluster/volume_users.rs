@@ -1,0 +1,34 @@
+//! Finds the replicas that mount a volume.
+
+use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::{VolumeId, of_service, unnamed_key};
+use crate::id::ReplicaId;
+
+/// Returns the replicas that mount a volume, including those that are still stopping.
+pub fn volume_users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a ReplicaId> {
+    let Some(deployment) = state.deployments.get(&id.deployment) else {
+        return Vec::new();
+    };
+    let here = deployment.replicas.values().filter(|replica| {
+        replica.node == id.node
+            && !replica.is_stopped()
+            && mounts_volume(deployment, replica, &id.volume)
+    });
+    here.map(|replica| &replica.id).collect()
+}
+
+/// Returns true if a replica mounts a volume.
+pub(crate) fn mounts_volume(deployment: &Deployment, replica: &Replica, volume: &str) -> bool {
+    let revision = deployment.revisions.get(&replica.revision);
+    let service = deployment.service_of(replica);
+    revision.zip(service).is_some_and(|(revision, service)| {
+        of_service(&revision.spec, service).any(|name| name == volume)
+            || unnamed_keys(replica).any(|key| key == volume)
+    })
+}
+
+pub(super) fn unnamed_keys(replica: &Replica) -> impl Iterator<Item = String> {
+    let paths = replica.observed.volumes.iter();
+    paths.map(|path| unnamed_key(&replica.service, path))
+}

@@ -1,0 +1,265 @@
+//! The anonymous volumes of a node: those from `volumes: [/path]` and those that images declare.
+//!
+//! Each belongs to one replica. When that replica is removed, the next one of its service on this
+//! node inherits the volume, as when `docker compose` recreates a container.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::labels::VOLUMES_LABEL;
+use crate::cluster::audit::EventType;
+use crate::cluster::deployment::Replica;
+use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::unnamed_key;
+use crate::engine::{ContainerRequest, EngineVolume, LocalVolume};
+use crate::hash::sha256_hex;
+use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::spec::{Mount, MountSource, ServiceSpec, VolumeSpec};
+use crate::node::containers;
+use crate::time::Timestamp;
+
+/// The record of a node's anonymous volumes, stored on its disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnnamedVolumes {
+    volumes: Vec<UnnamedVolume>,
+}
+
+/// An anonymous volume on this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnnamedVolume {
+    pub deployment: DeploymentName,
+    pub service: ServiceName,
+    /// The mount path in containers.
+    pub path: String,
+    pub engine_name: String,
+    /// True if Docker named it, because an earlier JACO version created its container.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_adopted: bool,
+    /// The replica that uses it, or last did.
+    pub replica: ReplicaId,
+    /// The time at which it was assigned to that replica.
+    pub since: Timestamp,
+    /// True if its service was removed from the manifests. A rollback may restore the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_retired: bool,
+}
+
+impl UnnamedVolume {
+    /// Returns the name by which commands refer to it, such as `db:/var/lib/db`.
+    pub fn key(&self) -> String {
+        unnamed_key(&self.service, &self.path)
+    }
+}
+
+/// Returns the paths of a service's anonymous volumes that outlive a container: those in its
+/// manifests, and those of its image where nothing else is mounted.
+pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
+    let mounts = &service.container.mounts;
+    let declared = mounts
+        .iter()
+        .filter(|mount| mount.source == MountSource::Anonymous)
+        .map(|mount| mount.target.as_str());
+    let is_mounted = |path: &&str| mounts.iter().any(|mount| mount.target == **path);
+    let of_image = of_image.iter().map(|path| path.trim_end_matches('/'));
+    let paths = declared.chain(of_image.filter(|path| !is_mounted(path)));
+    let kept = paths.filter(|path| service.keeps(path));
+    kept.map(str::to_owned).collect()
+}
+
+impl UnnamedVolumes {
+    /// Returns all recorded volumes.
+    pub fn all(&self) -> &[UnnamedVolume] {
+        &self.volumes
+    }
+
+    /// Returns the mount paths of each replica's volumes.
+    pub fn by_replica(&self) -> BTreeMap<ReplicaId, BTreeSet<String>> {
+        let mut paths: BTreeMap<ReplicaId, BTreeSet<String>> = BTreeMap::new();
+        for volume in &self.volumes {
+            let own = paths.entry(volume.replica.clone()).or_default();
+            own.insert(volume.path.clone());
+        }
+        paths
+    }
+
+    /// Returns the mount paths of one replica's volumes.
+    pub fn paths_of(&self, replica: &ReplicaId) -> BTreeSet<String> {
+        let own = self.volumes.iter().filter(|it| it.replica == *replica);
+        own.map(|it| it.path.clone()).collect()
+    }
+
+    /// Adds the volume of a container that an earlier version created, unless its service mounts
+    /// another source there.
+    pub fn adopt(&mut self, state: &ClusterState, found: &EngineVolume) {
+        let Ok(replica) = state.replica(&found.replica) else {
+            return;
+        };
+        let deployment = &state.deployments[&replica.deployment];
+        let service = deployment.service_of(replica);
+        let keeps = service.is_some_and(|service| {
+            paths(service, std::slice::from_ref(&found.path)).contains(&found.path)
+        });
+        let is_known = |it: &UnnamedVolume| it.engine_name == found.name;
+        if keeps && !replica.service.is_one_off() && !self.volumes.iter().any(is_known) {
+            self.volumes.push(UnnamedVolume {
+                engine_name: found.name.clone(),
+                is_adopted: true,
+                ..new(replica, &found.path, state.clock)
+            });
+        }
+    }
+
+    /// Adds a labelled volume that the record lacks, for the next replica that needs it.
+    pub fn recover(&mut self, state: &ClusterState, found: &LocalVolume) {
+        let Some((service, path)) = found.key.split_once(':') else {
+            return;
+        };
+        let is_known = |it: &UnnamedVolume| it.engine_name == found.name;
+        if self.volumes.iter().any(is_known) {
+            return;
+        }
+        self.volumes.push(UnnamedVolume {
+            deployment: found.deployment.clone(),
+            service: ServiceName::new(service),
+            path: path.to_owned(),
+            engine_name: found.name.clone(),
+            is_adopted: false,
+            replica: ReplicaId::new(""),
+            since: state.clock,
+            is_retired: false,
+        });
+    }
+
+    /// Assigns volumes at these paths to a replica: its own, those of a replica that has left this
+    /// node, or new ones.
+    pub fn assign(&mut self, state: &ClusterState, replica: &Replica, paths: &BTreeSet<String>) {
+        // A replica of a deleted deployment may have had the same id.
+        let own = self
+            .volumes
+            .iter_mut()
+            .filter(|it| it.replica == replica.id);
+        for former in own.filter(|it| is_deleted(state, it)) {
+            former.replica = ReplicaId::new("");
+        }
+        for path in paths {
+            let fits = |it: &UnnamedVolume| {
+                it.deployment == replica.deployment
+                    && it.service == replica.service
+                    && it.path == *path
+                    && !is_deleted(state, it)
+            };
+            if self
+                .volumes
+                .iter()
+                .any(|it| fits(it) && it.replica == replica.id)
+            {
+                continue;
+            }
+            let is_free = |it: &&mut UnnamedVolume| {
+                let user = state.replica(&it.replica);
+                fits(it) && !user.is_ok_and(|user| user.node == replica.node)
+            };
+            // The volume that was used last has the newest data.
+            let free = self.volumes.iter_mut().filter(is_free);
+            match free.max_by_key(|it| it.since) {
+                Some(free) => {
+                    free.replica = replica.id.clone();
+                    free.since = state.clock;
+                }
+                None => self.volumes.push(new(replica, path, state.clock)),
+            }
+        }
+    }
+
+    /// Adds the volumes of its replica to a container.
+    pub fn mount(&self, cluster: &ClusterId, request: &mut ContainerRequest) {
+        let managed = (VOLUMES_LABEL.to_owned(), "managed".to_owned());
+        request.labels.extend([managed]);
+        for volume in self.volumes.iter().filter(|it| it.replica == request.name) {
+            let key = volume.key();
+            let source = MountSource::Volume {
+                key: key.clone(),
+                nocopy: false,
+                subpath: None,
+            };
+            let mounts = &mut request.spec.mounts;
+            match mounts.iter_mut().find(|it| it.target == volume.path) {
+                Some(mount) => mount.source = source,
+                None => mounts.push(Mount {
+                    target: volume.path.clone(),
+                    source,
+                    read_only: false,
+                }),
+            }
+            let spec = VolumeSpec {
+                engine_name: volume.engine_name.clone(),
+                // An adopted volume lacks our labels and must never be re-created.
+                external: volume.is_adopted,
+                ..VolumeSpec::default()
+            };
+            let spec = containers::owned(cluster, &volume.deployment, &key, &spec);
+            request.volumes.insert(key, spec);
+        }
+    }
+
+    /// Returns obsolete volumes: those of deleted deployments, and those of services that no stored
+    /// revision has. Marks volumes whose services were removed from the manifests.
+    pub fn obsolete(&mut self, state: &ClusterState, node: &NodeName) -> Vec<UnnamedVolume> {
+        for volume in &mut self.volumes {
+            let Some(deployment) = state.deployments.get(&volume.deployment) else {
+                continue;
+            };
+            let has = |spec: &crate::manifest::spec::DeploymentSpec| {
+                spec.services.contains_key(&volume.service)
+            };
+            let was_there = deployment.revisions.values().any(|it| has(&it.spec));
+            // A state from an old backup may lack a newer service, which was not removed.
+            volume.is_retired = !has(deployment.spec()) && (was_there || volume.is_retired);
+        }
+        let is_obsolete = |it: &&UnnamedVolume| {
+            let user = state.replica(&it.replica);
+            let is_used = user.is_ok_and(|user| user.node == *node);
+            let deployment = state.deployments.get(&it.deployment);
+            let is_forgotten = deployment.is_some_and(|deployment| {
+                let mut specs = deployment.revisions.values().map(|it| &it.spec);
+                it.is_retired && !specs.any(|spec| spec.services.contains_key(&it.service))
+            });
+            !is_used && (is_forgotten || is_deleted(state, it))
+        };
+        self.volumes.iter().filter(is_obsolete).cloned().collect()
+    }
+
+    /// Removes a volume that no longer exists in Docker from the record.
+    pub fn forget(&mut self, engine_name: &str) {
+        self.volumes.retain(|it| it.engine_name != engine_name);
+    }
+}
+
+fn new(replica: &Replica, path: &str, now: Timestamp) -> UnnamedVolume {
+    // Include the placement time, because ids are reused after a deployment is deleted.
+    let origin = format!("{} {} {path}", replica.id, replica.placed_at.0);
+    let (deployment, service) = (&replica.deployment, &replica.service);
+    let hash = &sha256_hex(origin.as_bytes())[..12];
+    UnnamedVolume {
+        deployment: deployment.clone(),
+        service: service.clone(),
+        path: path.to_owned(),
+        engine_name: format!("jaco_{deployment}_{service}_{hash}"),
+        is_adopted: false,
+        replica: replica.id.clone(),
+        since: now,
+        is_retired: false,
+    }
+}
+
+/// Returns true if the audit log shows that a volume's deployment was deleted. Being absent is not
+/// enough, since the state may have been restored from an older backup.
+fn is_deleted(state: &ClusterState, volume: &UnnamedVolume) -> bool {
+    let events = state.audit.iter().rev();
+    let mut later = events.take_while(|event| event.at >= volume.since);
+    later.any(|event| {
+        let of = event.payload.get("deployment");
+        event.kind == EventType::Delete && of.is_some_and(|of| *of == volume.deployment.as_str())
+    })
+}

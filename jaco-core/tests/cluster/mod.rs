@@ -1,0 +1,19 @@
+//! Integration tests of the module `jaco_core::cluster`.
+
+mod attempts_props;
+mod backups_props;
+mod claims_props;
+mod cluster_props;
+mod crashes;
+mod failed_runs;
+mod failure_detection;
+mod files;
+mod keys_props;
+mod members_props;
+mod precheck;
+mod recover_props;
+mod shared_networks;
+mod state_formats;
+mod traffic_props;
+mod usage_props;
+mod voters_props;

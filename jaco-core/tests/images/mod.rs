@@ -1,0 +1,4 @@
+//! Integration tests of the module `jaco_core::images`.
+
+mod digests_props;
+mod pruning_props;

@@ -1,0 +1,374 @@
+//! The protection of a route is not lost by accident, nor to another deployment's token.
+
+use jaco_core::access::{Rights, Role};
+use jaco_core::cluster::Command;
+use jaco_core::cluster::precheck::check_revision;
+use jaco_core::id::NodeName;
+use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::node::ingress::redirect::PrefixedSite;
+use jaco_core::node::ingress::route_rules::is_forged_identity;
+use jaco_core::node::ingress::{htpasswd, login_servers, table};
+use jaco_core::view;
+use jaco_testkit::builders::Cluster;
+
+use crate::node::ingress::route_rules_props::{COMPOSE, jaco, served, spec};
+use crate::support::Project;
+
+const BEHIND_LOGIN: &str = "domain: a.test, WEB, forward_auth: 'https://sso.test/check'";
+
+fn named(name: &str, domain: &str) -> DeploymentSpec {
+    let mut spec = spec(&[&format!("domain: '{domain}', WEB")]);
+    spec.name = name.into();
+    spec
+}
+
+fn token(deployment: &str, domains: &[&str]) -> Rights {
+    let domains = domains
+        .iter()
+        .map(|domain| Rights::domain_entry(domain).into());
+    Rights {
+        deployments: Some(domains.chain([deployment.into()]).collect()),
+        ..Rights::of(Role::Deploy)
+    }
+}
+
+fn may_add(cluster: &Cluster, domain: &str, listed: &[&str]) -> bool {
+    check_revision(
+        &cluster.state,
+        &named("blog", domain),
+        &token("blog", listed),
+    )
+    .is_ok()
+}
+
+#[test]
+fn token_with_domains_routes_only_those() {
+    let cluster = Cluster::of(1);
+    let listed = ["blog.test", "*.b.test"];
+
+    for domain in ["blog.test", "x.b.test", "x.y.b.test", "*.b.test"] {
+        assert!(may_add(&cluster, domain, &listed), "{domain}");
+    }
+    for domain in ["x.blog.test", "b.test", "ab.test", "*"] {
+        assert!(!may_add(&cluster, domain, &listed), "{domain}");
+    }
+}
+
+#[test]
+fn limited_token_takes_no_host_from_a_catch_all() {
+    let mut cluster = Cluster::of(1);
+    assert!(!may_add(&cluster, "*", &[]));
+
+    cluster
+        .deploy(spec(&["domain: '*', redirect: 'https://a.test'"]))
+        .unwrap();
+    assert!(may_add(&cluster, "customer.test", &[]));
+
+    cluster.deploy(spec(&["domain: '*', WEB"])).unwrap();
+    assert!(!may_add(&cluster, "customer.test", &[]));
+    assert!(may_add(&cluster, "customer.test", &["customer.test"]));
+}
+
+#[test]
+fn limited_token_cannot_become_a_login_server() {
+    let mut cluster = Cluster::of(1);
+    cluster.deploy(spec(&[BEHIND_LOGIN])).unwrap();
+
+    assert!(!may_add(&cluster, "sso.test", &[]));
+    assert!(!may_add(&cluster, "sso.test", &["*"]));
+    assert!(may_add(&cluster, "sso.test", &["sso.test"]));
+}
+
+#[test]
+fn login_server_does_not_follow_its_domain() {
+    let (mut cluster, node) = (Cluster::of(1), NodeName::new("n1"));
+    let apply = |cluster: &mut Cluster| {
+        let mut shop = spec(&[BEHIND_LOGIN]);
+        let notices = login_servers::pin(&cluster.state, &mut shop);
+        cluster.deploy(shop).unwrap();
+        cluster.settle();
+        String::from_iter(notices)
+    };
+    let has_server = |cluster: &Cluster| {
+        let table = table(&cluster.state, &node);
+        let policy = table.find("a.test", "/").unwrap().policy.as_ref().unwrap();
+        !policy.authenticators.is_empty()
+    };
+    cluster.state.format = 2;
+
+    assert!(apply(&mut cluster).contains("no deployment routes sso.test"));
+    cluster.deploy(named("login", "sso.test")).unwrap();
+    cluster.settle();
+    assert!(!has_server(&cluster));
+    assert_eq!(apply(&mut cluster), "");
+    assert!(has_server(&cluster));
+
+    cluster.deploy(named("login", "old.test")).unwrap();
+    cluster.settle();
+    cluster.deploy(named("blog", "sso.test")).unwrap();
+    cluster.settle();
+    assert!(!has_server(&cluster));
+    let detail = view::route::detail(&cluster.state, &node, &"a.test".into()).unwrap();
+    assert!(
+        detail.routes[0]
+            .note
+            .as_ref()
+            .unwrap()
+            .contains("deployment blog and not to login")
+    );
+
+    assert!(apply(&mut cluster).contains("blog replaces login"));
+    assert!(has_server(&cluster));
+}
+
+#[test]
+fn login_url_has_no_dot_segments() {
+    for path in [
+        "/health/../admin",
+        "/health/%2e%2e/admin",
+        "/health/..;/admin",
+    ] {
+        let route = format!("domain: a.test, WEB, forward_auth: 'https://b.test{path}'");
+        let refused = Project::default().refused(&jaco(&[&route]), COMPOSE);
+        assert!(refused.contains("without . or .."), "{refused}");
+    }
+}
+
+#[test]
+fn secret_of_basic_auth_cannot_be_mounted_by_a_limited_token() {
+    let mut cluster = Cluster::of(1);
+    cluster.must(Command::FileSet {
+        kind: FileKind::Secret,
+        name: "users".to_owned(),
+        hash: "0".repeat(64),
+        size: 1,
+    });
+    let route = "domain: a.test, WEB, basic_auth: users";
+    cluster.deploy(spec(&[route])).unwrap();
+
+    let compose =
+        "services: {web: {image: w, secrets: [users]}}\nsecrets: {users: {external: true}}";
+    let mounting = Project::default().spec(&jaco(&[route]), compose);
+    let error = check_revision(&cluster.state, &mounting, &token("shop", &[])).unwrap_err();
+    assert!(error.message.contains("only for basic_auth"), "{error}");
+}
+
+#[test]
+fn other_spellings_cannot_avoid_a_limit() {
+    for limit in ["rate_limit: 2/m", "max_body: 1k"] {
+        let limited = format!("domain: a.test, WEB, path: /login, {limit}");
+        let table = served(&["domain: a.test, WEB", &limited]);
+
+        let open = table.find("a.test", "//login").unwrap();
+        assert!(table.is_ambiguous("a.test", "//login", open), "{limit}");
+        assert!(!table.is_ambiguous("a.test", "//other", open), "{limit}");
+    }
+}
+
+#[test]
+fn longer_path_without_the_protection_gets_a_notice() {
+    let notices = |inner: &str| {
+        let routes = ["domain: a.test, WEB, basic_auth: users", inner];
+        let resolved = Project::default().resolve(&jaco(&routes), COMPOSE);
+        String::from_iter(resolved.notices.iter().map(ToString::to_string))
+    };
+
+    let opened = notices("domain: a.test, WEB, path: /api/v1");
+    assert!(
+        opened.contains("a.test/api/v1 is served without the basic_auth"),
+        "{opened}"
+    );
+    assert_eq!(
+        notices("domain: a.test, WEB, path: /api, basic_auth: others"),
+        ""
+    );
+    assert_eq!(
+        notices("domain: a.test, service: auth, port: 80, path: /oauth2"),
+        ""
+    );
+}
+
+#[test]
+fn routes_to_one_service_share_their_sticky_cookie() {
+    let table = served(&[
+        "domain: a.test, WEB, path: /app, sticky: true",
+        "domain: a.test, WEB, path: /api, sticky: true",
+        "domain: a.test, service: auth, port: 80, sticky: true",
+    ]);
+    let cookie = |path: &str| {
+        let policy = table.find("a.test", path).unwrap().policy.as_ref().unwrap();
+        policy.sticky_cookie(&"shop-web-1".into(), true)
+    };
+
+    assert_eq!(cookie("/app"), cookie("/api"));
+    assert!(cookie("/app").contains("; Path=/;"));
+    assert_ne!(
+        cookie("/app").split('=').next(),
+        cookie("/").split('=').next()
+    );
+}
+
+#[test]
+fn unusable_users_are_named() {
+    let users = "ok:$apr1$xy$94JxxwMvxqQwA3Iid6OL9.:comment\nlocked:!\ndes:abzlUXK5ed5rs\n\
+                 doubled:$$2y$$05$$a\ncut:$2y$05$a\nplain:thirteenchars1\nquoted:'$1$a$b'\n\
+                 digest:realm:5ebe2294ecd0e0f08eab7690d2a6ee69\n";
+
+    let notices = htpasswd::notices(users);
+    let names: Vec<&str> = notices
+        .iter()
+        .filter_map(|notice| notice.split('"').nth(1))
+        .collect();
+    assert_eq!(
+        names,
+        ["locked", "des", "doubled", "cut", "quoted", "digest"]
+    );
+    assert!(htpasswd::notices("database:\n  password: '*'\n").is_empty());
+}
+
+#[test]
+fn apply_names_every_unusable_line() {
+    let spec = spec(&["domain: a.test, WEB, basic_auth: users"]);
+    let users = b"staff\nada: $apr1$xy$94JxxwMvxqQwA3Iid6OL9.\nbob:secret\n".to_vec();
+
+    let notices = htpasswd::notices_of(&spec, &[(String::new(), users)].into());
+
+    assert_eq!(notices.len(), 2, "{notices:?}");
+    assert!(notices[0].contains("line 1") && notices[1].contains("\"ada\""));
+}
+
+#[test]
+fn limited_token_cannot_reserve_a_domain_as_its_login_server() {
+    let mut cluster = Cluster::of(1);
+    let may_apply = |cluster: &Cluster, listed: &[&str]| {
+        let rights = token("shop", listed);
+        check_revision(&cluster.state, &spec(&[BEHIND_LOGIN]), &rights).is_ok()
+    };
+
+    assert!(!may_apply(&cluster, &[]));
+    assert!(may_apply(&cluster, &["a.test", "sso.test"]));
+
+    cluster.deploy(named("login", "sso.test")).unwrap();
+    assert!(may_apply(&cluster, &[]));
+}
+
+#[test]
+fn unusable_login_server_gets_a_notice() {
+    for keys in [
+        "WEB, allow: private",
+        "WEB, path: /other",
+        "redirect: 'https://b.test'",
+    ] {
+        let mut shop = spec(&[BEHIND_LOGIN, &format!("domain: sso.test, {keys}")]);
+
+        let notices = String::from_iter(login_servers::pin(&Cluster::of(1).state, &mut shop));
+
+        assert!(notices.contains("sso.test/check"), "{keys}: {notices}");
+    }
+}
+
+#[test]
+fn indirect_ways_around_a_protection_get_a_notice() {
+    const GUARDED: &str = "domain: a.test, WEB, path: /admin, allow: 10.0.0.0/24";
+    let is_noticed = |others: &[&str]| {
+        let routes = [&[GUARDED], others].concat();
+        let resolved = Project::default().resolve(&jaco(&routes), COMPOSE);
+        !resolved.notices.is_empty()
+    };
+    let other_service = "domain: a.test, service: auth, port: 80, path: /admin/x";
+
+    assert!(is_noticed(&[
+        other_service,
+        "domain: a.test, WEB, path: /admin/x/y"
+    ]));
+    assert!(is_noticed(&[&format!(
+        "{other_service}, canary: {{service: web, percent: 5}}"
+    )]));
+    assert!(is_noticed(&[
+        "domain: a.test, WEB, path: /admin/x, allow: 10.0.0.0/8"
+    ]));
+    assert!(is_noticed(&[
+        "domain: a.test, WEB, path: /public, strip_path: true"
+    ]));
+    assert!(!is_noticed(&[
+        "domain: a.test, WEB",
+        "domain: a.test, WEB, path: /admin/x, allow: 10.0.0.7"
+    ]));
+}
+
+#[test]
+fn settings_that_no_browser_would_match_are_refused() {
+    for (keys, reason) in [
+        ("domain: a.test, cors: 'https://b.test:443'", "without :443"),
+        (
+            "domain: a.test, cors: {origins: 'https://b.test', credentials: true, headers: ['*']}",
+            "as a wildcard",
+        ),
+        ("domain: 192.0.2.7, aliases: [www]", "fully qualified"),
+    ] {
+        let refused = Project::default().refused(&jaco(&[&format!("{keys}, WEB")]), COMPOSE);
+        assert!(refused.contains(reason), "{refused}");
+    }
+}
+
+#[test]
+fn limited_token_skips_no_rule_through_forward_auth() {
+    let mut cluster = Cluster::of(1);
+    let mut login = spec(&["domain: sso.test, WEB, rate_limit: 1/m"]);
+    login.name = "login".into();
+    cluster.deploy(login).unwrap();
+    let check = |cluster: &Cluster, route: &str| {
+        check_revision(&cluster.state, &spec(&[route]), &token("shop", &[]))
+    };
+
+    let error = check(&cluster, BEHIND_LOGIN).unwrap_err();
+    assert!(error.message.contains("skip the rate_limit"), "{error}");
+
+    cluster.deploy(spec(&[BEHIND_LOGIN])).unwrap();
+    check(&cluster, BEHIND_LOGIN).unwrap();
+    check(&cluster, &BEHIND_LOGIN.replace("check", "other")).unwrap_err();
+}
+
+#[test]
+fn user_headers_of_all_logins_are_removed_on_each_route() {
+    let login = |path: &str, header: &str| {
+        let auth = format!("{{url: 'http://auth:80/', headers: [{header}]}}");
+        format!("domain: a.test, WEB, path: {path}, forward_auth: {auth}")
+    };
+    let table = served(&[
+        "domain: a.test, WEB",
+        &login("/a", "X-A"),
+        &login("/b", "X-B"),
+    ]);
+
+    for path in ["/", "/a", "/b"] {
+        let policy = table.find("a.test", path).unwrap().policy.as_ref().unwrap();
+        let auth = policy.service_auth.as_ref().unwrap();
+        assert!(is_forged_identity(auth, "x-a") && is_forged_identity(auth, "x-b"));
+    }
+}
+
+#[test]
+fn redirect_keeps_tls_and_hides_the_port_of_the_service() {
+    let table = served(&["domain: a.test, service: web, port: 8443, path: /wiki"]);
+    let route = table.find("a.test", "/wiki").unwrap();
+    let location = |origin: &str, sent| PrefixedSite::new(origin.to_owned(), route).location(sent);
+
+    for (origin, sent) in [
+        ("https://a.test", "https://a.test:8443/dir/"),
+        ("https://a.test", "https://a.test:8443/wiki/dir/"),
+        ("https://a.test", "http://a.test/dir/"),
+        ("http://a.test", "https://a.test/dir/"),
+    ] {
+        assert_eq!(location(origin, sent).unwrap(), "https://a.test/wiki/dir/");
+    }
+    assert_eq!(location("https://a.test", "https://b.test:8443/"), None);
+}
+
+#[test]
+fn salt_that_cannot_be_checked_is_named() {
+    let notices = |salt: &str| htpasswd::notices(&format!("ada:$6${salt}${}\n", "a".repeat(86)));
+
+    assert!(notices("my.salt").is_empty());
+    assert!(notices("my_salt")[0].contains("salt"));
+}

@@ -1,0 +1,13 @@
+//! Integration tests of the module `jaco_core::view`.
+
+mod doctor;
+mod exposure;
+mod failing_routes;
+mod failure_reasons;
+mod json_shapes;
+mod lost_nodes;
+mod receipts;
+mod revision_diff;
+mod slow_paths;
+mod stopping;
+mod top;

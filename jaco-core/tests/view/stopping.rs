@@ -1,0 +1,132 @@
+//! The order of `jaco stop` and `jaco start`, and the counts that services return to.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::apply::rollback_target;
+use jaco_core::node::containers::gates::gates;
+use jaco_core::view::deployment::{detail, history};
+use jaco_core::view::revision_diff::{RevisionRange, diff};
+use jaco_core::view::status::status;
+use jaco_core::view::stopping::{declared_replicas, replicas_before, start_order, stopped_in};
+use jaco_testkit::builders::Cluster;
+use serde_json::json;
+
+use crate::support::{Project, shop};
+
+fn apply(cluster: &mut Cluster) {
+    let compose = "services:\n  app: {image: a, depends_on: [db]}\n  db: {image: d}\n";
+    let resolved = Project::default().resolve("deployment: shop\n", compose);
+
+    cluster.must(Command::Apply {
+        bundle: Arc::new(resolved.bundle.unwrap()),
+        spec: Arc::new(resolved.spec.unwrap()),
+        privileged: false,
+    });
+}
+
+#[test]
+fn dependencies_start_first() {
+    let mut cluster = Cluster::of(1);
+    apply(&mut cluster);
+
+    let shop = detail(&cluster.state, &"shop".into(), false, &BTreeMap::new()).unwrap();
+    let order: Vec<&str> = start_order(&shop)
+        .iter()
+        .map(|row| row.service.as_str())
+        .collect();
+    assert_eq!(order, ["db", "app"]);
+}
+
+#[test]
+fn start_returns_to_the_count_before_the_stop() {
+    let mut cluster = Cluster::of(1);
+    apply(&mut cluster);
+    for (service, replicas) in [("app", 3), ("app", 0), ("db", 0)] {
+        cluster.must(Command::Scale {
+            deployment: "shop".into(),
+            service: service.into(),
+            replicas,
+        });
+    }
+    let stop = |cluster: &Cluster| {
+        stopped_in(
+            &history(&cluster.state, &"shop".into()).unwrap(),
+            &"app".into(),
+        )
+    };
+
+    let range = RevisionRange {
+        from: None,
+        to: stop(&cluster),
+    };
+    let revisions = range.resolve(&cluster.state.deployments["shop"]).unwrap();
+    let changes = diff(revisions, false, &BTreeMap::new());
+    assert_eq!(replicas_before(&changes, &"app".into()), Some(3));
+
+    apply(&mut cluster);
+    assert_eq!(stop(&cluster), None);
+}
+
+#[test]
+fn jaco_yaml_overrides_the_count_of_the_compose_file() {
+    let jaco = json!({"services": [{"name": "a", "replicas": 0}]});
+    let compose = json!({"services": {"a": {"scale": 2}, "b": {"deploy": {"replicas": "4"}}}});
+
+    let counts = ["a", "b", "c"].map(|name| declared_replicas(&jaco, &compose, &name.into()));
+    assert_eq!(counts, [0, 4, 1]);
+}
+
+fn release(version: u32) -> String {
+    format!("services:\n  app: {{image: 'a:{version}', depends_on: [db]}}\n  db: {{image: d}}\n")
+}
+
+#[test]
+fn rollback_skips_stops_and_starts() {
+    let mut cluster = shop::running("", &release(1));
+    shop::apply(&mut cluster, "", &release(2)).unwrap();
+    shop::converge(&mut cluster, |_| {});
+
+    // These are more revisions than the history keeps.
+    for _ in 0..3 {
+        for (service, replicas) in [("app", 0), ("db", 0), ("db", 1), ("app", 1)] {
+            cluster.must(shop::scale(service, replicas));
+            shop::converge(&mut cluster, |_| {});
+        }
+    }
+
+    assert_eq!(rollback_target(&cluster.state, &"shop".into()), Ok(1));
+
+    // Right after a stop, a rollback undoes all of it.
+    let running = cluster.state.deployments["shop"].current;
+    cluster.must(shop::scale("app", 0));
+    cluster.must(shop::scale("db", 0));
+    assert_eq!(rollback_target(&cluster.state, &"shop".into()), Ok(running));
+}
+
+#[test]
+fn stopped_dependency_does_not_block_a_replacement() {
+    let mut cluster = shop::running("", &release(1));
+    cluster.must(shop::scale("db", 0));
+    shop::converge(&mut cluster, |_| {});
+
+    let gates = gates(
+        &cluster.state.deployments["shop"],
+        &shop::only(&cluster, "app"),
+    );
+    assert!(gates[0].satisfied);
+
+    let status = status(&cluster.state, None, None).unwrap();
+    assert_eq!(status.deployments[0].status_details["db"], "stopped");
+}
+
+#[test]
+fn status_names_a_global_service_without_a_node() {
+    let compose = "services: {app: {image: a, deploy: {mode: global, \
+                   placement: {constraints: [node.labels.gpu == yes]}}}}";
+    let cluster = shop::running("", compose);
+
+    let status = status(&cluster.state, None, None).unwrap();
+    assert!(status.deployments[0].status_details["app"].starts_with("no node is eligible"));
+}

@@ -1,0 +1,10 @@
+//! Integration tests of the module `jaco_core::volumes`.
+
+mod losses;
+mod owners;
+mod places;
+mod policies;
+mod restores;
+mod shared_volumes;
+mod transfers_props;
+mod volumes_props;

@@ -1,0 +1,206 @@
+//! API calls that change the state, such as applying manifests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use jaco_core::access::{Caller, Role};
+use jaco_core::cluster::files::bind;
+use jaco_core::cluster::{ClusterState, Command, Entry, Outcome, Proposal, apply, precheck};
+use jaco_core::error::Error;
+use jaco_core::id::{DeploymentName, ServiceName};
+use jaco_core::images::push::PushedImage;
+use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
+use jaco_core::manifest::{Bundle, parse};
+use jaco_core::node::ingress::{htpasswd, login_servers};
+use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
+use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
+use jaco_core::scheduler::update_notices;
+use jaco_core::time::Timestamp;
+use jaco_core::view;
+use jaco_core::view::changes::AppliedRevision;
+use jaco_core::view::image::ImagePush;
+
+use super::LocalControlPlane;
+
+#[async_trait]
+impl DeploymentCalls for LocalControlPlane {
+    async fn write(&self, caller: &Caller, command: Command) -> Result<Outcome, Error> {
+        self.require_member()?.write(caller, command).await
+    }
+
+    async fn run(
+        &self,
+        caller: &Caller,
+        of: (DeploymentName, ServiceName),
+        request: &ExecRequest,
+        input: Box<dyn ExecInputs>,
+    ) -> Result<Box<dyn ExecOutputs>, Error> {
+        self.run_one_off(caller, of, request, input).await
+    }
+
+    async fn missing(
+        &self,
+        caller: &Caller,
+        deployment: &DeploymentName,
+        hashes: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Error> {
+        let membership = self.require_member()?;
+        let state = membership.consensus.snapshot();
+        let contents = &membership.blobs;
+        let by = &caller.identity;
+        contents.missing(&state, by, deployment, hashes).await
+    }
+
+    async fn send(&self, caller: &Caller, bytes: Vec<u8>) -> Result<(), Error> {
+        let contents = Arc::clone(&self.require_member()?.blobs);
+        contents.send(&caller.identity, bytes).await.map(drop)
+    }
+
+    async fn set_file(
+        &self,
+        caller: &Caller,
+        kind: FileKind,
+        name: String,
+        bytes: Vec<u8>,
+    ) -> Result<(), Error> {
+        let membership = self.require_member()?;
+        let state = self.state(false).await?;
+        let size = bytes.len() as u64;
+        let contents = &membership.blobs;
+        let hash = contents.store_one(&state, &caller.identity, bytes).await?;
+
+        let command = Command::FileSet {
+            kind,
+            name,
+            hash,
+            size,
+        };
+        membership.write(caller, command).await.map(drop)
+    }
+
+    async fn deploy(
+        &self,
+        caller: &Caller,
+        bundle: Bundle,
+        options: DeployOptions,
+    ) -> Result<AppliedRevision, Error> {
+        let membership = self.require_member()?;
+        let (mut bundle, mut spec) = self.parse(bundle).await?;
+
+        // Digests carry over from the previous revision, so this node must have applied it.
+        let state = self.state(!options.dry_run).await?;
+        caller.require(&state, Role::Deploy, Some(&spec.name))?;
+        precheck::check_revision(&state, &spec, &caller.rights)?;
+
+        let (mut notices, found) = self.pin(caller, &state, &mut spec, options.pull).await;
+        found?;
+        notices.extend(login_servers::pin(&state, &mut spec));
+
+        take_bytes(&mut bundle.contents);
+        if !options.dry_run {
+            let contents = &membership.blobs;
+            contents
+                .store_for(&state, &caller.identity, &mut spec)
+                .await?;
+            self.find_existing_volumes(caller, &state, &spec).await?;
+        }
+
+        let before = Arc::clone(&state);
+        let compare = move || {
+            let spec = bind(&before.files, &Arc::new(spec))?;
+            let old = before
+                .deployments
+                .get(&spec.name)
+                .filter(|deployment| !deployment.deleting);
+            let changes = view::changes(old.map(|old| old.spec().as_ref()), &spec);
+            Ok((spec, changes))
+        };
+        let (spec, changes) = self.ports.compute.run(compare).await?;
+
+        notices.extend(update_notices(&state, &spec));
+        notices.extend(self.data_notices(&state, &spec).await);
+        let users = membership.blobs.read(htpasswd::blobs(&spec)).await;
+        notices.extend(htpasswd::notices_of(&spec, &users));
+
+        let privileged = caller.rights.allow_privileged;
+        let command = Command::Apply {
+            bundle: Arc::new(bundle),
+            spec,
+            privileged,
+        };
+        let outcome = if options.dry_run {
+            let caller = caller.clone();
+            let now = self.ports.clock.now();
+            self.ports
+                .compute
+                .run(move || dry_run(&state, &caller, command, now))
+                .await?
+        } else {
+            membership.write(caller, command).await?
+        };
+
+        AppliedRevision::new(outcome, changes, notices)
+    }
+
+    async fn uploaded(&self) -> Result<BTreeSet<String>, Error> {
+        let membership = self.require_member()?;
+        Ok(membership.uploads.held().await)
+    }
+
+    async fn push_image(
+        &self,
+        image: PushedImage,
+        parts: Box<dyn Parts>,
+    ) -> Result<ImagePush, Error> {
+        self.push(image, parts).await
+    }
+
+    async fn pin_images(
+        &self,
+        caller: &Caller,
+        state: &ClusterState,
+        spec: &mut DeploymentSpec,
+        pull: bool,
+    ) -> Vec<String> {
+        // A plan reports missing images as notices instead of failing.
+        self.pin(caller, state, spec, pull).await.0
+    }
+}
+
+impl LocalControlPlane {
+    /// Parses manifests on a blocking thread, because large ones would delay heartbeats.
+    pub(super) async fn parse(&self, bundle: Bundle) -> Result<(Bundle, DeploymentSpec), Error> {
+        let read = move || {
+            let spec = parse(&bundle)?;
+            Ok((bundle, spec))
+        };
+        self.ports.compute.run(read).await
+    }
+}
+
+/// Applies a command to a copy of the state and returns its outcome.
+fn dry_run(
+    state: &ClusterState,
+    caller: &Caller,
+    command: Command,
+    now: Timestamp,
+) -> Result<Outcome, Error> {
+    let mut copy = state.clone();
+    let identity = caller.identity.clone();
+    let proposal = Proposal {
+        at: now,
+        identity,
+        author: Some(caller.author.clone()),
+        command,
+    };
+
+    apply(
+        &mut copy,
+        &Entry {
+            index: state.index + 1,
+            proposal,
+        },
+    )
+}

@@ -1,0 +1,220 @@
+//! API calls that set the store for backups of volumes, and restore from it.
+
+use std::time::Duration;
+
+use jaco_core::access::Caller;
+use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::{CopyStep, STORE_PASSWORD, SnapshotStore};
+use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::hash::hex;
+use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls, VolumeCalls};
+use jaco_core::secret::Secret;
+use jaco_core::volumes::restores::{self, RestoreRequest};
+use jaco_core::volumes::store::StoreRequest;
+use jaco_core::volumes::{backups, transfers, unprotected};
+
+use super::LocalControlPlane;
+use crate::services::copy_error::CopyError;
+use crate::services::snapshot_store::StoreService;
+use crate::services::store_files::StoreFiles;
+
+/// Maximum time that an apply waits for the store, which only adds notices.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl From<CopyError> for Error {
+    fn from(error: CopyError) -> Self {
+        match error {
+            CopyError::Refused(error) => error,
+            CopyError::Engine(_) => Self::new(ErrorCode::DockerError, error.to_string()),
+            _ => Self::new(
+                ErrorCode::VolumeCopyFailed,
+                format!("cannot read the store: {error}"),
+            ),
+        }
+    }
+}
+
+impl LocalControlPlane {
+    pub(super) async fn change_store(
+        &self,
+        caller: &Caller,
+        mut request: StoreRequest,
+    ) -> Result<Secret, Error> {
+        let membership = self.require_member()?;
+        SnapshotStore::check(&request.destination, request.password.as_deref())?;
+
+        let state = self.state(true).await?;
+        let sealer = &membership.sealer;
+        let current = state.volume_copies.store.as_ref();
+        let password = match (request.password.clone(), current) {
+            (Some(password), _) => password,
+            (None, Some(store)) if !request.is_new => {
+                let opened = sealer.open_text(STORE_PASSWORD, &store.password_sealed);
+                opened.map_err(Error::internal)?
+            }
+            (None, _) => self.ports.ids.secret().into(),
+        };
+
+        if let Destination::Bucket(bucket) = &mut request.destination {
+            bucket.secret_key_sealed = hex(&sealer.seal(SECRET_KEY, request.secret_key.as_bytes()));
+        }
+
+        let place = request.destination.to_string();
+        let unusable = |verb: &str, reason: CopyError| {
+            let message = format!("{} cannot {verb} {place}: {reason}", self.node());
+            Error::new(ErrorCode::ValidationFailed, message).with("field", "destination")
+        };
+
+        let store = &membership.store;
+        if !request.is_read_only {
+            let checked = store.check(&request.destination).await;
+            checked.map_err(|reason| unusable("write to", reason))?;
+        }
+
+        let recorded = backups::recorded(&state);
+        let probed = store
+            .probe(&request.destination, &password, &recorded)
+            .await;
+        let contents = probed.map_err(|reason| unusable("read", reason))?;
+        let is_same = current.is_some_and(|store| store.destination.to_string() == place);
+        request.check(contents, is_same && !recorded.is_empty())?;
+
+        if !request.is_read_only {
+            let written = write_settings(store, &request).await;
+            written.map_err(|reason| unusable("write to", reason))?;
+        }
+
+        let step = CopyStep::SetStore(SnapshotStore {
+            destination: request.destination,
+            password_sealed: hex(&sealer.seal(STORE_PASSWORD, password.as_bytes())),
+        });
+        membership
+            .write(caller, Command::VolumeCopies(step))
+            .await?;
+
+        // A change of the destination drops these records by itself.
+        for id in recorded.iter().filter(|_| request.is_new && is_same) {
+            membership
+                .member
+                .report_finding(id, &CopyFinding::BackupsGone)
+                .await;
+        }
+        Ok(password)
+    }
+
+    /// Returns the notices of an apply about data that it leaves behind or without a backup.
+    pub(super) async fn data_notices(
+        &self,
+        state: &ClusterState,
+        spec: &DeploymentSpec,
+    ) -> Vec<String> {
+        let mut notices = unprotected::replaced_volumes(state, spec);
+        let unprotected = unprotected::unprotected(state, spec);
+        notices.extend(unprotected.iter().map(unprotected::UnprotectedData::notice));
+
+        let new = backups::starting_empty(state, spec);
+        let membership = self.require_member().ok().filter(|_| !new.is_empty());
+        let Some(store) = membership.and_then(|member| member.store.open(&spec.name).ok()) else {
+            return notices;
+        };
+
+        let look_up = async {
+            for id in &new {
+                if matches!(StoreFiles(&store).has_snapshots(id).await, Ok(true)) {
+                    notices.push(backups::earlier_backups(spec, &id.1));
+                }
+            }
+        };
+        let _ = tokio::time::timeout(NOTICE_TIMEOUT, look_up).await;
+        notices
+    }
+
+    pub(super) async fn restore_one(
+        &self,
+        caller: &Caller,
+        request: &RestoreRequest,
+    ) -> Result<Vec<String>, Error> {
+        let name = &request.wanted.deployment;
+        transfers::find(&*self.state(true).await?, &request.wanted)?;
+        let history = self.snapshot_history(name).await?;
+
+        let state = self.state(true).await?;
+        let chosen = restores::choose(&state, &history, request)?;
+        let plan = restores::plan(&state, state.deployment(name)?.spec(), chosen, request)?;
+
+        if !request.is_preview {
+            self.write(caller, Command::VolumeCopies(plan.step)).await?;
+        }
+        Ok(plan.notices)
+    }
+
+    pub(super) async fn restore_all(
+        &self,
+        caller: &Caller,
+        request: &RestoreRequest,
+    ) -> Result<Vec<String>, Error> {
+        let name = &request.wanted.deployment;
+        let history = self.snapshot_history(name).await?;
+        let chosen = restores::choose(&*self.state(true).await?, &history, request)?;
+
+        let newest = chosen
+            .snapshots
+            .iter()
+            .max_by_key(|(_, snapshot)| snapshot.at);
+        let (volume, newest) = newest.ok_or_else(|| request.choice.not_found(name))?;
+
+        let store = &self.require_member()?.store;
+        let saved = store.deployment(name, volume, &newest.id).await?;
+        let (bundle, spec) = self.parse(saved.bundle()).await?;
+        if spec.name != *name {
+            let message = format!("these backups belong to deployment \"{}\"", spec.name);
+            return Err(Error::new(ErrorCode::BackupInvalid, message));
+        }
+
+        let state = self.state(true).await?;
+        let (values, mut notices) = saved.shared_values(&state, name);
+        notices.extend(transfers::without_snapshot(&spec, &chosen.snapshots));
+        let plan = restores::plan(&state, &spec, chosen, request)?;
+        notices.extend(plan.notices);
+        if request.is_preview {
+            return Ok(notices);
+        }
+
+        // The caller's write ID belongs to the apply.
+        let other = Caller {
+            write_id: None,
+            ..caller.clone()
+        };
+        for value in values {
+            self.set_file(&other, value.kind, value.name, value.bytes)
+                .await?;
+        }
+
+        let dry_run = DeployOptions {
+            dry_run: true,
+            pull: false,
+        };
+        self.deploy(&other, bundle.clone(), dry_run).await?;
+
+        // The transfers come first, so that no container starts before its data is there.
+        self.write(&other, Command::VolumeCopies(plan.step)).await?;
+        self.deploy(caller, bundle, DeployOptions::default())
+            .await?;
+        Ok(notices)
+    }
+}
+
+/// Writes the settings of a store, by which the other nodes also recognize it.
+async fn write_settings(store: &StoreService, request: &StoreRequest) -> Result<(), CopyError> {
+    let files = store.media.repositories(&request.destination)?;
+    let files = StoreFiles(&*files);
+
+    let mut settings = files.settings().await?.unwrap_or_default();
+    if let Some(min_age) = request.min_age {
+        settings.min_age_seconds = min_age.as_secs();
+    }
+    files.set_settings(&settings).await
+}

@@ -1,0 +1,300 @@
+//! API calls that list, back up, restore and remove volumes on the nodes that hold them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use jaco_core::access::{Caller, Role};
+use jaco_core::cluster::apply::volume_users;
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
+use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::{DeploymentName, NodeName};
+use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::node::containers;
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
+use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
+use jaco_core::secret::Secret;
+use jaco_core::view::volume::{VolumeList, VolumeRow};
+use jaco_core::volumes::restores::RestoreRequest;
+use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
+use jaco_core::volumes::{self, Wanted, ownership};
+
+use super::LocalControlPlane;
+
+/// Maximum time to wait for stopping containers to release a volume.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum time that an apply waits for a node's list of volumes.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[async_trait]
+impl VolumeCalls for LocalControlPlane {
+    async fn volumes(&self) -> Result<VolumeList, Error> {
+        let membership = self.require_member()?;
+        // Without a quorum, fall back to this node's copy of the state.
+        let state = match self.state(true).await {
+            Ok(state) => state,
+            Err(_) => self.state(false).await?,
+        };
+
+        let asked = state.nodes.keys().map(async |node| {
+            let volumes = match membership.node(node) {
+                Ok(node) => node.volumes().list().await,
+                Err(error) => Err(error.to_string()),
+            };
+            (node.clone(), volumes)
+        });
+
+        let mut list = VolumeList::default();
+        for (node, volumes) in join_all(asked).await {
+            match volumes {
+                Ok(volumes) => {
+                    let rows = volumes.into_iter().map(|volume| row(&state, &node, volume));
+                    list.volumes.extend(rows);
+                }
+                Err(reason) => drop(list.silent.insert(node, reason)),
+            }
+        }
+
+        let key = |row: &VolumeRow| (row.deployment.clone(), row.volume.clone(), row.node.clone());
+        list.volumes.sort_by_key(key);
+        Ok(list)
+    }
+
+    async fn read_volume(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        options: BackupOptions,
+    ) -> Result<Box<dyn Archive>, Error> {
+        let state = self.state(true).await?;
+        let list = self.volumes().await?;
+        let row = volumes::find(&state, &list, wanted)?.clone();
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Backup)
+            .await?;
+
+        let archive = volumes.read(&id, options.live).await;
+        let archive = archive.map_err(|reason| failed(&id, &reason))?;
+
+        if options.sealed {
+            let sealer = &self.require_member()?.sealer;
+            Ok(self
+                .ports
+                .crypto
+                .seal_archive(&**sealer, row.deployment.as_str(), archive))
+        } else {
+            Ok(archive)
+        }
+    }
+
+    async fn fill_volume(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+        archive: Box<dyn Archive>,
+    ) -> Result<VolumeRow, Error> {
+        let membership = self.require_member()?;
+        let state = self.state(true).await?;
+
+        let client = caller.clone();
+        let seen = Arc::clone(&state);
+        let may_open = Box::new(move |owner: &str| {
+            let owner = DeploymentName::new(owner);
+            client.require(&seen, Role::Deploy, Some(&owner)).is_ok()
+        });
+        let (archive, check_decryption) =
+            self.ports
+                .crypto
+                .open_archive(Arc::clone(&membership.sealer), may_open, archive);
+
+        let (node, key, volume) = volumes::destination(&state, wanted)?;
+        let row = VolumeRow {
+            deployment: wanted.deployment.clone(),
+            engine_name: volume.engine_name.clone(),
+            used_by: Vec::new(),
+            volume: key,
+            node,
+        };
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Restore)
+            .await?;
+
+        let volume = containers::owned(
+            &membership.member.cluster,
+            &row.deployment,
+            &row.volume,
+            &volume,
+        );
+        let filled = volumes.fill(&id, &volume, archive).await;
+        // A failed decryption also fails the fill, and is the more precise error.
+        check_decryption()?;
+        filled.map_err(|reason| failed(&id, &reason))?;
+
+        self.record_held(caller, id, true).await?;
+        Ok(row)
+    }
+
+    async fn remove_volume(&self, caller: &Caller, wanted: &Wanted) -> Result<VolumeRow, Error> {
+        let state = self.state(true).await?;
+        let list = self.volumes().await?;
+        let row = match volumes::find(&state, &list, wanted) {
+            Ok(row) => row.clone(),
+            Err(_) if let Some(lost) = volumes::lost(&state, wanted) => {
+                return self.accept_loss(caller, lost).await;
+            }
+            Err(error) => volumes::only_recorded(&state, &list, wanted).ok_or(error)?,
+        };
+
+        let (id, volumes) = self
+            .grant_access(caller, &row, VolumeAccess::Remove)
+            .await?;
+        let removed = volumes.remove(&id).await;
+        removed.map_err(|reason| failed(&id, &reason))?;
+
+        self.record_held(caller, id, false).await?;
+        Ok(row)
+    }
+
+    async fn set_store(&self, caller: &Caller, request: StoreRequest) -> Result<Secret, Error> {
+        self.change_store(caller, request).await
+    }
+
+    async fn snapshot_history(&self, name: &DeploymentName) -> Result<SnapshotHistory, Error> {
+        Ok(self.require_member()?.store.snapshots(name).await?)
+    }
+
+    async fn restore_from_store(
+        &self,
+        caller: &Caller,
+        request: &RestoreRequest,
+    ) -> Result<Vec<String>, Error> {
+        if request.wanted.key.is_empty() {
+            self.restore_all(caller, request).await
+        } else {
+            self.restore_one(caller, request).await
+        }
+    }
+}
+
+impl LocalControlPlane {
+    /// Records which nodes already have the new volumes of a deployment, so that its services start
+    /// where their data is.
+    pub(super) async fn find_existing_volumes(
+        &self,
+        caller: &Caller,
+        state: &ClusterState,
+        spec: &DeploymentSpec,
+    ) -> Result<(), Error> {
+        let new = ownership::unrecorded(state, spec);
+        if new.is_empty() {
+            return Ok(());
+        }
+
+        let membership = self.require_member()?;
+        let live = state.nodes.values().filter(|node| node.is_live());
+        let lists = live.map(async |node| {
+            let volumes = membership.node(&node.name).ok()?.volumes();
+            let listed = tokio::time::timeout(LIST_TIMEOUT, volumes.list()).await;
+            let rows = listed.ok()?.ok()?.into_iter();
+            let ids: Vec<_> = rows
+                .map(|volume| row(state, &node.name, volume).id())
+                .collect();
+            Some(ids)
+        });
+        let lists = join_all(lists.collect::<Vec<_>>()).await;
+        let found: Vec<VolumeId> = lists.into_iter().flatten().flatten().collect();
+
+        for id in found {
+            if id.deployment == spec.name && new.contains(id.volume.as_str()) {
+                self.record_held(caller, id, true).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Clears the record of a lost volume, so that its services start without the data.
+    async fn accept_loss(&self, caller: &Caller, lost: VolumeRow) -> Result<VolumeRow, Error> {
+        // The log accepts only members, and the volume's own node is gone.
+        let here = VolumeRow {
+            node: self.require_member()?.member.name.clone(),
+            ..lost.clone()
+        };
+
+        let (id, _) = self
+            .grant_access(caller, &here, VolumeAccess::Remove)
+            .await?;
+        self.record_held(caller, id, false).await?;
+        Ok(lost)
+    }
+
+    /// Commits the fact that a node now holds a volume, or no longer holds it.
+    async fn record_held(&self, caller: &Caller, id: VolumeId, is_held: bool) -> Result<(), Error> {
+        let caller = Caller {
+            // The caller's write ID belongs to its main write, not to this one.
+            write_id: None,
+            ..caller.clone()
+        };
+        let command = Command::VolumeHeld { id, is_held };
+        let membership = self.require_member()?;
+        membership.write(&caller, command).await.map(drop)
+    }
+
+    /// Commits a grant of access to a volume. The node that holds the volume checks the log for it.
+    async fn grant_access(
+        &self,
+        caller: &Caller,
+        row: &VolumeRow,
+        access: VolumeAccess,
+    ) -> Result<(VolumeId, Arc<dyn NodeVolumes>), Error> {
+        let membership = self.require_member()?;
+        let id = row.id();
+        let released = self.when_released(&id);
+        // After a timeout, the write below fails with an error that lists the volume's users.
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
+
+        let command = Command::Volume {
+            id: id.clone(),
+            access,
+        };
+        membership.write(caller, command).await?;
+
+        let volumes = membership
+            .node(&row.node)
+            .map_err(Error::internal)?
+            .volumes();
+        Ok((id, volumes))
+    }
+
+    /// Waits for containers that are stopping, so that a backup includes their last writes.
+    async fn when_released(&self, id: &VolumeId) -> Result<(), Error> {
+        let mut state = self.state(true).await?;
+        while volumes::is_being_released(&state, id) {
+            self.changed_after(state.index).await;
+            state = self.state(false).await?;
+        }
+        Ok(())
+    }
+}
+
+fn row(state: &ClusterState, node: &NodeName, volume: LocalVolume) -> VolumeRow {
+    let mut row = VolumeRow {
+        deployment: volume.deployment,
+        volume: volume.key,
+        node: node.clone(),
+        engine_name: volume.name,
+        used_by: Vec::new(),
+    };
+
+    let id = row.id();
+    let users = volume_users(state, &id);
+    row.used_by = users.into_iter().cloned().collect();
+    row
+}
+
+fn failed(id: &VolumeId, reason: &str) -> Error {
+    let message = format!("volume {} on {}: {reason}", id.volume, id.node);
+    Error::new(ErrorCode::DockerError, message)
+}

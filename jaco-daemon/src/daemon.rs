@@ -1,0 +1,141 @@
+//! The life of one daemon: startup, resuming its membership and shutdown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use jaco_core::ports::ControlPlane;
+use tokio::time::timeout;
+
+use crate::config::Config;
+use crate::control_plane::LocalControlPlane;
+use crate::ports::DaemonPorts;
+use crate::storage::MemberStorage;
+use crate::supervisor::{StopReason, Supervisor};
+use crate::{identity, stalled};
+
+/// Time that in-flight requests get to finish at shutdown. The service manager waits 90 s.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
+/// Maximum time for each other step of the shutdown.
+const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A running daemon. Dropping it cancels its loops at once; containers keep running.
+pub struct Daemon {
+    control_plane: Arc<LocalControlPlane>,
+    supervisor: Arc<Supervisor>,
+}
+
+impl Daemon {
+    /// Starts a daemon on the current tokio runtime. If its data directory belongs to a member, it
+    /// resumes that membership. Otherwise it waits for a call that forms or joins a cluster.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the data directory or the state key cannot be read, or a port cannot be opened.
+    pub async fn start(ports: DaemonPorts, config: Config) -> anyhow::Result<Self> {
+        identity::prepare(&config)
+            .with_context(|| format!("prepare {}", config.data_dir.display()))?;
+
+        let config = Arc::new(config);
+        let supervisor = Supervisor::new(&config.data_dir, Arc::clone(&ports.clock));
+        let daemon = Self {
+            control_plane: LocalControlPlane::new(
+                ports.clone(),
+                Arc::clone(&config),
+                Arc::clone(&supervisor),
+            ),
+            supervisor,
+        };
+
+        if identity::exists(&config) {
+            daemon.resume(&ports, &config).await?;
+        } else {
+            tracing::info!(
+                subsystem = "cluster",
+                "this node is not part of a cluster yet"
+            );
+        }
+        Ok(daemon)
+    }
+
+    /// Returns the API. Its caller is trusted: the gRPC server authenticates clients, and checks
+    /// their right to a call, before it gets here.
+    pub fn control_plane(&self) -> Arc<dyn ControlPlane> {
+        Arc::clone(&self.control_plane) as _
+    }
+
+    /// Returns the supervisor, for servers that should start and stop with the daemon.
+    pub fn supervisor(&self) -> &Arc<Supervisor> {
+        &self.supervisor
+    }
+
+    /// Waits until a member has isolated its containers. Any other daemon is ready at once.
+    pub async fn ready(&self) {
+        if let Some(member) = self.control_plane.membership() {
+            member.signals.wait_for_isolation().await;
+        }
+    }
+
+    /// Watches the loops until the daemon must stop. Calls `on_progress` after each check that
+    /// requires no restart, which can feed a watchdog. A hung loop is detected only while this
+    /// runs.
+    pub async fn supervise(&self, on_progress: impl Fn()) -> StopReason {
+        tokio::select! {
+            reason = self.supervisor.stop_reason() => reason,
+            () = self.supervisor.until_restart(on_progress) => StopReason::LoopCrashed,
+        }
+    }
+
+    /// Resumes paused containers, drains the ingress, closes the log and ends all loops.
+    pub async fn shut_down(self) {
+        tracing::info!(
+            subsystem = "cluster",
+            "shutting down; containers keep running"
+        );
+
+        if let Some(member) = self.control_plane.membership() {
+            let _ = timeout(SHUTDOWN_STEP_TIMEOUT, member.volumes.end_pauses()).await;
+            member.ingress.leave(SHUTDOWN_GRACE).await;
+            let _ = timeout(SHUTDOWN_STEP_TIMEOUT, member.consensus.shutdown()).await;
+        }
+
+        self.supervisor.cancel_all();
+        let _ = timeout(SHUTDOWN_STEP_TIMEOUT, self.supervisor.all_ended()).await;
+
+        // Adapters may wait for their threads when they are dropped.
+        let dropped = tokio::task::spawn_blocking(move || drop(self));
+        let _ = timeout(SHUTDOWN_STEP_TIMEOUT, dropped).await;
+    }
+
+    async fn resume(&self, ports: &DaemonPorts, config: &Arc<Config>) -> anyhow::Result<()> {
+        let file = config.state_key.display();
+        let state_keys = identity::load_state_keys(config, ports.host.user())
+            .with_context(|| format!("read {file}"))?;
+        anyhow::ensure!(!state_keys.is_empty(), "the state key {file} is missing");
+
+        let keyring = ports.crypto.keyring(&state_keys);
+        let identity = identity::load(config, &*keyring).context("read this node's identity")?;
+
+        if let Err(error) = ports.host.check_disk() {
+            self.control_plane.refuse_all_calls(error);
+            stalled::begin(&self.supervisor, ports, config, &identity, keyring).await;
+
+            let recovery = stalled::wait_for_disk_space(Arc::clone(&ports.host));
+            self.supervisor
+                .stop_after("disk", StopReason::DiskRecovered, recovery);
+            return Ok(());
+        }
+
+        let storage = MemberStorage::open(ports, config, &identity, &state_keys).await?;
+        self.control_plane.activate(identity, storage).await?;
+
+        tracing::info!(subsystem = "cluster", "resumed cluster membership");
+        Ok(())
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        self.supervisor.cancel_all();
+    }
+}

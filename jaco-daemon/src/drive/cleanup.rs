@@ -1,0 +1,60 @@
+//! Cleanup drivers: periodically remove unused images and obsolete unnamed volumes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::node::health::intervals::{
+    IMAGES_INTERVAL, OBSOLETE_VOLUMES_INTERVAL, RESYNC_INTERVAL,
+};
+use jaco_core::node::health::supervision::TASK_DEADLINE;
+use jaco_core::ports::RuntimeError;
+
+use crate::member::LocalMember;
+use crate::services::images::ImageService;
+use crate::services::unnamed_volumes::NodeUnnamedVolumes;
+use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake};
+
+pub(super) struct ImageLoop {
+    pub(super) images: Arc<ImageService>,
+}
+
+#[async_trait]
+impl Reconciler for ImageLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        reads: Reads::CurrentState,
+        deadline: TASK_DEADLINE,
+        retry_after: RESYNC_INTERVAL,
+        ..LoopSpec::new("images", "runtime")
+    };
+    type Error = RuntimeError;
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, RuntimeError> {
+        self.images.remove_expired().await?;
+        Ok(IMAGES_INTERVAL)
+    }
+}
+
+pub(super) struct VolumeLoop {
+    pub(super) member: LocalMember,
+    pub(super) unnamed: Arc<NodeUnnamedVolumes>,
+}
+
+#[async_trait]
+impl Reconciler for VolumeLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        reads: Reads::CurrentState,
+        deadline: TASK_DEADLINE,
+        ..LoopSpec::new("volumes", "runtime")
+    };
+    type Error = RuntimeError;
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, RuntimeError> {
+        self.unnamed.recover(&self.member).await?;
+        self.unnamed.remove_obsolete(&self.member.state()).await;
+        Ok(OBSOLETE_VOLUMES_INTERVAL)
+    }
+}

@@ -1,0 +1,179 @@
+//! Firewall driver: keeps the nftables table in sync with the state and reports the isolation
+//! status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::node::Isolation;
+use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::node::health::intervals::{
+    FIREWALL_DEBOUNCE, FIREWALL_RETRY_AFTER, RESYNC_INTERVAL,
+};
+use jaco_core::node::network::firewall::{self, FirewallStep, LocalFirewallInputs, Ruleset};
+use jaco_core::node::network::forwarding::{AddressForward, forwards};
+use jaco_core::ports::{Firewall, HostError};
+
+use super::resync::Resync;
+use crate::member::LocalMember;
+use crate::ports::LocalHost;
+use crate::services::hosts::Hosts;
+use crate::signals::Signals;
+use crate::supervisor::{LoopSpec, Reads, Reconciler};
+
+/// Time that the previous run's table stays in place while no leader is known.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct FirewallLoop {
+    pub(super) member: LocalMember,
+    pub(super) configured: LocalFirewallInputs,
+    pub(super) facts: Arc<dyn LocalHost>,
+    pub(super) firewall: Arc<dyn Firewall>,
+    pub(super) hosts: Arc<Hosts>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) resync: Resync,
+    /// The table that was last loaded and read back.
+    pub(super) verified: Option<Ruleset>,
+    /// True if another program may have changed the table since then.
+    pub(super) is_suspect: bool,
+    /// The forwards for which misdirected flows were last forgotten.
+    pub(super) redirected: Option<Vec<AddressForward>>,
+}
+
+#[async_trait]
+impl Reconciler for FirewallLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        reads: Reads::CurrentState,
+        retry_after: FIREWALL_RETRY_AFTER,
+        ..LoopSpec::new("firewall", "firewall")
+    };
+    type Error = HostError;
+
+    async fn prepare(&mut self) {
+        if tokio::time::timeout(LEADER_TIMEOUT, self.member.caught_up())
+            .await
+            .is_err()
+        {
+            self.load_permissive_table().await;
+        }
+    }
+
+    async fn woken(&mut self) {
+        self.firewall.changed().await;
+        self.is_suspect = true;
+        tokio::time::sleep(FIREWALL_DEBOUNCE).await;
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, HostError> {
+        if self.resync.is_due() {
+            self.hosts.refresh();
+            self.is_suspect = true;
+        }
+
+        let local = self.member.local_rules(&self.configured);
+        let hosts = self.hosts.addresses(state).await;
+        let Some(wanted) = firewall::desired(state, &local, |host| hosts.get(host).copied()) else {
+            return Ok(RESYNC_INTERVAL);
+        };
+        let wanted = self.with_forwards(wanted, state);
+
+        if std::mem::take(&mut self.is_suspect) || self.verified.as_ref() != Some(&wanted) {
+            let isolation = firewall::isolation(&self.load(&wanted).await);
+            self.signals.set_isolation(isolation.clone());
+            if let Isolation::Unavailable { reason, .. } = isolation {
+                self.verified = None;
+                self.signals.isolated_at.send_replace(None);
+                return Err(HostError::Failed(reason));
+            }
+            self.verified = Some(wanted);
+        }
+
+        self.signals.isolated_at.send_replace(Some(state.index));
+        self.forget_misdirected_flows(state).await;
+
+        // Ports opened for an unknown leader must close soon after a leader is known, even if the
+        // state does not change.
+        Ok(if local == self.configured {
+            self.resync.left()
+        } else {
+            FIREWALL_RETRY_AFTER
+        })
+    }
+}
+
+impl FirewallLoop {
+    fn with_forwards(&self, table: Ruleset, state: &ClusterState) -> Ruleset {
+        let table = table.with_forwards(state, &self.member.name);
+        if self.facts.has_bridge_netfilter() {
+            table
+        } else {
+            table.with_masqueraded_forwards()
+        }
+    }
+
+    async fn forget_misdirected_flows(&mut self, state: &ClusterState) {
+        let Some(cluster) = &state.cluster else {
+            return;
+        };
+
+        let forwards = forwards(state, &self.member.name);
+        if self.redirected.as_ref() == Some(&forwards) {
+            return;
+        }
+
+        let redirected = self
+            .firewall
+            .forget_misdirected_flows(&forwards, cluster.ipam_pool);
+        if let Err(error) = redirected.await {
+            tracing::warn!(subsystem = "firewall", %error, "failed to forget old flows");
+        }
+        self.redirected = Some(forwards);
+    }
+
+    /// Loads the last known table with the control plane open. The current leader may have joined
+    /// while this node was down, and must be able to reach it.
+    async fn load_permissive_table(&self) {
+        let state = self.member.state();
+        let hosts = self.hosts.addresses(&state).await;
+        let resolve = |host: &str| hosts.get(host).copied();
+        let local = self.configured.clone().without_known_leader();
+
+        // With no networks there is nothing to filter, but the previous run's table may still be
+        // loaded.
+        let open = firewall::desired(&state, &local, resolve)
+            .map(|table| self.with_forwards(table, &state))
+            .unwrap_or_default();
+
+        if let Err(error) = self.firewall.replace(&open).await {
+            tracing::warn!(subsystem = "firewall", %error, "failed to open the control-plane \
+                ports");
+        }
+    }
+
+    /// Loads the table unless it is already correct. Returns the remaining differences.
+    async fn load(&self, wanted: &Ruleset) -> Result<Vec<String>, HostError> {
+        let found = self.firewall.observe().await?;
+        let step = firewall::step(wanted, self.verified.as_ref(), &found);
+        if step == FirewallStep::Nothing {
+            return Ok(Vec::new());
+        }
+
+        self.firewall.replace(wanted).await?;
+        let left = wanted.differences(&self.firewall.observe().await?);
+
+        if let FirewallStep::Repair(diff) = step
+            && left.is_empty()
+        {
+            tracing::warn!(
+                subsystem = "firewall",
+                ?diff,
+                "nftables table was modified externally; restored"
+            );
+            let node = self.member.name.clone();
+            self.member
+                .write(Command::IsolationRepaired { node, diff })
+                .await;
+        }
+        Ok(left)
+    }
+}

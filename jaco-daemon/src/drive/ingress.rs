@@ -1,0 +1,112 @@
+//! Ingress driver: publishes this node's route table when it changes.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::manifest::spec::Content;
+use jaco_core::node::health::intervals::RESYNC_INTERVAL;
+use jaco_core::node::health::supervision::COMPUTE_DEADLINE;
+use jaco_core::node::ingress::{self, RouteTable};
+use jaco_core::ports::{BlobStore, IngressProxy};
+
+use crate::member::LocalMember;
+use crate::signals::Signals;
+use crate::supervisor::{LoopSpec, Reconciler};
+
+/// The delay before looking again for a blob that the blob driver is still fetching.
+const BLOB_RETRY_AFTER: Duration = Duration::from_millis(100);
+
+pub(super) struct IngressLoop {
+    pub(super) member: LocalMember,
+    pub(super) ingress: Arc<dyn IngressProxy>,
+    pub(super) signals: Arc<Signals>,
+    pub(super) published: Option<Arc<RouteTable>>,
+    /// `None` if the store could not be opened on a full disk.
+    pub(super) store: Option<Arc<dyn BlobStore>>,
+    /// The users and error pages of the routes, by hash.
+    pub(super) blobs: BTreeMap<String, Arc<Content>>,
+    pub(super) was_cut_off: bool,
+    /// Listener failures that have already been logged, as (address, reason).
+    pub(super) failed: Vec<(String, String)>,
+}
+
+impl IngressLoop {
+    /// Adds the blobs that the table needs to it. Returns false if some are not on this node yet.
+    async fn load_blobs(&mut self, table: &mut RouteTable) -> bool {
+        let needed = table.needed_blobs();
+        self.blobs.retain(|hash, _| needed.contains(hash));
+
+        for hash in &needed {
+            if !self.blobs.contains_key(hash)
+                && let Some(store) = &self.store
+                && let Ok(Some(bytes)) = store.get(hash).await
+            {
+                let content = Arc::new(Content::of(bytes));
+                self.blobs.insert(hash.clone(), content);
+            }
+        }
+
+        table.add_blobs(&self.blobs);
+        self.blobs.len() == needed.len()
+    }
+}
+
+#[async_trait]
+impl Reconciler for IngressLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        deadline: COMPUTE_DEADLINE,
+        ..LoopSpec::new("ingress", "ingress")
+    };
+    type Error = Infallible;
+
+    async fn prepare(&mut self) {
+        // Connections to other nodes hang if they are opened before the mesh is up.
+        self.signals.mesh_restored.notified().await;
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let hears_leader = self.member.consensus.status().leader.is_some();
+        let is_cut_off = ingress::is_cut_off(state, hears_leader, self.member.clock.now());
+        let mut table = ingress::table(state, &self.member.name);
+        let is_complete = self.load_blobs(&mut table).await;
+
+        if is_cut_off {
+            table = table.without_tls();
+        }
+        if is_cut_off && !self.was_cut_off {
+            tracing::error!(
+                subsystem = "ingress",
+                "no contact with a quorum for a day; stopped serving TLS domains on this node. \
+                 Bring the other members back, or delete this node's data if it has left the \
+                 cluster"
+            );
+        }
+        self.was_cut_off = is_cut_off;
+
+        let table = Arc::new(table);
+        if self.published.as_ref() != Some(&table) {
+            self.ingress.publish(Arc::clone(&table));
+            self.published = Some(table);
+        }
+        self.signals.routed_at.send_replace(state.index);
+
+        let failed = self.ingress.failed_listeners();
+        for (address, reason) in failed
+            .iter()
+            .filter(|listener| !self.failed.contains(*listener))
+        {
+            tracing::error!(subsystem = "ingress", address, reason, "failed to listen");
+        }
+        self.failed = failed;
+
+        Ok(if is_complete {
+            RESYNC_INTERVAL
+        } else {
+            BLOB_RETRY_AFTER
+        })
+    }
+}

@@ -1,0 +1,389 @@
+//! Drivers: the loops that bring this node in line with the cluster state.
+//!
+//! Each pass of a driver takes a snapshot of the state, calls `jaco_core` for a decision, acts
+//! through ports and reports the result. This module wires each driver to its ports. Every member
+//! runs all of them, but `scheduler`, `membership`, `certs` and `notify` act only on the leader. A
+//! member that starts with a full disk runs only `dns`, `mesh` and `ingress`.
+//!
+//! A driver implements `Reconciler`. Its `LoopSpec` sets what wakes it and how long a pass may run
+//! without progress. The supervisor retries a failed pass with back-off, and requests a restart of
+//! the daemon if one panics or hangs. Slow work, such as a pull or a volume copy, runs in a
+//! supervised task.
+//!
+//! # Invariants
+//!
+//! - A pass derives its work from the state, not from the event that woke it. A driver can
+//!   therefore skip intermediate states, and the next pass makes up for a lost report.
+//! - The state on disk may be stale after a restart. Drivers that remove containers, networks or
+//!   volumes declare `Reads::CurrentState`, which delays their first pass until it has caught up.
+//! - Loops wait for each other through the state or, on one node, through `Signals`.
+//!
+//! # Example: starting a replica
+//!
+//! 1. On the leader, `scheduler` commits a step that places a replica on node `b`.
+//! 2. On `b`, the new state wakes `runtime`, which finds a replica without a container and spawns a
+//!    task. The task fetches the image and the files, waits for the volumes and creates the
+//!    bridges.
+//! 3. The same state wakes `firewall` and `dns`. Each updates its tables, and publishes the log
+//!    index that it has reached in `Signals`.
+//! 4. The task waits for both signals, so that the container is isolated and can resolve names from
+//!    the beginning. Then it starts the container.
+//! 5. `runtime` observes the container and commits `Observe`. Once the replica is ready, `ingress`
+//!    on every node routes to it.
+//!
+//! If the daemon on `b` restarts before the container exists, its first pass begins again at step
+//! 2.
+
+mod audit;
+mod backups;
+mod blobs;
+mod cert_demand;
+mod cert_records;
+mod certs;
+mod cleanup;
+mod clock;
+mod dns;
+mod firewall;
+mod heartbeat;
+mod ingress;
+mod keys;
+mod leases;
+mod logs;
+mod membership;
+mod mesh;
+mod network;
+mod notify;
+mod published;
+mod rate_limits;
+mod resync;
+mod runtime;
+mod scheduler;
+mod usage;
+mod volume_copies;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jaco_core::node::health::engine_watch::EngineWatch;
+use jaco_core::ports::BlobStore;
+use jaco_core::time::Timestamp;
+
+use crate::components::NodeComponents;
+use crate::storage::MemberStorage;
+use crate::supervisor::{Supervisor, TaskSet, without_deadline};
+use resync::Resync;
+
+/// Starts every loop of a member.
+pub(crate) fn start(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
+    start_front_ends(supervisor, node, Some(Arc::clone(&storage.blobs.store)));
+    start_leader_loops(supervisor, node);
+    start_container_loops(supervisor, node, storage);
+    start_reporting_loops(supervisor, node, storage);
+    start_storage_loops(supervisor, storage);
+    start_copy_loops(supervisor, node, storage);
+}
+
+/// Starts the loops that serve clients and containers. They work without a writable disk.
+pub(crate) fn start_front_ends(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    store: Option<Arc<dyn BlobStore>>,
+) {
+    let member = &node.member;
+    let dns = dns::DnsLoop {
+        node: member.name.clone(),
+        config: Arc::clone(&node.config),
+        dns: Arc::clone(&node.ports.network.dns),
+        signals: Arc::clone(&node.signals),
+        published: None,
+    };
+    supervisor.spawn_loop(member, dns);
+
+    let mesh = mesh::MeshLoop {
+        member: member.clone(),
+        mesh: Arc::clone(&node.ports.network.mesh),
+        host: Arc::clone(&node.ports.network.host),
+        hosts: Arc::clone(&node.hosts),
+        signals: Arc::clone(&node.signals),
+        resync: Resync::new(),
+        applied: None,
+    };
+    supervisor.spawn_loop(member, mesh);
+
+    let ingress = ingress::IngressLoop {
+        member: member.clone(),
+        ingress: Arc::clone(&node.ports.ingress.proxy),
+        signals: Arc::clone(&node.signals),
+        published: None,
+        store,
+        blobs: Default::default(),
+        was_cut_off: false,
+        failed: Vec::new(),
+    };
+    supervisor.spawn_loop(member, ingress);
+}
+
+/// Starts the loops that act only while this node is the leader.
+fn start_leader_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents) {
+    let member = &node.member;
+    let scheduler = scheduler::SchedulerLoop {
+        member: member.clone(),
+        config: Arc::clone(&node.config),
+        meter: Arc::clone(&node.ports.health.meter),
+        tracer: Arc::clone(&node.ports.health.tracer),
+        planner: Default::default(),
+    };
+    supervisor.spawn_loop(member, scheduler);
+
+    let membership = membership::MembershipLoop {
+        member: member.clone(),
+        unreachable_after: node.config.node_unreachable_after,
+        caught_up: Default::default(),
+    };
+    supervisor.spawn_loop(member, membership);
+
+    let cert = certs::CertLoop {
+        issuer: Arc::new(certs::CertIssuer {
+            member: member.clone(),
+            authority: Arc::clone(&node.ports.ingress.authority),
+            records: cert_records::ChallengeRecords::new(
+                node.config.acme.zones.clone(),
+                node.ports.ingress.dns_providers.clone(),
+                Arc::clone(&node.ports.ingress.lookup),
+            ),
+            lookup: Arc::clone(&node.ports.ingress.lookup),
+            web: Arc::clone(&node.ports.ingress.web),
+            sealer: Arc::clone(&node.sealer),
+            meter: Arc::clone(&node.ports.health.meter),
+        }),
+        settings: node.config.acme.settings.clone(),
+        tasks: TaskSet::new(supervisor, "cert_order"),
+        warned: Default::default(),
+    };
+    supervisor.spawn_loop(member, cert);
+
+    let notify = notify::NotifyLoop {
+        member: member.clone(),
+        notifier: Arc::clone(&node.notifier),
+        tasks: TaskSet::new(supervisor, "notify_delivery"),
+        watch: None,
+    };
+    supervisor.spawn_loop(member, notify);
+}
+
+fn start_container_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+) {
+    let member = &node.member;
+    let shared = Arc::default();
+    let engine_event = runtime::EngineEventLoop {
+        member: member.clone(),
+        runtime: Arc::clone(&node.ports.containers.runtime),
+        shared: Arc::clone(&shared),
+        events: None,
+    };
+    supervisor.spawn_loop(member, engine_event);
+
+    let runtime = runtime::RuntimeLoop {
+        tasks: Arc::new(runtime::ReplicaTasks {
+            member: member.clone(),
+            config: Arc::clone(&node.config),
+            shared,
+            facts: Arc::clone(&node.facts),
+            supervisor: Arc::clone(supervisor),
+            signals: Arc::clone(&node.signals),
+            runtime: Arc::clone(&node.ports.containers.runtime),
+            logs: Arc::clone(&node.ports.containers.logs),
+            archiver: Arc::clone(&node.archiver),
+            system: Arc::clone(&node.ports.health.system),
+            meter: Arc::clone(&node.ports.health.meter),
+            images: Arc::clone(&node.images),
+            tracer: Arc::clone(&node.ports.health.tracer),
+            blobs: Arc::clone(&storage.blobs),
+            bridges: Arc::clone(&node.bridges),
+            volumes: Arc::clone(&node.volumes),
+            unnamed: Arc::clone(&node.unnamed),
+            locks: Arc::clone(&node.locks),
+            guard: Arc::clone(&node.ports.volumes.guard),
+        }),
+        reported_term: 0,
+        booted_at: booted_at(node),
+    };
+    supervisor.spawn_loop(member, runtime);
+
+    let log = logs::LogLoop {
+        archiver: Arc::clone(&node.archiver),
+    };
+    supervisor.spawn_loop(member, log);
+
+    let network = network::NetworkLoop {
+        member: member.clone(),
+        bridges: Arc::clone(&node.bridges),
+        resync: Resync::new(),
+        applied: None,
+    };
+    supervisor.spawn_loop(member, network);
+
+    let firewall = firewall::FirewallLoop {
+        member: member.clone(),
+        configured: node.config.local_rules(),
+        firewall: Arc::clone(&node.ports.network.firewall),
+        hosts: Arc::clone(&node.hosts),
+        signals: Arc::clone(&node.signals),
+        resync: Resync::new(),
+        verified: None,
+        facts: Arc::clone(&node.facts),
+        is_suspect: true,
+        redirected: None,
+    };
+    supervisor.spawn_loop(member, firewall);
+
+    let image = cleanup::ImageLoop {
+        images: Arc::clone(&node.images),
+    };
+    supervisor.spawn_loop(member, image);
+
+    let volume = cleanup::VolumeLoop {
+        member: member.clone(),
+        unnamed: Arc::clone(&node.unnamed),
+    };
+    supervisor.spawn_loop(member, volume);
+
+    let volumes = Arc::clone(&node.volumes);
+    // No deadline: recovery retries for as long as Docker is down.
+    let recovery = without_deadline(async move { volumes.clean_up().await });
+    supervisor.spawn_task("volume_recovery", "", recovery);
+}
+
+fn start_reporting_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+) {
+    let member = &node.member;
+    let heartbeat = heartbeat::HeartbeatLoop {
+        engine: EngineWatch::new(node.config.node_unreachable_after),
+        member: member.clone(),
+        config: Arc::clone(&node.config),
+        runtime: Arc::clone(&node.ports.containers.runtime),
+        ingress: Arc::clone(&node.ports.ingress.proxy),
+        keys: Arc::clone(&storage.keys),
+        supervisor: Arc::clone(supervisor),
+        signals: Arc::clone(&node.signals),
+        network: node.signals.network.subscribe(),
+        key_hash: node.key_hash.clone(),
+        facts: Arc::clone(&node.facts),
+        host: Default::default(),
+    };
+    supervisor.spawn_loop(member, heartbeat);
+
+    let published = published::PublishedLoop {
+        member: member.clone(),
+        ingress: Arc::clone(&node.ports.ingress.proxy),
+        dns: Arc::clone(&node.ports.network.dns),
+        signals: Arc::clone(&node.signals),
+    };
+    supervisor.spawn_loop(member, published);
+
+    let usage = usage::UsageLoop {
+        member: member.clone(),
+        interval: node.config.node_status_interval,
+        system: Arc::clone(&node.ports.health.system),
+        runtime: Arc::clone(&node.ports.containers.runtime),
+        ingress: Arc::clone(&node.ports.ingress.proxy),
+        earlier: None,
+    };
+    supervisor.spawn_loop(member, usage);
+
+    let rate_limit = rate_limits::RateLimitLoop {
+        node: member.name.clone(),
+        ingress: Arc::clone(&node.ports.ingress.proxy),
+        dial: Arc::clone(&storage.link.dial),
+        reported_at: None,
+    };
+    supervisor.spawn_loop(member, rate_limit);
+
+    let cert_demand = cert_demand::CertDemandLoop {
+        requester: Arc::new(cert_demand::CertRequester {
+            member: member.clone(),
+            ingress: Arc::clone(&node.ports.ingress.proxy),
+            web: Arc::clone(&node.ports.ingress.web),
+            signals: Arc::clone(&node.signals),
+        }),
+        supervisor: Arc::clone(supervisor),
+        host: None,
+    };
+    supervisor.spawn_loop(member, cert_demand);
+
+    let clock = clock::ClockLoop {
+        clock: Arc::clone(&member.clock),
+        signals: Arc::clone(&node.signals),
+        offset: Default::default(),
+        seen: None,
+    };
+    supervisor.spawn_loop(member, clock);
+
+    let audit = audit::AuditLoop {
+        logged: member.state().index,
+    };
+    supervisor.spawn_loop(member, audit);
+}
+
+/// Returns the time at which the host started, or the epoch if that is unknown.
+fn booted_at(node: &NodeComponents) -> Timestamp {
+    let uptime = node.ports.volumes.helpers.uptime().unwrap_or(Duration::MAX);
+    node.member.clock.now() - uptime
+}
+
+fn start_storage_loops(supervisor: &Arc<Supervisor>, storage: &MemberStorage) {
+    let member = &storage.link.member;
+    let key = keys::KeyLoop {
+        keys: Arc::clone(&storage.keys),
+    };
+    supervisor.spawn_loop(member, key);
+
+    let blob = blobs::BlobLoop {
+        blobs: Arc::clone(&storage.blobs),
+        uploads: storage.uploads.clone(),
+        resync: Resync::new(),
+        synced: None,
+    };
+    supervisor.spawn_loop(member, blob);
+
+    let backup = backups::BackupLoop {
+        member: member.clone(),
+        backups: Arc::clone(&storage.backups),
+    };
+    supervisor.spawn_loop(member, backup);
+}
+
+fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
+    let member = &node.member;
+    let copier = volume_copies::Copier {
+        member: member.clone(),
+        store: node.store(storage),
+        helpers: Arc::clone(&node.ports.volumes.helpers),
+        guard: Arc::clone(&node.ports.volumes.guard),
+        volumes: Arc::clone(&node.volumes),
+        locks: Arc::clone(&node.locks),
+        repositories: Arc::clone(&node.repositories),
+        blobs: Arc::clone(&storage.blobs),
+        node: Arc::clone(&node.api),
+        dial: Arc::clone(&storage.link.dial),
+        slots: Default::default(),
+        overdue: Default::default(),
+    };
+    supervisor.spawn_loop(member, volume_copies::CopyLoop::new(supervisor, copier));
+
+    let lease = leases::LeaseLoop {
+        member: member.clone(),
+        helpers: Arc::clone(&node.ports.volumes.helpers),
+        guard: Arc::clone(&node.ports.volumes.guard),
+        locks: Arc::clone(&node.locks),
+        renewed: None,
+        unguarded_since: None,
+    };
+    supervisor.spawn_loop(member, lease);
+}

@@ -1,0 +1,85 @@
+//! Notification driver: on the leader, detects incidents and notifies the receivers.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::id::ReceiverName;
+use jaco_core::node::health::intervals::NOTIFY_INTERVAL;
+use jaco_core::notify::{Delivery, Watch, due};
+
+use crate::member::LocalMember;
+use crate::services::notifier::Notifier;
+use crate::supervisor::{LoopSpec, Reconciler, TaskSet, Wake};
+
+pub(super) struct NotifyLoop {
+    pub(super) member: LocalMember,
+    pub(super) notifier: Arc<Notifier>,
+    pub(super) tasks: TaskSet<ReceiverName>,
+    /// Incident tracking state, present only while this node is the leader.
+    pub(super) watch: Option<Watch>,
+}
+
+#[async_trait]
+impl Reconciler for NotifyLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        min_interval: NOTIFY_INTERVAL,
+        ..LoopSpec::new("notify", "cluster")
+    };
+    type Error = Infallible;
+
+    async fn woken(&mut self) {
+        self.tasks.finished().await;
+    }
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, Infallible> {
+        let member = &self.member;
+        let consensus = member.consensus.status();
+        if !consensus.is_leader() {
+            self.watch = None;
+            return Ok(NOTIFY_INTERVAL);
+        }
+
+        if self.watch.is_none() {
+            // Catch up first, so as not to resend what the previous leader already sent.
+            member.caught_up().await;
+        }
+
+        let now = member.clock.now();
+        if let Some(change) =
+            self.watch
+                .get_or_insert_default()
+                .check(&member.state(), &consensus, now)
+        {
+            member.write_as_leader(change).await;
+        }
+
+        for delivery in due(&member.state(), self.tasks.busy(), now) {
+            let receiver = delivery.receiver.clone();
+            self.tasks.spawn(
+                receiver,
+                send(member.clone(), Arc::clone(&self.notifier), delivery),
+            );
+        }
+        Ok(NOTIFY_INTERVAL)
+    }
+}
+
+/// Sends a message and commits the result. The receiver gets no other message until then.
+async fn send(member: LocalMember, notifier: Arc<Notifier>, delivery: Delivery) {
+    let receiver = &delivery.receiver;
+    let address = &delivery.address_sealed;
+    let body = delivery.body.clone();
+    let sent = notifier
+        .send(receiver, address, body)
+        .await
+        .map_err(|error| error.to_string());
+    if let Err(reason) = &sent {
+        tracing::warn!(subsystem = "cluster", %receiver, reason, "notification delivery failed");
+    }
+
+    member.write_with_retry(delivery.outcome(sent)).await;
+}

@@ -1,0 +1,75 @@
+//! Reads the end of a failed container's log before the container is removed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use jaco_core::cluster::Command;
+use jaco_core::cluster::command::Observed;
+use jaco_core::cluster::failed_run::{KEPT_LINES, LastLine, last_lines};
+use jaco_core::id::ReplicaId;
+use jaco_core::node::containers::{DesiredReplica, report};
+use jaco_core::ports::ContainerLogs;
+use jaco_core::ports::container_logs::LogOptions;
+
+use crate::member::LocalMember;
+
+/// Maximum time to wait for a log, so that a slow engine does not delay the report.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Attaches the last log lines to the observations of containers that have just failed.
+pub(super) async fn add(
+    logs: &dyn ContainerLogs,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    changes: &mut [Observed],
+) {
+    let failed = changes
+        .iter_mut()
+        .filter(|seen| report::has_failed(desired, seen));
+    let reads = failed.map(async |seen| seen.last_lines = read(logs, &seen.replica).await);
+    join_all(reads).await;
+}
+
+/// Reports the last lines of a container that never became healthy and is about to be removed.
+pub(super) async fn save(member: &LocalMember, logs: &dyn ContainerLogs, mut seen: Observed) {
+    seen.last_lines = read(logs, &seen.replica).await;
+    if !seen.last_lines.is_empty() {
+        let node = member.name.clone();
+        let observations = vec![seen];
+        member.write(Command::Observe { node, observations }).await;
+    }
+}
+
+async fn read(logs: &dyn ContainerLogs, replica: &ReplicaId) -> Vec<LastLine> {
+    let options = LogOptions {
+        tail: Some(KEPT_LINES),
+        ..LogOptions::default()
+    };
+
+    let mut lines = Vec::new();
+    let read = async {
+        let mut log = logs.open(replica, &options).await?;
+        while let Some(line) = log.next().await {
+            let line = line?;
+            lines.push(LastLine {
+                at: line.at,
+                stderr: line.stderr,
+                text: line.text,
+            });
+        }
+        Ok::<_, jaco_core::ports::RuntimeError>(())
+    };
+
+    match tokio::time::timeout(READ_TIMEOUT, read).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            tracing::debug!(subsystem = "runtime", %replica, %error, "failed to read container \
+                log");
+        }
+        Err(_) => {
+            tracing::debug!(subsystem = "runtime", %replica, "timed out reading container log");
+        }
+    }
+
+    last_lines(lines)
+}

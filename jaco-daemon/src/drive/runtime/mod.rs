@@ -1,0 +1,240 @@
+//! Runtime driver: starts and removes this node's containers to match the state, and reports their
+//! status.
+
+mod early_checks;
+mod last_lines;
+mod paused_checks;
+mod probes;
+mod tasks;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::command::Observed;
+use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::id::ReplicaId;
+use jaco_core::node::containers::report::{self, ReplicaActivity};
+use jaco_core::node::containers::{self, ContainerAction, DesiredReplica};
+use jaco_core::node::health::intervals::{
+    CONTAINERS_INTERVAL, ENGINE_RETRY_AFTER, RESYNC_INTERVAL,
+};
+use jaco_core::node::health::supervision::TASK_DEADLINE;
+use jaco_core::ports::container_runtime::{ObservedContainer, RuntimeEvents};
+use jaco_core::ports::{ContainerRuntime, RuntimeError};
+use jaco_core::time::Timestamp;
+use jaco_core::volumes::standby::explain_expiry;
+
+use crate::member::LocalMember;
+use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake};
+
+pub(super) use tasks::{ReplicaTasks, RuntimeState};
+
+pub(super) struct RuntimeLoop {
+    pub(super) tasks: Arc<ReplicaTasks>,
+    /// The term of the last leader that received a full report.
+    pub(super) reported_term: u64,
+    pub(super) booted_at: Timestamp,
+}
+
+#[async_trait]
+impl Reconciler for RuntimeLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        reads: Reads::CurrentState,
+        min_interval: CONTAINERS_INTERVAL,
+        retry_after: ENGINE_RETRY_AFTER,
+        // A pass may inspect every container.
+        deadline: TASK_DEADLINE,
+        ..LoopSpec::new("runtime", "runtime")
+    };
+    type Error = RuntimeError;
+
+    async fn woken(&mut self) {
+        self.tasks.shared.wake.notified().await;
+    }
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, RuntimeError> {
+        let tasks = &self.tasks;
+        let member = &tasks.member;
+        let shared = &*tasks.shared;
+        tasks.unnamed.recover(member).await?;
+
+        // Read the state again, because the first recovery can take a long time.
+        let state = &member.state();
+        shared.local.lock().pulls.set_credentials(&state.registries);
+        let desired = Arc::new(containers::desired(state, &member.name));
+
+        // Record busy replicas first: a task that finishes during the listing makes its result
+        // stale.
+        let busy: BTreeSet<ReplicaId> = shared.local.lock().work.keys().cloned().collect();
+        let paused = tasks.volumes.paused();
+        let mut observed = tasks.runtime.observe(&member.cluster).await?;
+
+        paused_checks::dispatch(tasks, &desired, &mut observed);
+        probes::run(tasks, state, &desired, &observed).await;
+        dispatch(tasks, &desired, &observed, &busy);
+        early_checks::dispatch(tasks, &desired, &observed);
+        tasks.prefetch(&desired);
+
+        if let Some(index) =
+            containers::cleanup_report_index(state, &member.name, &desired, &observed)
+        {
+            let node = member.name.clone();
+            member.write(Command::Swept { node, index }).await;
+        }
+
+        let mut changes = {
+            let mut local = shared.local.lock();
+            local.containers = by_replica(observed);
+            local.unnamed = tasks.unnamed.record().by_replica();
+            local.paused = paused;
+            // A container may have been paused when it was listed and resumed since, so combine
+            // both sets.
+            local.paused.extend(tasks.volumes.paused());
+            local
+                .refused
+                .retain(|replica, _| desired.contains_key(replica));
+            report::changes_since_boot(&desired, &local, self.booted_at, member.clock.now())
+        };
+        explain_kills(tasks, &desired, &mut changes);
+        last_lines::add(&*tasks.logs, &desired, &mut changes).await;
+
+        // A new leader also gets the observations that have not changed.
+        if state.led_term != self.reported_term {
+            self.reported_term = state.led_term;
+            let is_new =
+                |seen: &Observed| changes.iter().all(|other| other.replica != seen.replica);
+            let repeated = report::repeated(&desired).into_iter().filter(is_new);
+            changes.extend(repeated.collect::<Vec<_>>());
+        }
+
+        if !changes.is_empty() {
+            let node = member.name.clone();
+            member
+                .write(Command::Observe {
+                    node,
+                    observations: changes,
+                })
+                .await;
+        }
+
+        Ok(report::next_check(
+            &desired,
+            &shared.local.lock(),
+            member.clock.now(),
+        ))
+    }
+}
+
+/// Names the lease in the observations of containers that the guard has killed.
+fn explain_kills(
+    tasks: &ReplicaTasks,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    changes: &mut Vec<Observed>,
+) {
+    changes.retain_mut(|change| {
+        let observation = &mut change.observation;
+        let id = observation.container_id.as_deref();
+        if !change.is_crash || !id.is_some_and(|id| tasks.guard.has_killed(id)) {
+            return true;
+        }
+
+        explain_expiry(observation);
+        *observation != desired[&change.replica].replica.observed
+    });
+}
+
+fn by_replica(observed: Vec<ObservedContainer>) -> BTreeMap<ReplicaId, ObservedContainer> {
+    observed
+        .into_iter()
+        .map(|container| (container.replica.clone(), container))
+        .collect()
+}
+
+/// Spawns a task for each action, unless its replica has a task or had one when the containers were
+/// listed.
+fn dispatch(
+    tasks: &Arc<ReplicaTasks>,
+    desired: &Arc<BTreeMap<ReplicaId, DesiredReplica>>,
+    observed: &[ObservedContainer],
+    busy: &BTreeSet<ReplicaId>,
+) {
+    let now = tasks.member.clock.now();
+    for action in containers::diff(desired, observed) {
+        let mut local = tasks.shared.local.lock();
+        if busy.contains(action.replica()) || local.work.contains_key(action.replica()) {
+            continue;
+        }
+
+        match action {
+            ContainerAction::Remove {
+                replica,
+                container_id,
+            } => {
+                local
+                    .work
+                    .insert(replica.clone(), ReplicaActivity::Removing);
+                let unhealthy = desired.get(&replica).and_then(report::never_healthy);
+                let task = Arc::clone(tasks).remove(replica.clone(), container_id, unhealthy);
+                tasks
+                    .supervisor
+                    .spawn_task("container_removal", replica.as_str(), task);
+            }
+            ContainerAction::Start { replica } => {
+                let wanted = &desired[&replica];
+                if report::may_start(wanted, &local, now) {
+                    local
+                        .work
+                        .insert(replica.clone(), ReplicaActivity::Starting);
+                    let task = Arc::clone(tasks).start(Arc::clone(desired), replica.clone());
+                    tasks
+                        .supervisor
+                        .spawn_task("container_start", replica.as_str(), task);
+                }
+            }
+        }
+    }
+}
+
+/// The subscription that wakes the runtime loop when a container changes.
+pub(super) struct EngineEventLoop {
+    pub(super) member: LocalMember,
+    pub(super) runtime: Arc<dyn ContainerRuntime>,
+    pub(super) shared: Arc<RuntimeState>,
+    pub(super) events: Option<Box<dyn RuntimeEvents>>,
+}
+
+#[async_trait]
+impl Reconciler for EngineEventLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::Timer,
+        min_interval: ENGINE_RETRY_AFTER,
+        retry_after: ENGINE_RETRY_AFTER,
+        ..LoopSpec::new("engine_events", "runtime")
+    };
+    type Error = RuntimeError;
+
+    /// Forwards events until the stream breaks.
+    async fn woken(&mut self) {
+        let Some(events) = &mut self.events else {
+            return std::future::pending().await;
+        };
+        while events.changed().await.is_ok() {
+            self.shared.wake.notify_one();
+        }
+
+        self.events = None;
+        self.shared.local.lock().watched_since = None;
+        self.shared.wake.notify_one();
+    }
+
+    async fn reconcile(&mut self, _: &Arc<ClusterState>) -> Result<Duration, RuntimeError> {
+        if self.events.is_none() {
+            self.events = Some(self.runtime.watch(&self.member.cluster).await?);
+            self.shared.local.lock().watched_since = Some(self.member.clock.now());
+            self.shared.wake.notify_one();
+        }
+        Ok(RESYNC_INTERVAL)
+    }
+}

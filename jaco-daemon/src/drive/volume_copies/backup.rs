@@ -1,0 +1,269 @@
+//! Backs up volumes to the store, and tests the backups.
+
+use std::sync::Arc;
+
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::{CopyEvent, VolumeSnapshot};
+use jaco_core::id::DeploymentName;
+use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts, WorkerStep};
+use jaco_core::ports::volume_worker::WorkerJob;
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::backups::{self, ExpectedRepository};
+use jaco_core::volumes::snapshots::{Retention, SavedDeployment};
+use jaco_core::volumes::store::TestResult;
+use jaco_core::volumes::tasks::{BackupRun, CopyTask};
+
+use super::capture::{CopySession, Writers};
+use super::commands::{check_exit, timed_out};
+use super::copier::Copier;
+use super::work::{CopyResult, check_exact, volume_ids};
+use crate::services::copy_error::CopyError;
+use crate::services::snapshot_store::DeploymentRepositories;
+use crate::services::store_files::StoreFiles;
+
+impl Copier {
+    pub(super) async fn back_up(&self, task: &CopyTask, run: &BackupRun) -> CopyResult {
+        let limit = backups::command_timeout(&self.member.state(), task);
+        let mut needs_after = false;
+
+        let backup = async {
+            let index = self.member.state().index;
+            let store = self.in_store(task)?;
+            self.require_present(task).await?;
+            let history = self.check_repositories(task, &store).await?;
+
+            // `after` must run even if `before` fails or the backup is cancelled.
+            needs_after = true;
+            self.run_commands("before", &run.before, limit).await?;
+
+            let slot = self.slots.backups.acquire(&task.deployment).await;
+            let mut session = self.session(task, &self.mounts(task, false), store).await?;
+            self.pin_repositories(&mut session).await?;
+            session.repositories.rate_limit = run.rate_limit;
+            session.deployment = Some(self.describe(&task.deployment).await?);
+            let taken = session
+                .capture(Writers::Running { pause: run.pause })
+                .await?;
+
+            let _own_share = slot.into_own_share();
+            needs_after = false;
+            let after = self.run_commands("after", &run.after, limit).await;
+
+            let snapshots = taken.clone();
+            if self
+                .commit(task, CopyEvent::BackedUp { snapshots, index })
+                .await
+            {
+                for (volume, snapshot) in &taken {
+                    let bytes = snapshot.bytes;
+                    let added_bytes = snapshot.added_bytes;
+                    tracing::info!(
+                        subsystem = "runtime",
+                        volume,
+                        bytes,
+                        added_bytes,
+                        "volume backed up"
+                    );
+
+                    let expired =
+                        self.expire(&mut session, volume, snapshot, &run.retention[volume]);
+                    expired.await.map_err(|error| {
+                        CopyError::Failed(format!("cannot remove old snapshots: {error}"))
+                    })?;
+                }
+            }
+            after.and(history).and(check_exact(&session))
+        };
+
+        let done = self.while_wanted(task, backup).await;
+        if needs_after {
+            // The failure of the backup is the one to report.
+            drop(self.run_commands("after", &run.after, limit).await);
+        }
+        done
+    }
+
+    /// Fails if a backup would go to the wrong disk, or displace those of an earlier volume. The
+    /// inner error is a loss of earlier backups, which must not keep the next one from being taken.
+    async fn check_repositories(
+        &self,
+        task: &CopyTask,
+        store: &DeploymentRepositories,
+    ) -> Result<CopyResult, CopyError> {
+        let files = StoreFiles(store);
+        let state = self.member.state();
+        let mut history = Ok(());
+
+        for id in volume_ids(task) {
+            let expected = ExpectedRepository::of(&state, &id);
+            if !files.has_repository(&id).await? {
+                files.require_mounted(&self.member).await?;
+                if expected == ExpectedRepository::Existing {
+                    let loss = "it was stored, but all earlier backups are missing from the store";
+                    history = Err(CopyError::Failed(loss.to_owned()));
+                }
+            } else if expected == ExpectedRepository::Unused && files.has_snapshots(&id).await? {
+                let spec = state.deployment(&task.deployment)?.spec();
+                return Err(CopyError::Failed(backups::earlier_backups(spec, &id.1)));
+            }
+        }
+        Ok(history)
+    }
+
+    /// Keeps a worker from creating repositories in a store that is unmounted under it.
+    pub(super) async fn pin_repositories(&self, session: &mut CopySession<'_>) -> CopyResult {
+        let store = session.repositories.clone();
+        let files = StoreFiles(&store);
+
+        for id in volume_ids(session.task) {
+            if files.has_repository(&id).await? {
+                session.perform(&id.1, WorkerJob::RequireRepository).await?;
+            } else {
+                files.require_mounted(&self.member).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the deployment with all its files, as JSON.
+    async fn describe(&self, name: &DeploymentName) -> Result<String, CopyError> {
+        let deployment = Arc::clone(self.member.state().deployment(name)?);
+        let mut contents = deployment.spec().contents.clone();
+        let filled = self.blobs.fill(&mut contents).await;
+        filled.map_err(|error| CopyError::Failed(format!("a file of {name}: {error}")))?;
+
+        Ok(serde_json::to_string(&SavedDeployment::new(
+            &deployment,
+            &contents,
+        ))?)
+    }
+
+    /// Removes the backups of a volume that have expired since `new` was taken.
+    async fn expire(
+        &self,
+        session: &mut CopySession<'_>,
+        volume: &str,
+        new: &VolumeSnapshot,
+        retention: &Retention,
+    ) -> CopyResult {
+        let id = (session.task.deployment.clone(), volume.to_owned());
+        let store = session.repositories.clone();
+        let files = StoreFiles(&store);
+
+        let settings = files.settings().await?.unwrap_or_default();
+        let all = session.run(volume, WorkerStep::List).await?;
+        let expired = backups::expired(retention, &settings, &all, new);
+
+        if backups::is_notable_removal(&self.member.state(), &id, expired.len()) {
+            let finding = CopyFinding::BackupsRemoved(expired.len());
+            self.member.report_finding(&id, &finding).await;
+        }
+
+        session
+            .run(volume, WorkerStep::Forget(expired.clone()))
+            .await?;
+        for snapshot in &expired {
+            files.set_verdict(&id, snapshot, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Restores a snapshot into a scratch volume, checks it, and records the verdict.
+    pub(super) async fn test(
+        &self,
+        task: &CopyTask,
+        snapshot: &VolumeSnapshot,
+        check: Option<&VolumeCheck>,
+    ) -> CopyResult {
+        let mut mounts = self.mounts(task, true);
+        let Some((volume, spec)) = mounts.volumes.pop_first() else {
+            return Ok(());
+        };
+        let scratch = self.helpers.scratch(&spec);
+        mounts.volumes.insert(volume.clone(), scratch.clone());
+
+        let test = async {
+            let id = (task.deployment.clone(), volume.clone());
+            let store = self.in_store(task)?;
+            let files = StoreFiles(&store);
+
+            let slot = self.slots.backups.acquire(&task.deployment).await;
+            self.restore_for_test(task, &mounts, &id, snapshot).await?;
+
+            let _own_share = slot.into_own_share();
+            if let Some(check) = check {
+                let limit = backups::command_timeout(&self.member.state(), task);
+                let checked = self.helpers.check(&scratch.engine_name, check);
+                let verdict = match tokio::time::timeout(limit, checked).await {
+                    Ok(ended) => {
+                        let (code, output) = ended?;
+                        check_exit("check", code, &output)
+                    }
+                    // A database can hang on damaged files.
+                    Err(_) => Err(timed_out("check", limit)),
+                };
+
+                if let Err(rejection) = verdict {
+                    files
+                        .set_verdict(&id, &snapshot.id, Some(TestResult::Failed))
+                        .await?;
+                    return Err(rejection);
+                }
+            }
+
+            files
+                .set_verdict(&id, &snapshot.id, Some(TestResult::Passed))
+                .await?;
+            let volume = id.1;
+            let snapshot = snapshot.clone();
+            self.commit(task, CopyEvent::Tested { volume, snapshot })
+                .await;
+            Ok(())
+        };
+
+        let done = self.while_wanted(task, test).await;
+        let discarded = self.helpers.discard(&scratch.engine_name).await;
+        done.and(discarded.map_err(Into::into))
+    }
+
+    /// Unpacks and verifies a snapshot. If it is damaged, repairs the repository, so that later
+    /// backups do not refer to the same damaged data.
+    async fn restore_for_test(
+        &self,
+        task: &CopyTask,
+        mounts: &WorkerMounts,
+        id: &OwnedVolume,
+        snapshot: &VolumeSnapshot,
+    ) -> CopyResult {
+        let store = self.in_store(task)?;
+        let files = StoreFiles(&store);
+        let mut session = self.session(task, mounts, store.clone()).await?;
+
+        let restore = WorkerStep::Restore {
+            id: snapshot.id.clone(),
+            trusts_times: false,
+        };
+        let damage = match session.run(&id.1, restore).await {
+            Ok(_) => {
+                session.worker.close().await;
+                return Ok(());
+            }
+            Err(CopyError::Damaged(damage)) => damage,
+            Err(error) => return Err(error),
+        };
+
+        // A repair reads the entire repository, and the test is retried.
+        files.require_mounted(&self.member).await?;
+        if !files.has_failed(id, &snapshot.id).await? {
+            files
+                .set_verdict(id, &snapshot.id, Some(TestResult::Failed))
+                .await?;
+            session.perform(&id.1, WorkerJob::Repair).await?;
+        }
+
+        let deployment = &task.deployment;
+        Err(CopyError::Failed(format!(
+            "{damage}; run `jaco volume snapshot {deployment}` to store the data again"
+        )))
+    }
+}

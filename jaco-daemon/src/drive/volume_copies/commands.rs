@@ -1,0 +1,129 @@
+//! Runs the commands before and after a backup in a replica's container.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::node::health::intervals::LOCK_INTERVAL;
+use jaco_core::ports::container_exec::{
+    ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest,
+};
+use jaco_core::time::format_duration;
+use tokio::time::timeout;
+
+use super::copier::Copier;
+use super::overdue::ReplicaCommand;
+use crate::services::copy_error::CopyError;
+
+/// Number of bytes from the end of a failed command's error output that are reported.
+const LAST_BYTES: usize = 400;
+/// Number of attempts to start a command. The standby copy may pause its container at any time.
+const START_ATTEMPTS: u32 = 3;
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+struct ClosedInput;
+
+#[async_trait]
+impl ExecInputs for ClosedInput {
+    async fn next(&mut self) -> Option<ExecInput> {
+        None
+    }
+}
+
+/// Returns the error for a command that exited with `code`, unless that is zero.
+pub(super) fn check_exit(key: &str, code: i64, output: &str) -> Result<(), CopyError> {
+    if code == 0 {
+        return Ok(());
+    }
+
+    // The reason becomes a cell of a table.
+    let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    let reason = format!("the `{key}` command exited with code {code}: {output}");
+    Err(CopyError::Failed(
+        reason.trim_end_matches([':', ' ']).to_owned(),
+    ))
+}
+
+/// Returns the error for a command that has exceeded its timeout.
+pub(super) fn timed_out(key: &str, limit: Duration) -> CopyError {
+    let limit = format_duration(limit);
+    CopyError::Failed(format!(
+        "the `{key}` command did not end within {limit} (`backup.timeout`)"
+    ))
+}
+
+impl Copier {
+    /// Runs the commands of the setting `key` in order, and stops at the first failure.
+    pub(super) async fn run_commands(
+        &self,
+        key: &str,
+        commands: &[ReplicaCommand],
+        limit: Duration,
+    ) -> Result<(), CopyError> {
+        for command in commands {
+            if self.overdue.contains(command) {
+                return Err(CopyError::Failed(format!(
+                    "the `{key}` command of an earlier backup is still running in {}; end it, or \
+                     restart the service",
+                    command.0
+                )));
+            }
+
+            let started = timeout(limit, self.start_command(command)).await;
+            let mut outputs = started.map_err(|_| timed_out(key, limit))??;
+            let Ok(ended) = timeout(limit, wait_for_exit(outputs.as_mut())).await else {
+                self.overdue.watch(command, outputs);
+                return Err(timed_out(key, limit));
+            };
+
+            let (code, errors) = ended?;
+            check_exit(key, code, &String::from_utf8_lossy(&errors))?;
+        }
+        Ok(())
+    }
+
+    async fn start_command(
+        &self,
+        (replica, command): &ReplicaCommand,
+    ) -> Result<Box<dyn ExecOutputs>, CopyError> {
+        let request = ExecRequest {
+            command: command.clone(),
+            ..ExecRequest::default()
+        };
+        let containers = self.node.containers();
+
+        let mut attempts = 0;
+        loop {
+            while self.volumes.paused().contains(replica) {
+                tokio::time::sleep(LOCK_INTERVAL).await;
+            }
+            attempts += 1;
+
+            match containers
+                .exec(replica, &request, Box::new(ClosedInput))
+                .await
+            {
+                Err(_) if attempts < START_ATTEMPTS => tokio::time::sleep(RETRY_AFTER).await,
+                started => return Ok(started?),
+            }
+        }
+    }
+}
+
+/// Returns the exit code of a command, and the end of its error output.
+async fn wait_for_exit(outputs: &mut dyn ExecOutputs) -> Result<(i64, Vec<u8>), CopyError> {
+    let mut errors = Vec::new();
+    while let Some(output) = outputs.next().await {
+        match output? {
+            // Standard output may be a dump, and the reason is visible to every reader.
+            ExecOutput::Stdout(_) => {}
+            ExecOutput::Stderr(bytes) => {
+                errors.extend(bytes);
+                errors.drain(..errors.len().saturating_sub(LAST_BYTES));
+            }
+            ExecOutput::Exit(code) => return Ok((code, errors)),
+        }
+    }
+    Err(CopyError::Failed(
+        "a command ended without an exit code".to_owned(),
+    ))
+}

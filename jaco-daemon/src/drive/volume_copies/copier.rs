@@ -1,0 +1,33 @@
+//! The services that the tasks of the copy driver share.
+
+use std::sync::Arc;
+
+use jaco_core::ports::NodeApi;
+use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::volume_copies::VolumeHelpers;
+use jaco_core::ports::volume_guard::VolumeGuard;
+
+use super::overdue::OverdueCommands;
+use super::slots::WorkerSlots;
+use crate::member::LocalMember;
+use crate::services::blobs::BlobService;
+use crate::services::repositories::NodeRepositories;
+use crate::services::snapshot_store::StoreService;
+use crate::services::volume_locks::VolumeLocks;
+use crate::services::volumes::VolumeService;
+
+/// The services needed to copy volumes.
+pub(crate) struct Copier {
+    pub(crate) member: LocalMember,
+    pub(crate) store: StoreService,
+    pub(crate) helpers: Arc<dyn VolumeHelpers>,
+    pub(crate) guard: Arc<dyn VolumeGuard>,
+    pub(crate) volumes: Arc<VolumeService>,
+    pub(crate) locks: Arc<VolumeLocks>,
+    pub(crate) repositories: Arc<NodeRepositories>,
+    pub(crate) blobs: Arc<BlobService>,
+    pub(crate) node: Arc<dyn NodeApi>,
+    pub(crate) dial: Dial<dyn NodeApi>,
+    pub(crate) slots: WorkerSlots,
+    pub(crate) overdue: OverdueCommands,
+}

@@ -1,0 +1,175 @@
+//! Copy driver: runs this node's backups, test restores, standby copies and transfers.
+
+mod backup;
+mod capture;
+mod commands;
+mod copier;
+mod leftovers;
+mod overdue;
+mod slots;
+mod stage;
+mod standby;
+mod work;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::node::health::intervals::{
+    COPY_INTERVAL, LOCK_INTERVAL, REPOSITORY_SWEEP_INTERVAL, RESYNC_INTERVAL,
+};
+use jaco_core::volumes::failover::StrandedGroups;
+use jaco_core::volumes::standby::{Outages, scrub_delay};
+use jaco_core::volumes::tasks::{CopyTask, due};
+use tokio::time::Instant;
+
+use crate::services::copy_error::CopyError;
+use crate::supervisor::{LoopSpec, Reads, Reconciler, Supervisor, TaskSet, without_deadline};
+
+pub(super) use copier::Copier;
+
+/// The keys of the periodic checks.
+const VOLUME_CHECK: &str = "volumes";
+const STANDBY_CHECK: &str = "standby copies";
+
+pub(super) struct CopyLoop {
+    copier: Arc<Copier>,
+    tasks: TaskSet<u64>,
+    checks: TaskSet<&'static str>,
+    /// The running tasks, by their key in `tasks`.
+    running: BTreeMap<u64, CopyTask>,
+    last_key: u64,
+    outages: Outages,
+    stranded: StrandedGroups,
+    started_at: Instant,
+    swept_at: Instant,
+}
+
+impl CopyLoop {
+    pub(super) fn new(supervisor: &Arc<Supervisor>, copier: Copier) -> Self {
+        Self {
+            copier: Arc::new(copier),
+            tasks: TaskSet::new(supervisor, "volume_copy"),
+            checks: TaskSet::new(supervisor, "volume_check"),
+            running: BTreeMap::new(),
+            last_key: 0,
+            outages: Outages::default(),
+            stranded: StrandedGroups::default(),
+            started_at: Instant::now(),
+            swept_at: Instant::now(),
+        }
+    }
+
+    /// Begins the automatic promotions that are this node's to decide.
+    async fn promote(&mut self, state: &ClusterState) {
+        let member = &self.copier.member;
+        let running = self.started_at.elapsed();
+        for (deployment, event) in self.outages.due(state, &member.name, running) {
+            member.write(member.copy_report(&deployment, event)).await;
+        }
+
+        for handover in self.stranded.due(state, &member.name, running) {
+            let writers = self
+                .copier
+                .guard
+                .has_writers(&handover.volumes, &handover.containers);
+            if writers.await == Ok(false) {
+                let (deployment, _) = &handover.volumes[0];
+                member
+                    .write(member.copy_report(deployment, handover.event))
+                    .await;
+            }
+        }
+    }
+
+    /// Starts the checks of volumes and standby copies. Each ends with the wait for its next round.
+    fn start_checks(&mut self) {
+        if !self.checks.busy().contains(VOLUME_CHECK) {
+            let volumes = Arc::clone(&self.copier.volumes);
+            self.checks.spawn(
+                VOLUME_CHECK,
+                without_deadline(async move {
+                    volumes.cleaned_up().await;
+                    if let Err(error) = volumes.presence.check_all().await {
+                        tracing::debug!(subsystem = "runtime", %error, "failed to check volumes");
+                    }
+                    tokio::time::sleep(RESYNC_INTERVAL).await;
+                }),
+            );
+        }
+
+        if !self.checks.busy().contains(STANDBY_CHECK) {
+            let repositories = Arc::clone(&self.copier.repositories);
+            self.checks.spawn(
+                STANDBY_CHECK,
+                without_deadline(async move {
+                    let sizes = repositories.scrub().await;
+                    tokio::time::sleep(scrub_delay(&sizes)).await;
+                }),
+            );
+        }
+    }
+
+    fn start_due(&mut self, state: &ClusterState) {
+        let member = &self.copier.member;
+        for task in due(state, &member.name, member.clock.now()) {
+            if !self
+                .running
+                .values()
+                .any(|running| running.conflicts_with(&task))
+            {
+                self.last_key += 1;
+                self.running.insert(self.last_key, task.clone());
+                // No deadline: a copy has its own.
+                let run = without_deadline(Arc::clone(&self.copier).run(task));
+                self.tasks.spawn(self.last_key, run);
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Reconciler for CopyLoop {
+    const SPEC: LoopSpec = LoopSpec {
+        reads: Reads::CurrentState,
+        min_interval: LOCK_INTERVAL,
+        ..LoopSpec::new("volume_copies", "runtime")
+    };
+    type Error = CopyError;
+
+    async fn woken(&mut self) {
+        tokio::select! {
+            () = self.tasks.finished() => {}
+            () = self.checks.finished() => {}
+        }
+    }
+
+    async fn reconcile(&mut self, state: &Arc<ClusterState>) -> Result<Duration, CopyError> {
+        self.running
+            .retain(|key, _| self.tasks.busy().contains(key));
+        let busy: Vec<&str> = self.running.values().flat_map(CopyTask::names).collect();
+        let settled = without_deadline(self.copier.settle_transfers(state, &busy)).await;
+
+        self.start_due(state);
+        self.start_checks();
+        self.promote(state).await;
+
+        if self.swept_at.elapsed() >= REPOSITORY_SWEEP_INTERVAL {
+            self.swept_at = Instant::now();
+            without_deadline(self.copier.repositories.sweep()).await?;
+        }
+
+        let mut deployments = state.deployments.values();
+        let is_idle = state.volume_copies.is_default()
+            && deployments.all(|deployment| deployment.spec().policies.is_empty());
+        settled.map(|()| {
+            if is_idle {
+                REPOSITORY_SWEEP_INTERVAL
+            } else {
+                COPY_INTERVAL
+            }
+        })
+    }
+}

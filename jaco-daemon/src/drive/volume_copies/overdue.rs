@@ -1,0 +1,33 @@
+//! Tracks the commands of backups that have exceeded their timeout.
+//!
+//! Docker cannot stop a command, so a retry would start a second dump while the first hangs.
+
+use std::collections::BTreeMap;
+
+use jaco_core::id::ReplicaId;
+use jaco_core::ports::container_exec::ExecOutputs;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+/// A replica, and a command line that runs in it.
+pub(super) type ReplicaCommand = (ReplicaId, Vec<String>);
+
+/// The overdue commands, each with the task that reads its output to the end.
+#[derive(Default)]
+pub(crate) struct OverdueCommands(Mutex<BTreeMap<ReplicaCommand, JoinSet<()>>>);
+
+impl OverdueCommands {
+    pub(super) fn watch(&self, command: &ReplicaCommand, mut outputs: Box<dyn ExecOutputs>) {
+        let mut reader = JoinSet::new();
+        reader.spawn(async move { while let Some(Ok(_)) = outputs.next().await {} });
+
+        self.0.lock().insert(command.clone(), reader);
+    }
+
+    /// Returns true if the command is still running.
+    pub(super) fn contains(&self, command: &ReplicaCommand) -> bool {
+        let mut commands = self.0.lock();
+        commands.retain(|_, reader| reader.try_join_next().is_none());
+        commands.contains_key(command)
+    }
+}

@@ -1,0 +1,342 @@
+//! Carries out the stages of moves, promotions and restores.
+//!
+//! The data of a volume is replaced only in [`Copier::load`], by a tree that has been verified, and
+//! after every volume of the transfer has such a tree.
+
+use std::collections::BTreeMap;
+
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::cluster::volume_copies::{
+    CopyEvent, SnapshotIds, Transfer, TransferKind, TransferStage,
+};
+use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::node::containers::labels::VOLUME_LABEL;
+use jaco_core::node::health::intervals::LOCK_INTERVAL;
+use jaco_core::ports::volume_copies::WorkerMounts;
+use jaco_core::ports::volume_worker::WorkerJob;
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::presence::mark_created;
+use jaco_core::volumes::restores::RestoreOptions;
+use jaco_core::volumes::tasks::CopyTask;
+
+use super::capture::{CopySession, TakenSnapshots, Writers};
+use super::copier::Copier;
+use super::work::{CopyResult, volume_ids};
+use crate::services::copy_error::CopyError;
+
+/// A snapshot that a volume gets.
+struct SnapshotLoad {
+    volume: String,
+    /// The name of the snapshot's repository, under which the worker also finds the volume.
+    source: String,
+    snapshot: String,
+    overwrites: bool,
+}
+
+impl Copier {
+    pub(super) async fn stage(&self, task: &CopyTask, id: u64, transfer: &Transfer) -> CopyResult {
+        let _slot = match transfer.stage {
+            TransferStage::Sending | TransferStage::Loading => {
+                Some(self.slots.transfers.acquire(&task.deployment).await)
+            }
+            TransferStage::Stopping | TransferStage::Finishing => None,
+        };
+
+        if transfer.stage >= TransferStage::Stopping {
+            for volume in task.names() {
+                // The state does not show the containers of a node that was considered lost.
+                while self.helpers.is_in_use(volume).await? {
+                    tokio::time::sleep(LOCK_INTERVAL).await;
+                }
+            }
+        }
+
+        let snapshots = match (transfer.stage, transfer.kind) {
+            (TransferStage::Loading | TransferStage::Finishing, _) => {
+                let loaded = self.load(task, id, transfer).await;
+                loaded.map_err(|error| with_advice(error, transfer))?;
+                transfer.snapshots.clone()
+            }
+            (_, TransferKind::Move) => self.send(task, transfer).await?,
+            _ => self.save(task, transfer, id).await.map_err(|error| {
+                CopyError::Failed(format!(
+                    "cannot save the current data: {error}; to restore without saving it, pass \
+                     --no-save"
+                ))
+            })?,
+        };
+
+        let event = CopyEvent::StageEnded {
+            transfer: id,
+            stage: transfer.stage,
+            outcome: Ok(snapshots),
+        };
+        self.commit(task, event).await;
+        Ok(())
+    }
+
+    /// Copies the volumes of a move to their new node.
+    async fn send(&self, task: &CopyTask, transfer: &Transfer) -> Result<SnapshotIds, CopyError> {
+        self.require_present(task).await?;
+        let repositories = self.on_node(task, &transfer.to)?;
+        let mut session = self
+            .session(task, &self.mounts(task, false), repositories)
+            .await?;
+
+        if transfer.stage == TransferStage::Sending {
+            let sent = session.capture(Writers::Running { pause: None }).await?;
+            return Ok(ids(sent));
+        }
+
+        session.worker.set_urgent(true).await;
+        let sent = session.capture(Writers::Stopped).await?;
+        self.report_warnings(task, &session.warnings).await;
+        Ok(ids(sent))
+    }
+
+    /// Stores the data that a restore is about to replace, and reads it back.
+    async fn save(
+        &self,
+        task: &CopyTask,
+        transfer: &Transfer,
+        id: u64,
+    ) -> Result<SnapshotIds, CopyError> {
+        let presence = &self.volumes.presence;
+        let mut task = task.clone();
+
+        for (key, volume) in task.volumes.clone() {
+            let owned = (task.deployment.clone(), volume.engine_name.clone());
+            let has_no_data =
+                presence.is_absent(&owned).await? || presence.was_created(&owned.1, id).await?;
+
+            if has_no_data || RestoreOptions::of(transfer, &volume).skips_save {
+                task.volumes.remove(&key);
+            }
+        }
+        if task.volumes.is_empty() {
+            return Ok(SnapshotIds::new());
+        }
+
+        let store = self.in_store(&task)?;
+        let mut session = self
+            .session(&task, &self.mounts(&task, true), store)
+            .await?;
+        self.pin_repositories(&mut session).await?;
+        session.is_replaced = true;
+        session.worker.set_urgent(true).await;
+
+        match save_verified(&mut session).await {
+            // The snapshot refers to damaged data of earlier ones.
+            Err(CopyError::Damaged(_)) => {
+                for volume in task.names() {
+                    session.perform(volume, WorkerJob::Repair).await?;
+                }
+                save_verified(&mut session).await
+            }
+            saved => saved,
+        }
+    }
+
+    /// Unpacks and verifies the snapshots. In the last stage, also makes them the volumes.
+    async fn load(&self, task: &CopyTask, id: u64, transfer: &Transfer) -> CopyResult {
+        let mut mounts = self.mounts(task, true);
+        for volume in mounts.volumes.values_mut() {
+            mark_created(volume, id);
+        }
+        self.claim(task, &mounts, id, transfer).await?;
+
+        // The worker finds a volume under the name of the repository that it reads.
+        let loads = loads(transfer);
+        for load in &loads {
+            let volume = mounts.volumes.remove(&load.volume);
+            mounts
+                .volumes
+                .extend(volume.map(|volume| (load.source.clone(), volume)));
+        }
+
+        let repositories = match transfer.kind {
+            TransferKind::Restore => self.in_store(task)?,
+            TransferKind::Move | TransferKind::Promotion => self.on_node(task, &transfer.to)?,
+        };
+        let mut session = self.session(task, &mounts, repositories).await?;
+        let is_last = transfer.stage == TransferStage::Finishing;
+        session.worker.set_urgent(is_last).await;
+
+        // Verify every snapshot before any volume is replaced.
+        for load in &loads {
+            let snapshot = load.snapshot.clone();
+            let job = match (load.overwrites, is_last) {
+                (false, _) => WorkerJob::Prepare(snapshot),
+                (true, false) => {
+                    session
+                        .perform(&load.source, WorkerJob::RequireRemovable)
+                        .await?;
+                    WorkerJob::Verify(snapshot)
+                }
+                // `Overwrite` verifies the snapshot again by itself.
+                (true, true) => continue,
+            };
+            session.perform(&load.source, job).await?;
+        }
+
+        if is_last {
+            for load in &loads {
+                let job = if load.overwrites {
+                    WorkerJob::Overwrite(load.snapshot.clone())
+                } else {
+                    WorkerJob::Switch(load.snapshot.clone())
+                };
+                session.perform(&load.source, job).await?;
+            }
+
+            for id in &volume_ids(task) {
+                self.volumes.presence.mark_replaced(id)?;
+            }
+        }
+
+        self.report_warnings(task, &session.warnings).await;
+        Ok(())
+    }
+
+    /// Records what must be removed if the transfer is abandoned: the volumes that it creates, and
+    /// the trees that it unpacks.
+    async fn claim(
+        &self,
+        task: &CopyTask,
+        mounts: &WorkerMounts,
+        id: u64,
+        transfer: &Transfer,
+    ) -> CopyResult {
+        let deployment = &task.deployment;
+        let presence = &self.volumes.presence;
+
+        for (name, volume) in &mounts.volumes {
+            let owned = (deployment.clone(), name.clone());
+            let earlier = self
+                .locks
+                .incoming
+                .read(|incoming| Some(incoming.get(name)?.1));
+            if let Some(earlier) = earlier.filter(|earlier| *earlier != id)
+                && presence.was_created(name, earlier).await?
+            {
+                self.discard(&owned).await?;
+            }
+
+            let exists =
+                !presence.is_absent(&owned).await? && !presence.was_created(name, id).await?;
+            if exists && transfer.is_in_place() {
+                if earlier.is_some() {
+                    self.keep_returned(task, id, transfer, name).await?;
+                }
+            } else {
+                if exists {
+                    self.remove_empty(&owned, volume).await?;
+                }
+                let record = (deployment.clone(), id);
+                self.locks
+                    .incoming
+                    .update(|incoming| incoming.insert(name.clone(), record))?;
+            }
+
+            let record = (deployment.clone(), volume.clone());
+            self.locks
+                .prepared
+                .update(|prepared| prepared.insert(name.clone(), record))?;
+        }
+        Ok(())
+    }
+
+    /// Takes back the claim on a missing volume whose disk has returned during its restore.
+    async fn keep_returned(
+        &self,
+        task: &CopyTask,
+        id: u64,
+        transfer: &Transfer,
+        name: &str,
+    ) -> CopyResult {
+        if transfer.stage == TransferStage::Finishing {
+            let mut single = task.clone();
+            single
+                .volumes
+                .retain(|_, volume| volume.engine_name == name);
+            self.save(&single, transfer, id).await?;
+        }
+
+        self.locks
+            .incoming
+            .update(|incoming| incoming.remove(name))?;
+        Ok(())
+    }
+
+    /// Removes a volume that is in the way of a transfer, provided that it is empty.
+    async fn remove_empty(&self, id: &OwnedVolume, volume: &VolumeSpec) -> CopyResult {
+        if self.volumes.is_empty(id, volume).await? {
+            return self.discard(id).await;
+        }
+
+        let node = &self.member.name;
+        let key = volume.labels.get(VOLUME_LABEL).unwrap_or(&id.1);
+        let target = format!("{}/{key}", id.0);
+        Err(CopyError::Failed(format!(
+            "{node} has other data in volume {target}; save it with `jaco volume backup {target} \
+             <file> --node {node}`, then run `jaco volume remove {target} --node {node}`"
+        )))
+    }
+
+    async fn report_warnings(&self, task: &CopyTask, warnings: &BTreeMap<String, Vec<String>>) {
+        for (volume, warnings) in warnings {
+            let id = (task.deployment.clone(), volume.clone());
+            let finding = CopyFinding::Inexact(warnings.join("; "));
+            self.member.report_finding(&id, &finding).await;
+        }
+    }
+}
+
+fn loads(transfer: &Transfer) -> Vec<SnapshotLoad> {
+    let loads = transfer.volumes.values().filter_map(|volume| {
+        let options = RestoreOptions::of(transfer, volume);
+        let name = &volume.engine_name;
+
+        Some(SnapshotLoad {
+            volume: name.clone(),
+            source: options.source.unwrap_or_else(|| name.clone()),
+            snapshot: transfer.snapshots.get(name)?.clone(),
+            overwrites: options.overwrites,
+        })
+    });
+    loads.collect()
+}
+
+async fn save_verified(session: &mut CopySession<'_>) -> Result<SnapshotIds, CopyError> {
+    let saved = ids(session.capture(Writers::Stopped).await?);
+    for (volume, snapshot) in &saved {
+        session
+            .perform(volume, WorkerJob::Verify(snapshot.clone()))
+            .await?;
+    }
+    Ok(saved)
+}
+
+fn ids(snapshots: TakenSnapshots) -> SnapshotIds {
+    snapshots
+        .into_iter()
+        .map(|(volume, snapshot)| (volume, snapshot.id))
+        .collect()
+}
+
+/// Adds the way out to the failures that a retry does not cure.
+fn with_advice(error: CopyError, transfer: &Transfer) -> CopyError {
+    let advice = match (&error, transfer.kind) {
+        (CopyError::NoRoom(_), _) if transfer.is_in_place() => {
+            "pass --overwrite to delete the current data first, or free some space on a full disk"
+        }
+        (CopyError::Damaged(_), TransferKind::Restore) => {
+            "choose another snapshot from `jaco volume snapshots`"
+        }
+        (CopyError::Damaged(_) | CopyError::WrongPassword(_), TransferKind::Promotion) => {
+            "the standby copy is damaged: cancel the promotion, and restore a backup"
+        }
+        _ => return error,
+    };
+    CopyError::Failed(format!("{error}; {advice}"))
+}

@@ -1,0 +1,43 @@
+//! Everything that a daemon needs from its surroundings, in the order in which it needs it.
+//!
+//! | when | what |
+//! |---|---|
+//! | from the start | [`DaemonPorts`]: clock, randomness, the host, cryptography |
+//! | once it has an identity | [`StoragePorts`]: the log, blobs and the other members |
+//! | once its storage is open | [`NodePorts`]: containers, volumes, network, ingress, health |
+//!
+//! Each stage opens the next. Most of the traits are those of [`jaco_core::ports`].
+
+mod backups;
+mod cryptography;
+mod host;
+mod member;
+mod node;
+
+use std::sync::Arc;
+
+use derive_new::new;
+use jaco_core::ports::{Clock, DataDisk, Ids};
+
+pub use backups::{BackupError, BackupMedia};
+pub use cryptography::{Cryptography, DecryptedArchive, OwnerCheck};
+pub use host::{Compute, LocalHost};
+pub use member::{BlobStores, MemberAdapters, MemberApis, MemberServer, StoragePorts};
+pub use node::{
+    ContainerPorts, HealthPorts, IngressPorts, NetworkPorts, NodeAdapters, NodePorts, Tracer,
+    VolumePorts,
+};
+
+/// The ports that a daemon starts with.
+#[derive(Clone, new)]
+#[non_exhaustive]
+pub struct DaemonPorts {
+    pub clock: Arc<dyn Clock>,
+    pub ids: Arc<dyn Ids>,
+    pub host: Arc<dyn LocalHost>,
+    /// The disk of the data directory.
+    pub disk: Arc<dyn DataDisk>,
+    pub compute: Arc<dyn Compute>,
+    pub crypto: Arc<dyn Cryptography>,
+    pub member: Arc<dyn MemberAdapters>,
+}

@@ -1,0 +1,324 @@
+//! Stores the configs, secrets and files of deployments, and replicates them to a majority.
+//! `jaco_core::node::containers::blobs` decides which are kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use jaco_core::cluster::ClusterState;
+use jaco_core::error::{Error, ErrorCode};
+use jaco_core::hash::sha256_hex;
+use jaco_core::id::{DeploymentName, Identity};
+use jaco_core::manifest::bundle::take_bytes;
+use jaco_core::manifest::spec::{Content, DeploymentSpec};
+use jaco_core::node::containers::blobs::{StoredContent, is_safe, may_upload, named_by, plan};
+use jaco_core::ports::node_api::Dial;
+use jaco_core::ports::{BlobStore, ConsensusError, DataDisk, NodeError, NodeStorage};
+use jaco_core::time::Timestamp;
+use parking_lot::Mutex;
+
+use crate::member::LocalMember;
+use crate::supervisor::report_progress;
+
+/// Time for which an apply can refer to an uploaded blob.
+const UPLOAD_LIFETIME: Duration = Duration::from_secs(3600);
+/// Disk space that blobs must leave free for the raft log.
+const MIN_FREE_BYTES: u64 = 64 << 20;
+
+/// The reason why a blob is not available on this node.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BlobError {
+    #[error("no other member to fetch it from")]
+    NoOtherMember,
+    #[error("failed to fetch a blob from {address}: {source}")]
+    Fetch { address: String, source: NodeError },
+    #[error("{address} returned a blob with the wrong hash")]
+    WrongHash { address: String },
+    #[error("the blob was deleted")]
+    Deleted,
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+}
+
+/// This node's blobs, and its access to those of other members.
+pub(crate) struct BlobService {
+    member: LocalMember,
+    pub(crate) store: Arc<dyn BlobStore>,
+    disk: Arc<dyn DataDisk>,
+    dial: Dial<dyn NodeStorage>,
+    /// Recent uploads by sender. Knowing a hash must not give access to another caller's secret.
+    sent: Mutex<BTreeMap<(Identity, String), Timestamp>>,
+}
+
+impl BlobService {
+    pub(crate) fn new(
+        member: LocalMember,
+        store: Arc<dyn BlobStore>,
+        disk: Arc<dyn DataDisk>,
+        dial: Dial<dyn NodeStorage>,
+    ) -> Self {
+        Self {
+            member,
+            store,
+            disk,
+            dial,
+            sent: Mutex::default(),
+        }
+    }
+
+    fn failed(&self, error: &io::Error) -> Error {
+        let path = self.disk.path();
+        let message = format!("cannot store blobs in {path}: {error}");
+        Error::new(ErrorCode::StorageFailed, message)
+            .with("path", path)
+            .with("reason", error)
+    }
+
+    /// Stores an uploaded blob and returns its hash. Fails if that would use the space reserved for
+    /// the log.
+    pub(crate) async fn send(&self, by: &Identity, bytes: Vec<u8>) -> Result<String, Error> {
+        let size = bytes.len() as u64;
+        let room = self.disk.require_room(size + MIN_FREE_BYTES);
+        room.map_err(|error| self.failed(&error))?;
+
+        let held = self.held().await?;
+        let state = self.member.consensus.snapshot();
+        let hash = sha256_hex(&bytes);
+        if !may_upload(&state, &held, &self.sent_by(by), &hash, size) {
+            let message = format!(
+                "too many unreferenced uploads from \"{by}\"; they are deleted after an hour"
+            );
+            let error = Error::new(ErrorCode::ValidationFailed, message);
+            return Err(error.with("field", "contents"));
+        }
+
+        let hash = self.store.put(bytes).await;
+        let hash = hash.map_err(|error| self.failed(&error))?;
+
+        let now = self.member.clock.now();
+        let mut sent = self.sent.lock();
+        sent.retain(|_, at| now.since(*at) < UPLOAD_LIFETIME);
+        sent.insert((by.clone(), hash.clone()), now);
+        Ok(hash)
+    }
+
+    fn sent_by(&self, by: &Identity) -> BTreeSet<String> {
+        let sent = self.sent.lock();
+        let own = sent.keys().filter(|(sender, _)| sender == by);
+        own.map(|(_, hash)| hash.clone()).collect()
+    }
+
+    async fn held(&self) -> Result<BTreeMap<String, StoredContent>, Error> {
+        let held = self.store.list().await;
+        held.map_err(|error| self.failed(&error))
+    }
+
+    /// Returns the hashes that the caller must upload before the deployment can refer to them:
+    /// blobs that it has no right to reference, and blobs that this node does not have.
+    pub(crate) async fn missing(
+        &self,
+        state: &ClusterState,
+        by: &Identity,
+        deployment: &DeploymentName,
+        mut hashes: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Error> {
+        let held = self.held().await?;
+        let named = named_by(state, deployment);
+
+        let sent = self.sent.lock();
+        hashes.retain(|hash| {
+            let may_reference =
+                named.contains(hash) || sent.contains_key(&(by.clone(), hash.clone()));
+            !may_reference || !held.contains_key(hash)
+        });
+        Ok(hashes)
+    }
+
+    /// Returns the bytes of those blobs in `hashes` that this node has.
+    pub(crate) async fn read(&self, hashes: BTreeSet<String>) -> BTreeMap<String, Vec<u8>> {
+        let mut found = BTreeMap::new();
+        for hash in hashes {
+            if let Ok(Some(bytes)) = self.store.get(&hash).await {
+                found.insert(hash, bytes);
+            }
+        }
+        found
+    }
+
+    /// Stores a blob on a majority of members and returns its hash.
+    pub(crate) async fn store_one(
+        &self,
+        state: &ClusterState,
+        by: &Identity,
+        bytes: Vec<u8>,
+    ) -> Result<String, Error> {
+        let hash = self.send(by, bytes).await?;
+        self.replicate(state, vec![hash.clone()]).await?;
+        Ok(hash)
+    }
+
+    /// Stores a deployment's blobs on a majority of members before the log refers to them, and
+    /// strips their bytes from `spec`.
+    pub(crate) async fn store_for(
+        &self,
+        state: &ClusterState,
+        by: &Identity,
+        spec: &mut DeploymentSpec,
+    ) -> Result<(), Error> {
+        for bytes in take_bytes(&mut spec.contents).into_values() {
+            self.send(by, bytes).await?;
+        }
+
+        let wanted: BTreeSet<String> = spec.contents.keys().cloned().collect();
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        // Blobs of an older revision may exist only on other members.
+        let named = named_by(state, &spec.name);
+        let older = wanted.intersection(&named).cloned();
+        if let Err(reason) = self.fetch(older, None).await {
+            tracing::debug!(subsystem = "cluster", %reason, "failed to fetch missing blobs");
+        }
+
+        let missing = self.missing(state, by, &spec.name, wanted.clone()).await?;
+        if !missing.is_empty() {
+            let message = format!("{} blobs of the bundle were not uploaded", missing.len());
+            let error = Error::new(ErrorCode::ValidationFailed, message);
+            return Err(error.with("field", "contents"));
+        }
+
+        let held = self.held().await?;
+        for hash in &wanted {
+            let size = held.get(hash).map(|held| held.size);
+            if size != spec.contents.get(hash).map(Content::size) {
+                let message = format!("blob {hash} does not have the declared size");
+                let error = Error::new(ErrorCode::ValidationFailed, message);
+                return Err(error.with("field", "contents"));
+            }
+        }
+
+        self.replicate(state, wanted.into_iter().collect()).await
+    }
+
+    /// Copies blobs to other members. Returns once a majority of the voters has them.
+    async fn replicate(&self, state: &ClusterState, hashes: Vec<String>) -> Result<(), Error> {
+        let status = self.member.consensus.status();
+        let mut holders = BTreeSet::from([status.me]);
+        if hashes.is_empty() || is_safe(&status.voters, &holders) {
+            return Ok(());
+        }
+
+        let others = state.nodes.values().filter(|node| node.member != status.me);
+        let from = &state.node(&self.member.name)?.cluster_address;
+        let hashes = &hashes;
+        let mut copies = FuturesUnordered::new();
+        for node in others {
+            copies.push(async move {
+                (self.dial)(&node.cluster_address)?
+                    .fetch_blobs(hashes.clone(), from)
+                    .await?;
+                Ok::<_, NodeError>(node.member)
+            });
+        }
+
+        while let Some(copied) = copies.next().await {
+            match copied {
+                Ok(member) => drop(holders.insert(member)),
+                Err(error) => {
+                    tracing::debug!(subsystem = "cluster", %error, "failed to replicate blobs");
+                }
+            }
+            if is_safe(&status.voters, &holders) {
+                return Ok(());
+            }
+        }
+
+        Err(ConsensusError::QuorumLost.into())
+    }
+
+    /// Fetches the blobs that this node does not have, from the member at `from` or else from any
+    /// member.
+    pub(crate) async fn fetch(
+        &self,
+        hashes: impl IntoIterator<Item = String>,
+        from: Option<&str>,
+    ) -> Result<(), BlobError> {
+        let held = self.store.list().await?;
+        let state = self.member.state();
+        let others = state
+            .nodes
+            .values()
+            .filter(|node| node.name != self.member.name);
+        let addresses: Vec<&str> = match from {
+            Some(from) => vec![from],
+            None => others.map(|node| node.cluster_address.as_str()).collect(),
+        };
+
+        let mut result = Ok(());
+        for hash in hashes {
+            let fetched = if held.contains_key(&hash) {
+                self.store.touch(&hash).await.map_err(BlobError::Disk)
+            } else {
+                self.fetch_one(&hash, &addresses).await
+            };
+            // One missing blob must not block the others.
+            result = result.and(fetched);
+        }
+        result
+    }
+
+    async fn fetch_one(&self, hash: &str, addresses: &[&str]) -> Result<(), BlobError> {
+        let mut error = BlobError::NoOtherMember;
+        for &address in addresses {
+            report_progress();
+            let fetched = async { (self.dial)(address)?.blob(hash).await }.await;
+            let address = address.to_owned();
+            error = match fetched {
+                Ok(bytes) if sha256_hex(&bytes) == hash => {
+                    self.store.put(bytes).await?;
+                    return Ok(());
+                }
+                Ok(_) => BlobError::WrongHash { address },
+                Err(source) => BlobError::Fetch { address, source },
+            };
+        }
+        Err(error)
+    }
+
+    /// Loads the bytes of the files that a container needs.
+    pub(crate) async fn fill(
+        &self,
+        contents: &mut BTreeMap<String, Content>,
+    ) -> Result<(), BlobError> {
+        for (hash, content) in contents {
+            if content.bytes().is_none() {
+                self.fetch([hash.clone()], None).await?;
+                *content = Content::of(self.store.get(hash).await?.ok_or(BlobError::Deleted)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches the blobs that the state uses, and deletes expired ones.
+    pub(crate) async fn sync(&self, state: &ClusterState) -> Result<(), BlobError> {
+        let missing = prune(&*self.store, state, self.member.clock.now()).await?;
+        self.fetch(missing, None).await
+    }
+}
+
+/// Deletes expired blobs. Returns the hashes that the state uses but the store does not have.
+pub(crate) async fn prune(
+    store: &dyn BlobStore,
+    state: &ClusterState,
+    now: Timestamp,
+) -> io::Result<BTreeSet<String>> {
+    let plan = plan(state, &store.list().await?, now);
+    for hash in &plan.drop {
+        store.remove(hash).await?;
+    }
+    Ok(plan.fetch)
+}

@@ -1,0 +1,45 @@
+//! The error of all work on copies of volumes.
+
+use jaco_core::ports::volume_worker::{JobFailure, JobFailureKind};
+use jaco_core::ports::{BackupStoreError, RuntimeError};
+
+use crate::ports::BackupError;
+
+/// The reason why work on copies of volumes failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyError {
+    /// The text of a worker, a command or another node.
+    #[error("{0}")]
+    Failed(String),
+    /// A snapshot cannot be unpacked next to the volume's data, which is unchanged.
+    #[error("{0}")]
+    NoRoom(String),
+    /// Data of a snapshot is missing from its repository, or damaged.
+    #[error("{0}")]
+    Damaged(String),
+    #[error("{0}")]
+    WrongPassword(String),
+    #[error("{}", .0.message)]
+    Refused(#[from] jaco_core::error::Error),
+    #[error(transparent)]
+    Engine(#[from] RuntimeError),
+    #[error(transparent)]
+    Store(#[from] BackupError),
+    #[error(transparent)]
+    Files(#[from] BackupStoreError),
+    #[error("the backup has an invalid format: {0}")]
+    Format(#[from] serde_json::Error),
+    #[error(transparent)]
+    Disk(#[from] std::io::Error),
+}
+
+impl From<JobFailure> for CopyError {
+    fn from(failure: JobFailure) -> Self {
+        match failure.kind {
+            JobFailureKind::NoRoom => Self::NoRoom(failure.message),
+            JobFailureKind::Damaged => Self::Damaged(failure.message),
+            JobFailureKind::WrongPassword => Self::WrongPassword(failure.message),
+            _ => Self::Failed(failure.message),
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Tracks the images that this node has pulled, and removes those that are no longer needed.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jaco_core::id::NodeName;
+use jaco_core::images::pruning::{self, PruneSettings, Record, Removal};
+use jaco_core::images::{LocalImage, registries};
+use jaco_core::ports::container_runtime::{Archive, PullProgress, RegistryLogin};
+use jaco_core::ports::{Clock, Consensus, ContainerRuntime, RuntimeError, Sealer};
+use jaco_core::time::Timestamp;
+use jaco_core::view::image::ImageRow;
+use parking_lot::Mutex;
+
+use crate::config::Config;
+use crate::identity;
+use crate::supervisor::report_progress;
+
+/// Name of the file in the data directory that records pulled images.
+const FILE: &str = "images.json";
+
+fn explained(image: &str, error: RuntimeError) -> RuntimeError {
+    match error {
+        RuntimeError::Pull(reason) => {
+            RuntimeError::Pull(registries::with_login_hint(image, &reason))
+        }
+        other => other,
+    }
+}
+
+/// Pulls, loads and prunes the images of this node.
+pub(crate) struct ImageService {
+    node: NodeName,
+    consensus: Arc<dyn Consensus>,
+    runtime: Arc<dyn ContainerRuntime>,
+    clock: Arc<dyn Clock>,
+    sealer: Arc<dyn Sealer>,
+    settings: PruneSettings,
+    path: PathBuf,
+    record: Mutex<Record>,
+    /// Held while pruning, so that only one prune runs at a time.
+    prune_lock: tokio::sync::Mutex<()>,
+}
+
+impl ImageService {
+    /// Loads the record of pulled images. Images without a record are never removed, so an
+    /// unreadable record disables their cleanup.
+    pub(crate) fn new(
+        config: &Config,
+        consensus: Arc<dyn Consensus>,
+        runtime: Arc<dyn ContainerRuntime>,
+        clock: Arc<dyn Clock>,
+        sealer: Arc<dyn Sealer>,
+    ) -> Self {
+        let path = config.data_dir.join(FILE);
+        let record = match std::fs::read(&path) {
+            Ok(json) => serde_json::from_slice(&json).map_err(io::Error::other),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Record::default()),
+            Err(error) => Err(error),
+        };
+        let record = record.unwrap_or_else(|error| {
+            let path = path.display();
+            tracing::warn!(subsystem = "runtime", %error, "failed to read {path}; images pulled \
+                earlier will not be cleaned up");
+            Record::default()
+        });
+
+        Self {
+            node: NodeName::new(&config.hostname),
+            consensus,
+            runtime,
+            clock,
+            sealer,
+            settings: config.images,
+            path,
+            record: Mutex::new(record),
+            prune_lock: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Updates the record and saves it if it changed.
+    fn update_record(&self, change: impl FnOnce(&mut Record)) {
+        let mut record = self.record.lock();
+        let before = record.clone();
+        change(&mut record);
+        if *record == before {
+            return;
+        }
+
+        let json = serde_json::to_vec(&*record).map_err(io::Error::other);
+        if let Err(error) = json.and_then(|json| identity::write_secret(&self.path, &json)) {
+            let path = self.path.display();
+            tracing::warn!(subsystem = "runtime", %error, "failed to write {path}");
+        }
+    }
+
+    /// Returns the registry login for an image, or `None` to pull anonymously.
+    fn login(&self, image: &str) -> Option<RegistryLogin> {
+        let state = self.consensus.snapshot();
+        let (registry, credential) = registries::credential(&state.registries, image)?;
+
+        let record = registry.record();
+        let opened = self.sealer.open_text(&record, &credential.password_sealed);
+        let password = match opened {
+            Ok(password) => password,
+            Err(error) => {
+                tracing::warn!(subsystem = "runtime", %registry, %error, "failed to decrypt \
+                    registry credential");
+                return None;
+            }
+        };
+
+        Some(RegistryLogin {
+            server: registry.server().to_owned(),
+            username: credential.username.clone(),
+            password,
+        })
+    }
+
+    /// Returns the digest that the registry reports for `image`.
+    pub(crate) async fn registry_digest(&self, image: &str) -> Result<String, RuntimeError> {
+        let login = self.login(image);
+        let digest = self.runtime.registry_digest(image, login.as_ref()).await;
+        digest.map_err(|error| explained(image, error))
+    }
+
+    /// Pulls an image and records it for later cleanup.
+    pub(crate) async fn pull(
+        &self,
+        image: &str,
+        platform: Option<&str>,
+        progress: &(dyn Fn(PullProgress) + Send + Sync),
+    ) -> Result<(), RuntimeError> {
+        let before = self.runtime.images().await;
+        let login = self.login(image);
+        let pulled = self.runtime.pull(image, platform, login.as_ref(), progress);
+        pulled.await.map_err(|error| explained(image, error))?;
+
+        // If listing fails, the image still works; it is just never pruned.
+        if let (Ok(before), Ok(after)) = (before, self.runtime.images().await) {
+            let now = self.clock.now();
+            self.update_record(|record| record.pulled(image, &before, &after, now));
+        }
+        Ok(())
+    }
+
+    /// Loads an image pushed by an operator and records it for later cleanup.
+    pub(crate) async fn load(
+        &self,
+        name: &str,
+        archive: Box<dyn Archive>,
+    ) -> Result<(), RuntimeError> {
+        let before = self.runtime.images().await?;
+        self.runtime.load(archive).await?;
+        let after = self.runtime.images().await?;
+        self.record_loaded(name, &before, &after)
+    }
+
+    fn record_loaded(
+        &self,
+        name: &str,
+        before: &[LocalImage],
+        after: &[LocalImage],
+    ) -> Result<(), RuntimeError> {
+        if !after.iter().any(|image| image.has_name(name)) {
+            let reason = format!("the archive is incomplete or does not contain \"{name}\"");
+            return Err(RuntimeError::Refused(reason));
+        }
+
+        let now = self.clock.now();
+        self.update_record(|record| record.pulled(name, before, after, now));
+        Ok(())
+    }
+
+    /// Lists all images in the engine.
+    pub(crate) async fn list(&self) -> Result<Vec<ImageRow>, RuntimeError> {
+        let images = self.runtime.images().await?;
+        let record = self.record.lock();
+        let rows = images.into_iter();
+        Ok(rows.map(|image| record.row(&self.node, image)).collect())
+    }
+
+    /// Removes the images that have been unused for the configured time.
+    pub(crate) async fn remove_expired(&self) -> Result<Vec<ImageRow>, RuntimeError> {
+        self.remove_unused(self.settings).await
+    }
+
+    /// Removes unused images immediately, ignoring the retention time.
+    pub(crate) async fn prune(&self) -> Result<Vec<ImageRow>, RuntimeError> {
+        let keep = Duration::ZERO;
+        self.remove_unused(PruneSettings {
+            keep,
+            ..self.settings
+        })
+        .await
+    }
+
+    /// Removes eligible images one at a time. Plans again after each, since an image may become
+    /// needed in between.
+    async fn remove_unused(&self, settings: PruneSettings) -> Result<Vec<ImageRow>, RuntimeError> {
+        let _guard = self.prune_lock.lock().await;
+        let mut removed = Vec::new();
+        let mut tried = Vec::new();
+        loop {
+            report_progress();
+            let now = self.clock.now();
+            let images = self.runtime.images().await?;
+            let plan = self.plan(&images, settings, now).await?;
+            let next = plan
+                .into_iter()
+                .find(|removal| !tried.contains(&removal.id));
+            let Some(removal) = next else {
+                return Ok(removed);
+            };
+
+            let row = images
+                .into_iter()
+                .find(|image| image.id == removal.id)
+                .map(|image| {
+                    let record = self.record.lock();
+                    record.row(&self.node, image)
+                });
+
+            match self.remove(&removal).await {
+                Ok(()) => removed.extend(row),
+                Err(error @ RuntimeError::Unreachable(_)) => return Err(error),
+                Err(error) => {
+                    let image = &removal.id;
+                    tracing::warn!(subsystem = "runtime", image, %error, "failed to remove image");
+                }
+            }
+            tried.push(removal.id);
+        }
+    }
+
+    async fn plan(
+        &self,
+        images: &[LocalImage],
+        settings: PruneSettings,
+        now: Timestamp,
+    ) -> Result<Vec<Removal>, RuntimeError> {
+        let disk = self.runtime.disk().await?;
+        let wanted = pruning::wanted(&self.consensus.snapshot(), &self.node);
+        self.update_record(|record| record.observe(images, &wanted, now));
+
+        let record = self.record.lock();
+        Ok(pruning::plan(&record, images, &wanted, disk, settings, now))
+    }
+
+    async fn remove(&self, removal: &Removal) -> Result<(), RuntimeError> {
+        for name in &removal.names {
+            tracing::info!(subsystem = "runtime", image = name, "removing image");
+            self.runtime.remove_image(name).await?;
+        }
+        Ok(())
+    }
+}

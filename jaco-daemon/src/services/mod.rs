@@ -1,0 +1,26 @@
+//! Services: logic that needs several ports and is shared by loops and API calls. They depend only
+//! on ports, never on adapters, so their tests need no cluster.
+
+pub(crate) mod backups;
+pub(crate) mod blobs;
+pub(crate) mod bridges;
+pub(crate) mod checks;
+pub(crate) mod copy_error;
+pub(crate) mod durable_file;
+pub(crate) mod hosts;
+pub(crate) mod images;
+pub(crate) mod keys;
+pub(crate) mod local_node;
+pub(crate) mod log_archiver;
+pub(crate) mod notifier;
+mod pauses;
+pub(crate) mod repositories;
+pub(crate) mod snapshot_store;
+pub(crate) mod store_files;
+#[cfg(test)]
+mod tests;
+pub(crate) mod unnamed_volumes;
+pub(crate) mod uploads;
+pub(crate) mod volume_locks;
+pub(crate) mod volume_presence;
+pub(crate) mod volumes;

@@ -1,0 +1,409 @@
+//! Pauses containers while their volume is copied, and guarantees that they are resumed.
+//!
+//! The guard resumes them within seconds unless the daemon keeps extending the pause. In case there
+//! is no guard, a marker file lets the next start of the daemon resume them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::id::ReplicaId;
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_guard::VolumeGuard;
+use jaco_core::ports::volume_store::VolumeStore;
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::task::AbortHandle;
+
+/// Maximum time that a copy waits for a stalled client while containers are paused.
+pub(super) const MAX_STALL: Duration = Duration::from_secs(60);
+/// Interval between attempts to resume a container.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The time without an extension after which the guard ends a pause.
+const GUARD_LIMIT: Duration = Duration::from_secs(5);
+const EXTEND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The paused replicas of this node.
+pub(super) struct Pauses {
+    store: Arc<dyn VolumeStore>,
+    guard: Arc<dyn VolumeGuard>,
+    /// A directory with a marker file for each paused replica.
+    markers: PathBuf,
+    /// Paused replicas, with one entry for each copy that needs them paused.
+    replicas: Mutex<Vec<ReplicaId>>,
+    /// The set of deliberately paused replicas, published for the runtime driver.
+    shown: watch::Sender<BTreeSet<ReplicaId>>,
+}
+
+/// Keeps the containers of some replicas paused until it is dropped.
+pub(super) struct Paused {
+    pauses: Arc<Pauses>,
+    replicas: Vec<ReplicaId>,
+    /// The task that extends the pause. It ends if the guard has resumed the containers.
+    extension: Option<AbortHandle>,
+}
+
+impl Pauses {
+    /// Loads the replicas that a previous daemon process left paused.
+    pub(super) fn new(
+        store: Arc<dyn VolumeStore>,
+        guard: Arc<dyn VolumeGuard>,
+        markers: PathBuf,
+    ) -> Arc<Self> {
+        let left = left_paused(&markers);
+        Arc::new(Self {
+            store,
+            guard,
+            markers,
+            shown: watch::Sender::new(left.iter().cloned().collect()),
+            replicas: Mutex::new(left),
+        })
+    }
+
+    /// Returns the replicas that are deliberately paused.
+    pub(super) fn shown(&self) -> BTreeSet<ReplicaId> {
+        self.shown.borrow().clone()
+    }
+
+    /// Pauses the containers of `replicas`.
+    pub(super) async fn begin(self: &Arc<Self>, replicas: Vec<ReplicaId>) -> Paused {
+        let pauses = Arc::clone(self);
+        // Use a separate task, so that a client disconnect cannot make the resume request overtake
+        // the pause request.
+        let task = tokio::spawn(async move {
+            let mut all = pauses.replicas.lock().await;
+            all.extend(replicas.iter().cloned());
+            let extension = pauses.arm_guard(&all).await;
+
+            // Publish first, so that the runtime driver does not report them as paused.
+            pauses.shown.send_replace(all.iter().cloned().collect());
+            for replica in &replicas {
+                let recorded = std::fs::create_dir_all(&pauses.markers)
+                    .and_then(|()| std::fs::write(pauses.markers.join(replica.as_str()), ""));
+                if let Err(error) = recorded {
+                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to record \
+                        pause");
+                }
+                if let Err(error) = pauses.store.pause(replica, true).await {
+                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to pause \
+                        container");
+                }
+            }
+            drop(all);
+
+            Paused {
+                pauses,
+                replicas,
+                extension,
+            }
+        });
+        task.await.expect("pausing containers does not panic")
+    }
+
+    /// Sets the deadline at which the guard resumes `replicas`. The returned task extends it.
+    async fn arm_guard(&self, replicas: &[ReplicaId]) -> Option<AbortHandle> {
+        if replicas.is_empty() {
+            return None;
+        }
+        if let Err(error) = self.guard.limit_pauses(replicas, GUARD_LIMIT).await {
+            tracing::warn!(subsystem = "runtime", %error, "failed to limit pause");
+            return None;
+        }
+
+        let guard = Arc::clone(&self.guard);
+        let extension = tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(EXTEND_INTERVAL).await;
+                if !guard.extend_pauses(GUARD_LIMIT) {
+                    return;
+                }
+            }
+        });
+        Some(extension.abort_handle())
+    }
+
+    /// Resumes the containers that a previous daemon process left paused.
+    pub(super) async fn resume_stale(&self) {
+        self.end(left_paused(&self.markers)).await;
+    }
+
+    /// Resumes all containers at shutdown. They would otherwise stay paused until the next start.
+    pub(super) async fn end_all(&self) {
+        let all = self.replicas.lock().await.clone();
+        self.end(all).await;
+    }
+
+    /// Resumes the containers that no other copy needs paused, retrying until it succeeds.
+    async fn end(&self, mut replicas: Vec<ReplicaId>) {
+        let mut all = self.replicas.lock().await;
+        for replica in &replicas {
+            if let Some(at) = all.iter().position(|paused| paused == replica) {
+                all.swap_remove(at);
+            }
+        }
+
+        loop {
+            let mut failed = Vec::new();
+            for replica in replicas {
+                if all.contains(&replica) {
+                    continue;
+                }
+                if let Err(error) = self.store.pause(&replica, false).await {
+                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to resume \
+                        container");
+                    failed.push(replica);
+                } else {
+                    let _ = std::fs::remove_file(self.markers.join(replica.as_str()));
+                }
+            }
+
+            // A container that failed to resume is now reported as paused.
+            self.shown.send_replace(all.iter().cloned().collect());
+            if failed.is_empty() {
+                // A stale order would only resume containers that are running.
+                let _ = self.guard.limit_pauses(&all, GUARD_LIMIT).await;
+                return;
+            }
+
+            drop(all);
+            tokio::time::sleep(RETRY_AFTER).await;
+            replicas = failed;
+            all = self.replicas.lock().await;
+        }
+    }
+}
+
+fn left_paused(markers: &Path) -> Vec<ReplicaId> {
+    let files = std::fs::read_dir(markers).into_iter().flatten().flatten();
+    let names = files.filter_map(|file| file.file_name().into_string().ok());
+    names.map(ReplicaId::from).collect()
+}
+
+impl Paused {
+    /// Returns true if the guard may have resumed the containers, because the daemon had stalled.
+    fn has_lapsed(&self) -> bool {
+        let extension = self.extension.as_ref();
+        extension
+            .is_some_and(|task| task.is_finished() || !self.pauses.guard.extend_pauses(GUARD_LIMIT))
+    }
+}
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        if let Some(extension) = &self.extension {
+            extension.abort();
+        }
+
+        let pauses = Arc::clone(&self.pauses);
+        let replicas = std::mem::take(&mut self.replicas);
+        tokio::spawn(async move { pauses.end(replicas).await });
+    }
+}
+
+/// Wraps a volume's archive so that its containers stay paused until it has been read to the end,
+/// or until the client has read nothing for `max_stall`.
+pub(super) fn while_paused(
+    mut archive: Box<dyn Archive>,
+    paused: Paused,
+    max_stall: Duration,
+) -> Box<dyn Archive> {
+    let (sender, chunks) = mpsc::channel(1);
+    let (stalled, has_stalled) = oneshot::channel();
+
+    tokio::spawn(async move {
+        loop {
+            let next = tokio::select! {
+                next = archive.next() => next,
+                () = sender.closed() => return,
+            };
+            let Some(chunk) = next else {
+                if paused.has_lapsed() {
+                    let _ = stalled.send("the containers resumed during the copy".to_owned());
+                }
+                return;
+            };
+
+            match tokio::time::timeout(max_stall, sender.send(chunk)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return,
+                Err(_) => {
+                    let limit = max_stall.as_secs();
+                    let reason = format!(
+                        "the client read nothing for {limit} s; the containers that use the \
+                         volume cannot stay paused any longer"
+                    );
+                    let _ = stalled.send(reason);
+                    return;
+                }
+            }
+        }
+    });
+
+    Box::new(VolumeExport {
+        chunks,
+        has_stalled: Some(has_stalled),
+    })
+}
+
+struct VolumeExport {
+    chunks: mpsc::Receiver<Result<Vec<u8>, String>>,
+    /// Receives the reason if the copy was aborted.
+    has_stalled: Option<oneshot::Receiver<String>>,
+}
+
+#[async_trait]
+impl Archive for VolumeExport {
+    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
+        if let Some(chunk) = self.chunks.recv().await {
+            return Some(chunk);
+        }
+
+        let reason = self.has_stalled.take()?.await;
+        reason.ok().map(Err)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use jaco_core::id::ClusterId;
+    use jaco_core::manifest::spec::VolumeSpec;
+    use jaco_core::ports::RuntimeError;
+    use jaco_core::ports::volume_store::LocalVolume;
+    use jaco_core::volumes::OwnedVolume;
+
+    use super::*;
+
+    /// A fake engine that fails some requests to resume a container before it complies.
+    #[derive(Default)]
+    struct SlowEngine {
+        paused: watch::Sender<BTreeSet<ReplicaId>>,
+        refusals: Mutex<u32>,
+    }
+
+    #[async_trait]
+    impl VolumeStore for SlowEngine {
+        async fn pause(&self, replica: &ReplicaId, pause: bool) -> Result<(), RuntimeError> {
+            let mut refusals = self.refusals.lock().await;
+            if !pause && *refusals > 0 {
+                *refusals -= 1;
+                return Err(RuntimeError::Unreachable("timed out".to_owned()));
+            }
+            self.paused.send_modify(|all| {
+                if pause {
+                    all.insert(replica.clone())
+                } else {
+                    all.remove(replica)
+                };
+            });
+            Ok(())
+        }
+
+        async fn list(&self, _: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError> {
+            unreachable!()
+        }
+        async fn read(&self, _: &str) -> Result<Box<dyn Archive>, RuntimeError> {
+            unreachable!()
+        }
+        async fn is_empty(&self, _: &VolumeSpec) -> Result<bool, RuntimeError> {
+            unreachable!()
+        }
+        async fn fill(&self, _: &str, _: Box<dyn Archive>) -> Result<(), RuntimeError> {
+            unreachable!()
+        }
+        async fn remove_volume(&self, _: &str) -> Result<(), RuntimeError> {
+            unreachable!()
+        }
+        async fn close_all(&self) -> Result<(), RuntimeError> {
+            unreachable!()
+        }
+    }
+
+    impl SlowEngine {
+        async fn resumed(&self) {
+            let mut paused = self.paused.subscribe();
+            paused.wait_for(BTreeSet::is_empty).await.unwrap();
+        }
+    }
+
+    /// A guard that cannot be started.
+    struct NoGuard;
+
+    #[async_trait]
+    impl VolumeGuard for NoGuard {
+        async fn limit_pauses(&self, _: &[ReplicaId], _: Duration) -> Result<(), RuntimeError> {
+            Err(RuntimeError::Refused("no guard".to_owned()))
+        }
+
+        async fn set_leases(&self, _: BTreeMap<OwnedVolume, Duration>) -> Result<(), RuntimeError> {
+            unreachable!()
+        }
+        fn extend_pauses(&self, _: Duration) -> bool {
+            unreachable!()
+        }
+        async fn has_writers(&self, _: &[OwnedVolume], _: &[String]) -> Result<bool, RuntimeError> {
+            unreachable!()
+        }
+        fn has_killed(&self, _: &str) -> bool {
+            unreachable!()
+        }
+    }
+
+    /// An archive that never ends.
+    struct Endless;
+
+    #[async_trait]
+    impl Archive for Endless {
+        async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
+            Some(Ok(vec![0]))
+        }
+    }
+
+    fn replicas() -> Vec<ReplicaId> {
+        vec![ReplicaId::from("shop-db-1".to_owned())]
+    }
+
+    #[tokio::test]
+    async fn containers_resume_when_client_disconnects_or_stalls() {
+        let engine = Arc::new(SlowEngine::default());
+        let dir = tempfile::tempdir().unwrap();
+        let pauses = Pauses::new(
+            Arc::clone(&engine) as _,
+            Arc::new(NoGuard),
+            dir.path().join("paused"),
+        );
+        let paused = pauses.begin(replicas()).await;
+        assert!(!engine.paused.borrow().is_empty());
+        let mut left = while_paused(Box::new(Endless), paused, MAX_STALL);
+        assert!(left.next().await.unwrap().is_ok());
+        drop(left);
+        engine.resumed().await;
+
+        let paused = pauses.begin(replicas()).await;
+        let mut stalled = while_paused(Box::new(Endless), paused, Duration::from_millis(1));
+        engine.resumed().await;
+        let mut last = None;
+        while let Some(chunk) = stalled.next().await {
+            last = Some(chunk);
+        }
+        assert!(last.unwrap().is_err());
+    }
+
+    #[tokio::test]
+    async fn containers_resume_after_engine_error_or_daemon_kill() {
+        let engine = Arc::new(SlowEngine::default());
+        let dir = tempfile::tempdir().unwrap();
+        let markers = dir.path().join("paused");
+        let pauses = Pauses::new(Arc::clone(&engine) as _, Arc::new(NoGuard), markers.clone());
+        // Leak the guard to simulate a killed process.
+        std::mem::forget(pauses.begin(replicas()).await);
+        *engine.refusals.lock().await = 1;
+        let restarted = Pauses::new(Arc::clone(&engine) as _, Arc::new(NoGuard), markers.clone());
+        assert_eq!(restarted.shown(), replicas().into_iter().collect());
+        restarted.resume_stale().await;
+        assert!(engine.paused.borrow().is_empty() && restarted.shown().is_empty());
+        assert!(left_paused(&markers).is_empty());
+    }
+}

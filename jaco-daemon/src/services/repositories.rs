@@ -1,0 +1,211 @@
+//! The repositories that this node keeps for standby copies and for volumes that move here.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::hash::sha256_hex;
+use jaco_core::id::DeploymentName;
+use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};
+use jaco_core::ports::{BackupStoreError, DataDisk};
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::standby::{accepts_writes, is_repairable, is_spare, keeps_repository};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::member::LocalMember;
+
+/// Subdirectory of [`STANDBY_DIR`] for a repository that is being deleted.
+const REMOVED: &str = ".removed";
+/// Minimum time since its last use before a repository is deleted, so that it does not disappear
+/// between the end of a copy and its record.
+const IDLE_TIME: Duration = Duration::from_secs(60);
+/// The space that copies leave free, in bytes, unless that is more than a tenth of the disk.
+const MAX_RESERVE: u64 = 512 << 20;
+
+pub(crate) struct NodeRepositories {
+    pub(crate) member: LocalMember,
+    pub(crate) directory: PathBuf,
+    pub(crate) files: Arc<dyn RepositoryFiles>,
+    pub(crate) disk: Arc<dyn DataDisk>,
+    pub(crate) used_at: Mutex<BTreeMap<PathBuf, Instant>>,
+}
+
+impl NodeRepositories {
+    /// Deletes the repositories that are no longer needed.
+    pub(crate) async fn sweep(&self) -> io::Result<()> {
+        let removed = self.directory.join(REMOVED);
+        for (deployment, folder) in entries(&self.directory) {
+            let deployment = DeploymentName::new(deployment);
+            for (volume, path) in entries(&folder) {
+                delete(&removed).await?;
+
+                let state = self.member.state();
+                let node = &self.member.name;
+                let mut used_at = self.used_at.lock();
+                used_at.retain(|_, at| at.elapsed() < IDLE_TIME);
+                if !used_at.contains_key(&path)
+                    && !keeps_repository(&state, node, &deployment, &volume)
+                {
+                    // A repository must never be seen with some of its files missing.
+                    std::fs::rename(&path, &removed)?;
+                }
+            }
+        }
+
+        delete(&removed).await
+    }
+
+    /// Deletes the repositories of a node that is removed, given the last state before that. One
+    /// that may be the only copy of its volume stays.
+    pub(crate) async fn leave(&self, state: Option<&ClusterState>) {
+        for (deployment, folder) in entries(&self.directory) {
+            let deployment = DeploymentName::new(deployment);
+            for (volume, path) in entries(&folder) {
+                let id = (deployment.clone(), volume);
+                let is_spare = state.is_some_and(|state| is_spare(state, &self.member.name, &id));
+
+                if !is_spare || delete(&path).await.is_err() {
+                    tracing::warn!(subsystem = "runtime", path = %path.display(),
+                        "a standby copy remains on this host");
+                }
+            }
+        }
+    }
+
+    /// Checks the files of all standby copies. Removes damaged ones, which the next copy replaces.
+    /// Returns the sizes of the files.
+    pub(crate) async fn scrub(&self) -> Vec<u64> {
+        let mut sizes = Vec::new();
+        for (deployment, folder) in entries(&self.directory) {
+            for (volume, _) in entries(&folder) {
+                let id = (DeploymentName::new(&deployment), volume);
+                match self.scrub_repository(&id).await {
+                    Ok(checked) => sizes.extend(checked),
+                    Err(error) => tracing::warn!(subsystem = "runtime", volume = id.1, %error,
+                        "failed to check standby copy"),
+                }
+            }
+        }
+        sizes
+    }
+
+    async fn scrub_repository(&self, id: &OwnedVolume) -> Result<Vec<u64>, BackupStoreError> {
+        let member = &self.member;
+        let (paths, sizes): (Vec<_>, Vec<_>) = self.hashed_files(id).await?.into_iter().unzip();
+        let mut is_damaged = false;
+
+        for path in paths {
+            // Even a damaged file is worth keeping once its source is gone.
+            if self.is_damaged(&path).await && is_repairable(&member.state(), &member.name, id) {
+                tracing::warn!(
+                    subsystem = "runtime",
+                    path,
+                    "removing damaged file of standby copy"
+                );
+                self.files.call(&FileCall::Remove(path), Vec::new()).await?;
+                is_damaged = true;
+            }
+        }
+
+        if is_damaged {
+            member
+                .report_finding(id, &CopyFinding::StandbyDamaged)
+                .await;
+        }
+        Ok(sizes)
+    }
+
+    /// Returns the paths and sizes of a repository's files that are named after their hash.
+    async fn hashed_files(
+        &self,
+        (deployment, volume): &OwnedVolume,
+    ) -> Result<FileListing, BackupStoreError> {
+        let mut paths = Vec::new();
+        for folder in ["snapshots", "index", "data"] {
+            let root = format!("{deployment}/{volume}/{folder}");
+            let listed = self
+                .files
+                .call(&FileCall::List(root.clone()), Vec::new())
+                .await?;
+            let listing: FileListing = serde_json::from_slice(&listed).map_err(io::Error::from)?;
+
+            paths.extend(listing.iter().map(|(name, size)| match folder {
+                "data" => (format!("{root}/{name:.2}/{name}"), *size),
+                _ => (format!("{root}/{name}"), *size),
+            }));
+        }
+        Ok(paths)
+    }
+
+    async fn is_damaged(&self, path: &str) -> bool {
+        let read = FileCall::Read(path.to_owned(), None);
+        match self.files.call(&read, Vec::new()).await {
+            Ok(bytes) => {
+                let hashed = tokio::task::spawn_blocking(move || sha256_hex(&bytes)).await;
+                hashed.is_ok_and(|hash| !path.ends_with(&hash))
+            }
+            // Other errors are about the daemon, or about a file that a newer copy has replaced.
+            Err(BackupStoreError::Io(error)) => error.raw_os_error() == Some(libc::EIO),
+            Err(_) => false,
+        }
+    }
+
+    /// Fails unless the disk has room for a file, and a reserve for the raft log and the logs.
+    fn require_room(&self, bytes: u64) -> io::Result<()> {
+        let size = self.disk.usage().map_or(0, |disk| disk.size);
+        self.disk.require_room(bytes + MAX_RESERVE.min(size / 10))
+    }
+}
+
+fn entries(directory: &Path) -> Vec<(String, PathBuf)> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let named =
+        entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())));
+    named.filter(|(name, _)| name != REMOVED).collect()
+}
+
+async fn delete(path: &Path) -> io::Result<()> {
+    match tokio::fs::remove_dir_all(path).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        done => done,
+    }
+}
+
+#[async_trait]
+impl RepositoryFiles for NodeRepositories {
+    async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        let (deployment, volume) = call.repository().ok_or(BackupStoreError::NotFound)?;
+        let path = self.directory.join(deployment).join(volume);
+        let config = path.join("config");
+        self.used_at.lock().insert(path, Instant::now());
+
+        let state = self.member.state();
+        let node = &self.member.name;
+        let deployment = DeploymentName::new(deployment);
+        let is_allowed = if call.is_change() {
+            // Without its `config`, the repository was deleted after the writer opened it.
+            let is_intact =
+                config.exists() || call.path().is_some_and(|path| config.ends_with(path));
+            is_intact && accepts_writes(&state, node, &deployment, volume)
+        } else {
+            keeps_repository(&state, node, &deployment, volume)
+        };
+        if !is_allowed {
+            let reason = format!("{node} does not expect a copy of this volume");
+            return Err(io::Error::other(reason).into());
+        }
+
+        if matches!(call, FileCall::Write(_)) {
+            let room = self.require_room(data.len() as u64);
+            room.map_err(|error| io::Error::other(format!("the disk of {node}: {error}")))?;
+        }
+
+        self.files.call(call, data).await
+    }
+}

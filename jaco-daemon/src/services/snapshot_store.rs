@@ -1,0 +1,303 @@
+//! Opens the repositories of a deployment, in the store or on a node, and reads their snapshots.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::backoff::Backoff;
+use jaco_core::cluster::backup::destination::Destination;
+use jaco_core::cluster::volume_copies::STORE_PASSWORD;
+use jaco_core::id::DeploymentName;
+use jaco_core::ports::volume_copies::{
+    FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply, WorkerStep,
+};
+use jaco_core::ports::volume_worker::{JobOutcome, JobRequest, WorkerJob};
+use jaco_core::ports::{BackupStoreError, Sealer};
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::snapshots::SavedDeployment;
+use jaco_core::volumes::store::{SnapshotHistory, StoreContents};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::copy_error::CopyError;
+use super::store_files::StoreFiles;
+use crate::member::LocalMember;
+use crate::ports::{BackupError, BackupMedia};
+
+/// The delays before a failed file call is repeated.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(20));
+/// The time for which a file call is repeated after any failure.
+const RETRY_TIME: Duration = Duration::from_secs(3);
+/// The same for work in the background, if the store is throttling or unreachable.
+const PATIENT_RETRY_TIME: Duration = Duration::from_secs(600);
+/// Maximum number of repositories that a password is tried on.
+const MAX_PROBED_REPOSITORIES: usize = 20;
+
+/// Limits the workers that API calls start.
+static READERS: Semaphore = Semaphore::const_new(2);
+
+/// The repositories of one deployment in one place.
+#[derive(Clone)]
+pub(crate) struct DeploymentRepositories {
+    files: Arc<dyn RepositoryFiles>,
+    deployment: DeploymentName,
+    password: String,
+    is_shared: bool,
+    /// True for a directory of the store, which can be unmounted during a backup.
+    is_mount: bool,
+    /// Maximum upload rate in bytes per second.
+    pub(crate) rate_limit: Option<u64>,
+    /// The time at which the uploads so far have used up the rate limit.
+    limited_until: Arc<Mutex<Instant>>,
+    /// If true, file calls wait for minutes for a store that has a transient failure.
+    pub(crate) is_patient: bool,
+}
+
+impl DeploymentRepositories {
+    /// Returns the repositories on a node. Their key is not secret: they are as private as the
+    /// volumes on that node.
+    pub(crate) fn on_node(
+        member: &LocalMember,
+        files: Arc<dyn RepositoryFiles>,
+        deployment: &DeploymentName,
+    ) -> Self {
+        Self {
+            files,
+            deployment: deployment.clone(),
+            password: member.cluster.to_string(),
+            is_shared: false,
+            is_mount: false,
+            rate_limit: None,
+            limited_until: Arc::new(Mutex::new(Instant::now())),
+            is_patient: false,
+        }
+    }
+
+    /// Runs a step on the repository of a volume.
+    pub(crate) async fn run(
+        &self,
+        worker: &mut dyn VolumeWorker,
+        volume: &str,
+        step: WorkerStep,
+    ) -> Result<WorkerReply, CopyError> {
+        let outcome = self.perform(worker, volume, WorkerJob::Step(step)).await?;
+        Ok(outcome.reply)
+    }
+
+    /// Runs a job on the repository of a volume.
+    pub(crate) async fn perform(
+        &self,
+        worker: &mut dyn VolumeWorker,
+        volume: &str,
+        job: WorkerJob,
+    ) -> Result<JobOutcome, CopyError> {
+        let mut request = JobRequest::new(self.deployment.as_str(), volume, &self.password, job);
+        request.is_shared = self.is_shared;
+
+        Ok(worker.perform(&request, self).await?)
+    }
+}
+
+impl DeploymentRepositories {
+    /// Runs a call once. A file is written only into a repository that exists.
+    async fn attempt(
+        &self,
+        call: &FileCall,
+        data: Arc<Vec<u8>>,
+    ) -> Result<Vec<u8>, BackupStoreError> {
+        if let (true, FileCall::Write(path)) = (self.is_mount, call)
+            && let Some((deployment, volume)) = call.repository()
+        {
+            let config = format!("{deployment}/{volume}/config");
+            if *path != config {
+                let read = self
+                    .files
+                    .call(&FileCall::Read(config, None), Vec::new())
+                    .await;
+                read.map_err(|error| {
+                    io::Error::other(format!("is the store still mounted? {error}"))
+                })?;
+            }
+        }
+
+        self.files.call_shared(call, data).await
+    }
+
+    /// Waits until the rate limit allows an upload. Several can wait at once.
+    async fn await_turn(&self, bytes: usize) {
+        let Some(rate) = self.rate_limit.filter(|_| bytes > 0) else {
+            return;
+        };
+
+        let turn = {
+            let mut limited_until = self.limited_until.lock();
+            let turn = Instant::now().max(*limited_until);
+            *limited_until = turn + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            turn
+        };
+        tokio::time::sleep_until(turn).await;
+    }
+
+    /// Returns the time for which a call with this failure is repeated.
+    fn retry_time(&self, error: &BackupStoreError) -> Duration {
+        match error {
+            _ if error.is_transient() && self.is_patient => PATIENT_RETRY_TIME,
+            _ if error.is_transient() => RETRY_TIME,
+            BackupStoreError::Io(error) if error.kind() == io::ErrorKind::NotFound => {
+                Duration::ZERO
+            }
+            BackupStoreError::NotFound | BackupStoreError::Http { .. } => Duration::ZERO,
+            _ => RETRY_TIME,
+        }
+    }
+}
+
+/// Adds retries and the rate limit.
+#[async_trait]
+impl RepositoryFiles for DeploymentRepositories {
+    async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        self.await_turn(data.len()).await;
+        let began = Instant::now();
+        let data = Arc::new(data);
+
+        let mut failures = 0;
+        loop {
+            match self.attempt(call, Arc::clone(&data)).await {
+                Err(error) if began.elapsed() < self.retry_time(&error) => failures += 1,
+                answer => return answer,
+            }
+            tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
+        }
+    }
+}
+
+/// The service that opens the volume backup store.
+#[derive(Clone)]
+pub(crate) struct StoreService {
+    pub(crate) member: LocalMember,
+    pub(crate) sealer: Arc<dyn Sealer>,
+    pub(crate) media: Arc<dyn BackupMedia>,
+    pub(crate) helpers: Arc<dyn VolumeHelpers>,
+}
+
+impl StoreService {
+    pub(crate) fn open(&self, name: &DeploymentName) -> Result<DeploymentRepositories, CopyError> {
+        let state = self.member.state();
+        let store = state.volume_copies.require_store()?;
+        let password = self
+            .sealer
+            .open_text(STORE_PASSWORD, &store.password_sealed);
+
+        self.open_at(
+            &store.destination,
+            &password.map_err(BackupError::from)?,
+            name,
+        )
+    }
+
+    fn open_at(
+        &self,
+        destination: &Destination,
+        password: &str,
+        name: &DeploymentName,
+    ) -> Result<DeploymentRepositories, CopyError> {
+        Ok(DeploymentRepositories {
+            files: self.media.repositories(destination)?,
+            deployment: name.clone(),
+            password: password.to_owned(),
+            is_shared: true,
+            is_mount: matches!(destination, Destination::Directory(_)),
+            rate_limit: None,
+            limited_until: Arc::new(Mutex::new(Instant::now())),
+            is_patient: false,
+        })
+    }
+
+    /// Checks that files can be created, read, listed and removed at a destination.
+    pub(crate) async fn check(&self, destination: &Destination) -> Result<(), CopyError> {
+        let files = self.media.repositories(destination)?;
+        let path = || format!("jaco-test-of-{}", self.member.name);
+        let text = b"a test of `jaco volume store`".to_vec();
+        files.call(&FileCall::Write(path()), text).await?;
+
+        // Remove the file even if it cannot be read or listed.
+        let read = files.call(&FileCall::Read(path(), None), Vec::new()).await;
+        let listed = files.call(&FileCall::List(path()), Vec::new()).await;
+        files.call(&FileCall::Remove(path()), Vec::new()).await?;
+        read.and(listed)?;
+        Ok(())
+    }
+
+    /// Tries a password on the repositories at a destination. Those of `preferred` come first, in
+    /// case other clusters share the destination.
+    pub(crate) async fn probe(
+        &self,
+        destination: &Destination,
+        password: &str,
+        preferred: &[OwnedVolume],
+    ) -> Result<StoreContents, CopyError> {
+        let files = self.media.repositories(destination)?;
+        let found = StoreFiles(&*files)
+            .repositories(preferred, MAX_PROBED_REPOSITORIES)
+            .await?;
+        if found.is_empty() {
+            return Ok(StoreContents::Empty);
+        }
+
+        let _permit = READERS.acquire().await;
+        let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
+        for (deployment, volume) in found {
+            let store = self.open_at(destination, password, &deployment)?;
+            match store
+                .perform(&mut *worker, &volume, WorkerJob::RequireRepository)
+                .await
+            {
+                Ok(_) => return Ok(StoreContents::Readable),
+                Err(CopyError::WrongPassword(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(StoreContents::Locked)
+    }
+
+    /// Lists the snapshots of all volumes of a deployment.
+    pub(crate) async fn snapshots(
+        &self,
+        name: &DeploymentName,
+    ) -> Result<SnapshotHistory, CopyError> {
+        let store = self.open(name)?;
+        let files = StoreFiles(&store);
+        let volumes = files.folders(name.as_str()).await?;
+        if volumes.is_empty() {
+            files.require_mounted(&self.member).await?;
+        }
+
+        let _permit = READERS.acquire().await;
+        let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
+        let mut history = SnapshotHistory::default();
+        for volume in volumes {
+            let listed = store.run(&mut *worker, &volume, WorkerStep::List).await?;
+            let tests = files.tests(&(name.clone(), volume.clone())).await?;
+            history.add(volume, listed.snapshots, &tests);
+        }
+        Ok(history)
+    }
+
+    /// Returns the deployment that a snapshot describes.
+    pub(crate) async fn deployment(
+        &self,
+        name: &DeploymentName,
+        volume: &str,
+        snapshot: &str,
+    ) -> Result<SavedDeployment, CopyError> {
+        let store = self.open(name)?;
+        let step = WorkerStep::Deployment(snapshot.to_owned());
+
+        let _permit = READERS.acquire().await;
+        let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
+        let reply = store.run(&mut *worker, volume, step).await?;
+        Ok(serde_json::from_str(&reply.deployment)?)
+    }
+}

@@ -1,0 +1,199 @@
+//! Tracks the unnamed volumes of this node in a file on its disk.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::id::{ClusterId, NodeName};
+use jaco_core::node::containers::DesiredReplica;
+use jaco_core::node::containers::unnamed_volumes::{UnnamedVolumes, paths};
+use jaco_core::ports::container_runtime::ContainerRequest;
+use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
+use jaco_core::ports::{ContainerRuntime, RuntimeError};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use crate::config::Config;
+use crate::identity;
+use crate::member::LocalMember;
+use crate::supervisor::{report_progress, without_deadline};
+
+/// Name of the record file in the data directory.
+const FILE: &str = "unnamed-volumes.json";
+
+/// Assigns, mounts and removes the unnamed volumes of this node.
+pub(crate) struct NodeUnnamedVolumes {
+    node: NodeName,
+    cluster: ClusterId,
+    runtime: Arc<dyn ContainerRuntime>,
+    store: Arc<dyn VolumeStore>,
+    path: PathBuf,
+    record: Mutex<UnnamedVolumes>,
+    recovered: OnceCell<()>,
+}
+
+impl NodeUnnamedVolumes {
+    pub(crate) fn new(
+        config: &Config,
+        cluster: ClusterId,
+        runtime: Arc<dyn ContainerRuntime>,
+        store: Arc<dyn VolumeStore>,
+    ) -> Self {
+        let path = config.data_dir.join(FILE);
+        let record = match std::fs::read(&path) {
+            Ok(json) => serde_json::from_slice(&json).map_err(io::Error::other),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(UnnamedVolumes::default()),
+            Err(error) => Err(error),
+        };
+        let record = record.unwrap_or_else(|error| {
+            let path = path.display();
+            tracing::warn!(subsystem = "runtime", %error, "failed to read {path}; rebuilding it \
+                from Docker");
+            UnnamedVolumes::default()
+        });
+
+        Self {
+            node: NodeName::new(&config.hostname),
+            cluster,
+            runtime,
+            store,
+            path,
+            record: Mutex::new(record),
+            recovered: OnceCell::new(),
+        }
+    }
+
+    /// Adds volumes that are missing from the record: those of containers created by an earlier
+    /// version, or all volumes if the record was lost. Must run before any container is removed.
+    /// Does nothing after its first success.
+    pub(crate) async fn recover(&self, member: &LocalMember) -> Result<(), RuntimeError> {
+        // No deadline: the scan makes one call per container, and each call has its own timeout.
+        let scan = self.recovered.get_or_try_init(|| self.scan_engine(member));
+        without_deadline(scan).await.copied()
+    }
+
+    async fn scan_engine(&self, member: &LocalMember) -> Result<(), RuntimeError> {
+        let mounted = self.runtime.engine_volumes(&self.cluster).await?;
+        let labelled = self.store.list(&self.cluster).await?;
+
+        let state = member.state();
+        let recorded = self.update_record(|record| {
+            for volume in &mounted {
+                record.adopt(&state, volume);
+            }
+            for volume in &labelled {
+                record.recover(&state, volume);
+            }
+        });
+        if let Err(error) = recorded {
+            tracing::warn!(subsystem = "runtime", %error, "failed to record volumes");
+        }
+        Ok(())
+    }
+
+    /// Updates the record on disk, then in memory.
+    fn update_record(&self, change: impl FnOnce(&mut UnnamedVolumes)) -> io::Result<()> {
+        let mut record = self.record.lock();
+        let mut changed = record.clone();
+        change(&mut changed);
+
+        if *record != changed {
+            let json = serde_json::to_vec(&changed).map_err(io::Error::other)?;
+            identity::write_secret(&self.path, &json)?;
+            *record = changed;
+        }
+        Ok(())
+    }
+
+    /// Adds a replica's volumes to its container request. Fails if the record cannot be written,
+    /// because the data could not be found again.
+    pub(crate) async fn mount(
+        &self,
+        state: &ClusterState,
+        wanted: &DesiredReplica,
+        request: &mut ContainerRequest,
+    ) -> Result<(), RuntimeError> {
+        let Some(service) = wanted.service() else {
+            return Ok(());
+        };
+
+        let mut kept = BTreeSet::new();
+        if !wanted.replica.service.is_one_off() {
+            let of_image = self.runtime.image_volumes(&request.spec.image).await?;
+            kept = paths(service, &of_image);
+        }
+
+        let recorded = self.update_record(|record| record.assign(state, &wanted.replica, &kept));
+        recorded.map_err(|error| {
+            RuntimeError::Refused(format!(
+                "cannot record volumes in {}: {error}",
+                self.path.display()
+            ))
+        })?;
+
+        self.record.lock().mount(&self.cluster, request);
+        Ok(())
+    }
+
+    /// Returns the Docker name of the volume with this key in the cluster state.
+    pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
+        let record = self.record.lock();
+        let volumes = record.all().iter();
+        let mut named = volumes
+            .filter(|volume| volume.deployment == id.deployment && volume.key() == id.volume);
+        let found = named.next().map(|volume| volume.engine_name.clone());
+        found.unwrap_or_else(|| id.volume.clone())
+    }
+
+    /// Returns the adopted volumes. They have no labels, so the engine does not list them as
+    /// belonging to the cluster.
+    pub(crate) fn adopted(&self) -> Vec<LocalVolume> {
+        let record = self.record.lock();
+        let adopted = record.all().iter().filter(|volume| volume.is_adopted);
+        let local = adopted.map(|volume| LocalVolume {
+            name: volume.engine_name.clone(),
+            deployment: volume.deployment.clone(),
+            key: volume.key(),
+        });
+        local.collect()
+    }
+
+    /// Drops a removed volume from the record.
+    pub(crate) fn forget(&self, engine_name: &str) {
+        // If this fails, the volume is removed again later, which is harmless.
+        let _ = self.update_record(|record| record.forget(engine_name));
+    }
+
+    /// Returns a copy of the record.
+    pub(crate) fn record(&self) -> UnnamedVolumes {
+        self.record.lock().clone()
+    }
+
+    /// Removes the volumes that the state no longer needs.
+    pub(crate) async fn remove_obsolete(&self, state: &ClusterState) {
+        let mut obsolete = Vec::new();
+        let recorded = self.update_record(|record| obsolete = record.obsolete(state, &self.node));
+        if recorded.is_err() {
+            return;
+        }
+
+        for volume in obsolete {
+            report_progress();
+            let name = &volume.engine_name;
+            match self.store.remove_volume(name).await {
+                Ok(()) => {
+                    tracing::info!(subsystem = "runtime", volume = name, "removed volume");
+                    self.forget(name);
+                }
+                // Its container may still be stopping.
+                Err(error) => {
+                    tracing::debug!(subsystem = "runtime", volume = name, %error, "failed to \
+                        remove volume");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Caches the parts of pushed images, so that they are not sent again after an interrupted push or
+//! for an image with the same layers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use jaco_core::images::push::{Part, has_room, is_kept, stale};
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::control_plane::Parts;
+use jaco_core::ports::{BlobStore, Clock, DataDisk};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+
+use crate::supervisor::report_progress;
+
+const PART_LOST: &str = "an uploaded layer is missing: push the image again";
+
+/// The cache of image parts on this node.
+#[derive(Clone)]
+pub(crate) struct Uploads {
+    disk: Arc<dyn DataDisk>,
+    clock: Arc<dyn Clock>,
+    store: Arc<dyn BlobStore>,
+    /// Held for reading by each push that relies on the cache, and for writing while pruning.
+    pushes: Arc<RwLock<()>>,
+}
+
+impl Uploads {
+    pub(crate) fn new(
+        disk: Arc<dyn DataDisk>,
+        clock: Arc<dyn Clock>,
+        store: Arc<dyn BlobStore>,
+    ) -> Self {
+        Self {
+            disk,
+            clock,
+            store,
+            pushes: Arc::default(),
+        }
+    }
+
+    /// Returns the hashes of all cached parts.
+    pub(crate) async fn held(&self) -> BTreeSet<String> {
+        let held = self.store.list().await.unwrap_or_default();
+        held.into_keys().collect()
+    }
+
+    /// Removes expired and excess parts, unless a push is in progress.
+    pub(crate) async fn prune(&self) {
+        let Ok(_guard) = self.pushes.try_write() else {
+            return;
+        };
+
+        let held = self.store.list().await.unwrap_or_default();
+        let stale = if self.has_room() {
+            stale(&held, self.clock.now())
+        } else {
+            held.into_keys().collect()
+        };
+        self.forget(stale).await;
+    }
+
+    /// Removes all parts. A push that relies on one fails, and the next one sends everything.
+    pub(crate) async fn clear(&self) {
+        self.forget(self.held().await).await;
+    }
+
+    fn has_room(&self) -> bool {
+        self.disk.usage().is_some_and(has_room)
+    }
+
+    /// Assembles the complete archive from received and cached parts, and caches the received ones.
+    pub(crate) fn assemble(&self, parts: Box<dyn Parts>) -> Box<dyn Archive> {
+        let uploads = self.clone();
+        let using = Arc::clone(&self.pushes).try_read_owned().ok();
+        Box::new(AssembledImage {
+            uploads,
+            parts,
+            _using: using,
+        })
+    }
+
+    async fn keep(&self, bytes: &[u8]) {
+        if is_kept(bytes) && self.has_room() {
+            // Caching is best effort: an uncached part is sent again next time.
+            let _ = self.store.put(bytes.to_vec()).await.is_ok();
+        }
+    }
+
+    async fn get(&self, hash: &str) -> Option<Vec<u8>> {
+        if let Ok(Some(bytes)) = self.store.get(hash).await {
+            let _ = self.store.touch(hash).await.is_ok();
+            return Some(bytes);
+        }
+
+        self.clear().await;
+        None
+    }
+
+    async fn forget(&self, hashes: impl IntoIterator<Item = String>) {
+        for hash in hashes {
+            report_progress();
+            if let Err(error) = self.store.remove(&hash).await {
+                tracing::warn!(subsystem = "runtime", %error, "failed to remove cached image \
+                    layer");
+            }
+        }
+    }
+}
+
+struct AssembledImage {
+    uploads: Uploads,
+    parts: Box<dyn Parts>,
+    _using: Option<OwnedRwLockReadGuard<()>>,
+}
+
+#[async_trait]
+impl Archive for AssembledImage {
+    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
+        match self.parts.next().await? {
+            Ok(Part::Sent(bytes)) => {
+                self.uploads.keep(&bytes).await;
+                Some(Ok(bytes))
+            }
+            Ok(Part::Kept(hash)) => Some(
+                self.uploads
+                    .get(&hash)
+                    .await
+                    .ok_or_else(|| PART_LOST.to_owned()),
+            ),
+            Err(reason) => Some(Err(reason)),
+        }
+    }
+}

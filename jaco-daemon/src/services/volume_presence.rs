@@ -1,0 +1,292 @@
+//! Checks that this node's volumes still exist and whose they are. See
+//! `jaco_core::volumes::presence`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use jaco_core::cluster::copy_findings::CopyFinding;
+use jaco_core::ports::RuntimeError;
+use jaco_core::ports::volume_store::VolumeStore;
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::ownership::owns;
+use jaco_core::volumes::places::VolumePlace;
+use jaco_core::volumes::presence::{
+    Presence, VolumeLedger, assigned, had_data_at, is_mount_point, is_recorded_missing, was_created,
+};
+use parking_lot::Mutex;
+
+use super::durable_file::DurableFile;
+use super::volume_locks::VolumeLocks;
+use crate::member::LocalMember;
+
+/// The file in the data directory that holds the ledger.
+const LEDGER: &str = "seen-volumes.json";
+
+pub(crate) struct VolumePresence {
+    member: LocalMember,
+    store: Arc<dyn VolumeStore>,
+    locks: Arc<VolumeLocks>,
+    ledger: DurableFile<VolumeLedger>,
+    changes: Arc<Mutex<VolumeChanges>>,
+    /// The volumes whose directories have been checked since their last container started.
+    checked: Mutex<BTreeSet<String>>,
+}
+
+/// The volumes that the node itself is filling or removing. Docker's answers about them prove
+/// nothing.
+#[derive(Default)]
+struct VolumeChanges {
+    active: Vec<String>,
+    /// The number of changes that have ended.
+    ended: u64,
+}
+
+/// Marks a volume as changing until it is dropped.
+pub(crate) struct VolumeChange {
+    changes: Arc<Mutex<VolumeChanges>>,
+    volume: String,
+}
+
+impl Drop for VolumeChange {
+    fn drop(&mut self) {
+        let mut changes = self.changes.lock();
+        if let Some(at) = changes.active.iter().position(|name| *name == self.volume) {
+            changes.active.swap_remove(at);
+        }
+        changes.ended += 1;
+    }
+}
+
+impl VolumePresence {
+    pub(crate) fn open(
+        member: LocalMember,
+        data_dir: &Path,
+        store: Arc<dyn VolumeStore>,
+        locks: Arc<VolumeLocks>,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            member,
+            store,
+            locks,
+            ledger: DurableFile::open(data_dir.join(LEDGER))?,
+            changes: Arc::default(),
+            checked: Mutex::default(),
+        })
+    }
+
+    /// Returns true if the volume exists, and belongs to that deployment.
+    pub(crate) async fn is_owned(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        let presence = self.look_up(id).await?;
+        Ok(owns(&self.member.state(), &self.member.name, id, presence))
+    }
+
+    /// Fails if a volume of this name has no labels, and the deployment has not adopted it.
+    pub(crate) async fn check_adoption(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
+        if self.look_up(id).await? == Presence::Unlabelled && !self.is_owned(id).await? {
+            return Err(RuntimeError::VolumeNotOwned(id.1.clone()));
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the first volume that has held data and is gone.
+    pub(crate) async fn first_lost(
+        &self,
+        volumes: &[OwnedVolume],
+    ) -> Result<Option<String>, RuntimeError> {
+        for id in volumes {
+            if self.is_lost(id).await? {
+                return Ok(Some(id.1.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Includes the directories of these volumes in their next check.
+    pub(crate) fn distrust(&self, volumes: &[OwnedVolume]) {
+        let mut checked = self.checked.lock();
+        for (_, name) in volumes {
+            checked.remove(name);
+        }
+    }
+
+    /// Returns true if Docker has no volume of this name that the deployment could use.
+    pub(crate) async fn is_absent(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        Ok(self.look_up(id).await? == Presence::Absent)
+    }
+
+    /// Returns true if `transfer` has created the volume that now has this name.
+    pub(crate) async fn was_created(
+        &self,
+        volume: &str,
+        transfer: u64,
+    ) -> Result<bool, RuntimeError> {
+        let labels = self.store.labels(volume).await?;
+        Ok(labels.is_some_and(|labels| was_created(&labels, transfer)))
+    }
+
+    /// Returns true if a volume has held data and is gone. Reports its loss or its return.
+    async fn is_lost(&self, id: &OwnedVolume) -> Result<bool, RuntimeError> {
+        let member = &self.member;
+        let volume = id.1.as_str();
+        let finding = loop {
+            let ended = self.changes.lock().ended;
+            let seen = self.ledger.read(|ledger| ledger.seen(id));
+            let (presence, place) = self.look_inside(id).await?;
+
+            let changes = self.changes.lock();
+            if changes.active.iter().any(|name| name == volume) || self.locks.is_incoming(volume) {
+                break None;
+            }
+
+            // Otherwise the answer may be older than the volume's creation or removal.
+            if changes.ended == ended && self.ledger.read(|ledger| ledger.seen(id)) == seen {
+                break self.record(id, presence, place.as_ref())?;
+            }
+        };
+
+        if let Some(finding) = &finding {
+            tracing::warn!(
+                subsystem = "runtime",
+                volume,
+                ?finding,
+                "volume changed outside JACO"
+            );
+            member.report_finding(id, finding).await;
+
+            // The ledger must know of a loss before a restore can end it.
+            self.update(|ledger| ledger.is_hidden(&member.state(), &member.name, id, None))?;
+        }
+
+        Ok(finding == Some(CopyFinding::VolumeMissing) || is_recorded_missing(&member.state(), id))
+    }
+
+    /// Enters what Docker has shown into the ledger, and returns the finding, if there is one.
+    fn record(
+        &self,
+        id: &OwnedVolume,
+        presence: Presence,
+        place: Option<&VolumePlace>,
+    ) -> Result<Option<CopyFinding>, RuntimeError> {
+        let state = self.member.state();
+        let node = &self.member.name;
+
+        self.update(|ledger| {
+            if ledger.is_hidden(&state, node, id, place) {
+                return ledger.observe(&state, node, id, Presence::Absent);
+            }
+            ledger.observe(&state, node, id, presence)
+        })
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut VolumeLedger) -> T) -> Result<T, RuntimeError> {
+        self.ledger
+            .update(change)
+            .map_err(|error| RuntimeError::Refused(format!("cannot write {LEDGER}: {error}")))
+    }
+
+    /// Checks the volumes that the state assigns to this node, and those that others took over.
+    pub(crate) async fn check_all(&self) -> Result<(), RuntimeError> {
+        let state = self.member.state();
+        let node = &self.member.name;
+        self.update(|ledger| ledger.prune(&self.member.state(), node))?;
+
+        let assigned = assigned(&state, node);
+        if assigned.is_empty() && state.volume_copies.records.is_empty() {
+            return Ok(());
+        }
+
+        let listed = self.store.list(&self.member.cluster).await?;
+        let labelled: BTreeSet<OwnedVolume> = listed
+            .into_iter()
+            .map(|volume| (volume.deployment, volume.name))
+            .collect();
+
+        let others = labelled.iter().filter(|id| !assigned.contains(id));
+        for id in others.filter(|(owner, name)| state.volume_copies.record(owner, name).is_some()) {
+            self.is_lost(id).await?;
+        }
+
+        for id in assigned {
+            let is_known = self.ledger.read(|ledger| ledger.seen(&id)) == Some(Presence::Labelled);
+            if !is_known || !labelled.contains(&id) || is_recorded_missing(&state, &id) {
+                self.is_lost(&id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Suspends the checks of a volume that the node is about to fill or remove.
+    pub(crate) fn begin_change(&self, volume: &str) -> VolumeChange {
+        self.changes.lock().active.push(volume.to_owned());
+
+        VolumeChange {
+            changes: Arc::clone(&self.changes),
+            volume: volume.to_owned(),
+        }
+    }
+
+    /// Begins a deliberate removal, after which the absence of the volume is not a loss.
+    pub(crate) fn begin_removal(&self, id: &OwnedVolume) -> Result<VolumeChange, RuntimeError> {
+        let change = self.begin_change(&id.1);
+
+        self.update(|ledger| ledger.forget(id))?;
+        Ok(change)
+    }
+
+    /// Records that a transfer has replaced the data of a volume.
+    pub(crate) fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
+        let _change = self.begin_change(&id.1);
+        self.update(|ledger| ledger.forget_contents(id))
+    }
+
+    /// Looks a volume up, and counts the empty mount point of its disk as absent.
+    async fn look_inside(
+        &self,
+        id: &OwnedVolume,
+    ) -> Result<(Presence, Option<VolumePlace>), RuntimeError> {
+        let labels = self.store.labels(&id.1).await?;
+        let presence = Presence::of(labels.as_ref(), &self.member.cluster, &id.0);
+        let Some(labels) = labels.filter(|_| presence != Presence::Absent) else {
+            return Ok((Presence::Absent, None));
+        };
+
+        let place = VolumePlace::of(&labels, self.store.own_disk(&id.1).await?);
+        if self.is_empty_mount_point(id, &place).await? {
+            return Ok((Presence::Absent, None));
+        }
+        Ok((presence, Some(place)))
+    }
+
+    /// Listing a directory takes a helper container, so a good result is remembered.
+    async fn is_empty_mount_point(
+        &self,
+        id: &OwnedVolume,
+        place: &VolumePlace,
+    ) -> Result<bool, RuntimeError> {
+        if self.ledger.read(|ledger| ledger.lacks_disk(&id.1, place)) {
+            return Ok(self.store.empty_since(&id.1).await?.is_some());
+        }
+
+        if !self.checked.lock().contains(&id.1)
+            && let Some(had_data_at) = had_data_at(&self.member.state(), &self.member.name, id)
+            && let Some(empty_since) = self.store.empty_since(&id.1).await?
+            && is_mount_point(empty_since, had_data_at)
+        {
+            return Ok(true);
+        }
+
+        self.checked.lock().insert(id.1.clone());
+        Ok(false)
+    }
+
+    async fn look_up(&self, (deployment, volume): &OwnedVolume) -> Result<Presence, RuntimeError> {
+        let labels = self.store.labels(volume).await?;
+        Ok(Presence::of(
+            labels.as_ref(),
+            &self.member.cluster,
+            deployment,
+        ))
+    }
+}

@@ -1,0 +1,344 @@
+//! Backs up, restores and removes the volumes of this node.
+//!
+//! No container starts on a volume that is being filled, or that a crash left partially filled.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use jaco_core::cluster::apply::{is_granted, volume_users};
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
+use jaco_core::id::{ClusterId, NodeName, ReplicaId};
+use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::volume_guard::VolumeGuard;
+use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes, VolumeStore};
+use jaco_core::ports::{Consensus, RuntimeError};
+use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::ownership::adopted;
+use jaco_core::volumes::places::mark_filled;
+use tokio::sync::watch;
+
+use super::pauses::{MAX_STALL, Pauses, while_paused};
+use super::unnamed_volumes::NodeUnnamedVolumes;
+use super::volume_presence::VolumePresence;
+use crate::config::Config;
+
+/// Subdirectory of the data directory with a marker file for each volume that is being filled.
+const FILLING: &str = "filling";
+/// Subdirectory of the data directory with a marker file for each container paused by a copy.
+const PAUSED: &str = "paused";
+/// Maximum time to wait for the log entry that grants access to a volume.
+const GRANT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay before retrying a failed engine call.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// Manages the volumes of this node.
+pub(crate) struct VolumeService {
+    cluster: ClusterId,
+    node: NodeName,
+    consensus: Arc<dyn Consensus>,
+    store: Arc<dyn VolumeStore>,
+    unnamed: Arc<NodeUnnamedVolumes>,
+    pub(crate) presence: VolumePresence,
+    filling: PathBuf,
+    /// Volumes that are being filled or were left partially filled.
+    unfinished: watch::Sender<BTreeSet<String>>,
+    pauses: Arc<Pauses>,
+    /// True once the helper containers of an earlier daemon have been removed.
+    is_clean: watch::Sender<bool>,
+}
+
+impl VolumeService {
+    /// Creates the service and finds the volumes that a crash left partially filled.
+    pub(crate) fn new(
+        config: &Config,
+        cluster: ClusterId,
+        consensus: Arc<dyn Consensus>,
+        store: Arc<dyn VolumeStore>,
+        unnamed: Arc<NodeUnnamedVolumes>,
+        presence: VolumePresence,
+        guard: Arc<dyn VolumeGuard>,
+    ) -> Self {
+        let filling = config.data_dir.join(FILLING);
+        let left = std::fs::read_dir(&filling).into_iter().flatten();
+        let names = left.flatten().map(|entry| entry.file_name());
+        let unfinished = names.filter_map(|name| name.into_string().ok());
+        let pauses = Pauses::new(Arc::clone(&store), guard, config.data_dir.join(PAUSED));
+
+        Self {
+            cluster,
+            node: NodeName::new(&config.hostname),
+            consensus,
+            store,
+            unnamed,
+            presence,
+            filling,
+            unfinished: watch::Sender::new(unfinished.collect()),
+            pauses,
+            is_clean: watch::Sender::new(false),
+        }
+    }
+
+    /// Cleans up after a crash: resumes paused containers and removes partially filled volumes.
+    /// Containers that need one of these volumes wait until it is removed.
+    pub(crate) async fn clean_up(&self) {
+        tokio::join!(self.pauses.resume_stale(), self.remove_unfinished());
+    }
+
+    async fn remove_unfinished(&self) {
+        let left = self.unfinished.borrow().clone();
+        let _changes: Vec<_> = left
+            .iter()
+            .map(|name| self.presence.begin_change(name))
+            .collect();
+
+        while let Err(error) = self.store.close_all().await {
+            tracing::debug!(subsystem = "runtime", %error, "failed to remove unfinished volume \
+                copies");
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        self.is_clean.send_replace(true);
+
+        join_all(left.iter().map(|name| self.discard(name))).await;
+    }
+
+    /// Removes a partially filled volume. No container starts on it until then.
+    async fn discard(&self, name: &str) {
+        while let Err(error) = self.store.remove_volume(name).await {
+            tracing::warn!(subsystem = "runtime", volume = name, %error, "failed to remove \
+                partially restored volume");
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        self.end_filling(name);
+    }
+
+    /// Returns the first of `volumes` that is being filled.
+    pub(crate) fn first_unfinished(&self, volumes: &BTreeSet<String>) -> Option<String> {
+        self.unfinished
+            .borrow()
+            .intersection(volumes)
+            .next()
+            .cloned()
+    }
+
+    /// Returns the replicas that are paused while their volume is copied.
+    pub(crate) fn paused(&self) -> BTreeSet<ReplicaId> {
+        self.pauses.shown()
+    }
+
+    /// Waits until a new helper container would not be taken for one of an earlier daemon.
+    pub(crate) async fn cleaned_up(&self) {
+        let _ = self
+            .is_clean
+            .subscribe()
+            .wait_for(|is_clean| *is_clean)
+            .await
+            .is_ok();
+    }
+
+    /// Pauses containers until the result is dropped.
+    pub(crate) async fn pause(&self, replicas: Vec<ReplicaId>) -> impl Send + use<> {
+        self.pauses.begin(replicas).await
+    }
+
+    /// Returns true if a volume is empty. Creates it if it does not exist.
+    pub(crate) async fn is_empty(
+        &self,
+        id: &OwnedVolume,
+        volume: &VolumeSpec,
+    ) -> Result<bool, RuntimeError> {
+        self.presence.check_adoption(id).await?;
+        self.store.is_empty(volume).await
+    }
+
+    /// Resumes all containers that were paused by a copy.
+    pub(crate) async fn end_pauses(&self) {
+        self.pauses.end_all().await;
+    }
+
+    /// Waits until this node's state shows that `access` to the volume was granted.
+    async fn grant(&self, id: &VolumeId, access: VolumeAccess) -> Result<(), VolumeError> {
+        let granted = async {
+            loop {
+                let state = self.consensus.snapshot();
+                if is_granted(&state, id, access) {
+                    return;
+                }
+                self.consensus.applied_after(state.index).await;
+            }
+        };
+
+        let granted = tokio::time::timeout(GRANT_TIMEOUT, granted).await;
+        granted.map_err(|_| VolumeError::NotGranted)
+    }
+
+    /// Returns true if the Docker volume `name` exists, and belongs to the deployment of `id`.
+    async fn belongs_to(&self, id: &VolumeId, name: &str) -> Result<bool, VolumeError> {
+        // The node's own record has mapped the key of an unnamed volume to its name.
+        if name != id.volume {
+            return Ok(true);
+        }
+
+        let owned = (id.deployment.clone(), name.to_owned());
+        self.presence
+            .is_owned(&owned)
+            .await
+            .map_err(VolumeError::Engine)
+    }
+
+    fn end_filling(&self, name: &str) {
+        let _ = std::fs::remove_file(self.filling.join(name));
+        self.unfinished.send_modify(|unfinished| {
+            unfinished.remove(name);
+        });
+    }
+
+    /// Checks that a volume is empty and marks it as being filled.
+    async fn begin_filling(
+        &self,
+        id: &OwnedVolume,
+        volume: &VolumeSpec,
+    ) -> Result<(), VolumeError> {
+        if !self
+            .is_empty(id, volume)
+            .await
+            .map_err(VolumeError::Engine)?
+        {
+            return Err(VolumeError::NotEmpty);
+        }
+
+        // A marked volume is removed after a crash. That is safe because it was empty.
+        let recorded = std::fs::create_dir_all(&self.filling)
+            .and_then(|()| std::fs::write(self.filling.join(&volume.engine_name), ""));
+        recorded.map_err(VolumeError::Marker)
+    }
+}
+
+/// The reason why an operation on a volume failed.
+#[derive(Debug, thiserror::Error)]
+enum VolumeError {
+    #[error("access to this volume has not been granted")]
+    NotGranted,
+    #[error("the volume is not empty: remove it first")]
+    NotEmpty,
+    #[error("the request is for a different volume")]
+    WrongVolume,
+    #[error("the volume is already being restored")]
+    Busy,
+    #[error("cannot mark the volume as being restored: {0}")]
+    Marker(std::io::Error),
+    #[error(transparent)]
+    Engine(RuntimeError),
+}
+
+/// [`NodeVolumes`] returns text, because its errors are sent to other members.
+impl From<VolumeError> for String {
+    fn from(error: VolumeError) -> Self {
+        error.to_string()
+    }
+}
+
+#[async_trait]
+impl NodeVolumes for VolumeService {
+    async fn list(&self) -> Result<Vec<LocalVolume>, String> {
+        let mut volumes = self
+            .store
+            .list(&self.cluster)
+            .await
+            .map_err(VolumeError::Engine)?;
+
+        let unlabelled = self.store.unlabelled().await.map_err(VolumeError::Engine)?;
+        let state = self.consensus.snapshot();
+        volumes.extend(
+            unlabelled
+                .iter()
+                .filter_map(|name| adopted(&state, &self.node, name)),
+        );
+
+        volumes.extend(self.unnamed.adopted());
+        Ok(volumes)
+    }
+
+    async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String> {
+        self.grant(id, VolumeAccess::Backup).await?;
+        let name = self.unnamed.engine_name(id);
+        if !self.belongs_to(id, &name).await? {
+            return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
+        }
+
+        let state = self.consensus.snapshot();
+        let users: Vec<ReplicaId> = if live {
+            Vec::new()
+        } else {
+            volume_users(&state, id).into_iter().cloned().collect()
+        };
+        if users.is_empty() {
+            return Ok(self.store.read(&name).await.map_err(VolumeError::Engine)?);
+        }
+
+        let paused = self.pauses.begin(users).await;
+        let archive = self.store.read(&name).await.map_err(VolumeError::Engine)?;
+        Ok(while_paused(archive, paused, MAX_STALL))
+    }
+
+    async fn fill(
+        &self,
+        id: &VolumeId,
+        volume: &VolumeSpec,
+        archive: Box<dyn Archive>,
+    ) -> Result<(), String> {
+        self.grant(id, VolumeAccess::Restore).await?;
+        let name = &volume.engine_name;
+        if *name != id.volume {
+            return Err(VolumeError::WrongVolume.into());
+        }
+
+        let is_first = |unfinished: &mut BTreeSet<String>| unfinished.insert(name.to_owned());
+        if !self.unfinished.send_if_modified(is_first) {
+            return Err(VolumeError::Busy.into());
+        }
+
+        let owned = (id.deployment.clone(), name.clone());
+        let mut marked = volume.clone();
+        mark_filled(&mut marked, self.consensus.snapshot().index);
+
+        let _change = self.presence.begin_change(name);
+        if let Err(reason) = self.begin_filling(&owned, &marked).await {
+            self.end_filling(name);
+            return Err(reason.into());
+        }
+
+        let filled = self.store.fill(name, archive).await;
+        match &filled {
+            Ok(()) => self.end_filling(name),
+            Err(_) => {
+                let _removal = self.presence.begin_removal(&owned);
+                self.discard(name).await;
+            }
+        }
+        Ok(filled.map_err(VolumeError::Engine)?)
+    }
+
+    async fn remove(&self, id: &VolumeId) -> Result<(), String> {
+        self.grant(id, VolumeAccess::Remove).await?;
+        let name = self.unnamed.engine_name(id);
+        let removal = self
+            .presence
+            .begin_removal(&(id.deployment.clone(), name.clone()));
+        let _removal = removal.map_err(VolumeError::Engine)?;
+
+        // For the volume of another owner, only the caller's record of it is dropped.
+        if self.belongs_to(id, &name).await? {
+            self.store
+                .remove_volume(&name)
+                .await
+                .map_err(VolumeError::Engine)?;
+            self.unnamed.forget(&name);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Degraded mode for a member whose disk is not writable. Every call is rejected with the reason,
+//! the ingress and DNS serve the last saved state, and no new containers start. The member recovers
+//! automatically once there is space.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::access::Author;
+use jaco_core::cluster::{Applied, ClusterState, Command};
+use jaco_core::id::{MemberId, NodeName};
+use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::ports::{Consensus, ConsensusError, Keyring};
+
+use crate::components::NodeComponents;
+use crate::config::Config;
+use crate::drive;
+use crate::identity::Identity;
+use crate::ports::{DaemonPorts, LocalHost};
+use crate::services::blobs;
+use crate::storage::ClusterLink;
+use crate::supervisor::Supervisor;
+
+/// Interval between checks of a full disk.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Starts serving from the last saved state, if it can be read.
+pub(crate) async fn begin(
+    supervisor: &Arc<Supervisor>,
+    ports: &DaemonPorts,
+    config: &Arc<Config>,
+    identity: &Identity,
+    keyring: Arc<dyn Keyring>,
+) {
+    tracing::error!(
+        subsystem = "cluster",
+        "data directory is not writable; staying out of the cluster until it is"
+    );
+
+    let state = match ports.member.saved_state(Arc::clone(&keyring)).await {
+        Ok(state) => state,
+        Err(error) => {
+            tracing::error!(subsystem = "cluster", %error, "failed to read the saved state");
+            return;
+        }
+    };
+
+    let store = match ports.member.saved_blobs(Arc::clone(&keyring)) {
+        Ok(store) => Some(store),
+        Err(error) => {
+            tracing::warn!(subsystem = "cluster", %error, "failed to open the blob store");
+            None
+        }
+    };
+
+    // Unreferenced blobs may be what filled the disk.
+    if let Some(store) = &store
+        && let Err(error) = blobs::prune(&**store, &state, ports.clock.now()).await
+    {
+        tracing::warn!(subsystem = "cluster", %error, "failed to delete unreferenced blobs");
+    }
+
+    let last = Arc::new(LastState(Arc::new(state)));
+    let link = ports
+        .member
+        .without_log(identity, Arc::clone(&keyring))
+        .map(|adapters| ClusterLink::new(ports, identity, last, keyring, adapters));
+    match link.and_then(|link| NodeComponents::new(ports, config, identity, &link)) {
+        Ok(node) => drive::start_front_ends(supervisor, &node, store),
+        Err(error) => {
+            let error = format!("{error:#}");
+            tracing::error!(subsystem = "ingress", error, "failed to start the ingress");
+        }
+    }
+}
+
+/// Waits until the data directory is writable again.
+pub(crate) async fn wait_for_disk_space(host: Arc<dyn LocalHost>) {
+    while host.check_disk().is_err() {
+        tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+    }
+
+    tracing::info!(
+        subsystem = "cluster",
+        "data directory is writable again; restarting"
+    );
+}
+
+/// A read-only stand-in for consensus that always returns the last saved state.
+struct LastState(Arc<ClusterState>);
+
+#[async_trait]
+impl Consensus for LastState {
+    async fn write(&self, _: &Author, _: Command) -> Result<Applied, ConsensusError> {
+        Err(ConsensusError::QuorumLost)
+    }
+
+    async fn write_leading(&self, _: &Author, _: Command) -> Result<Applied, ConsensusError> {
+        Err(ConsensusError::NoLeader)
+    }
+
+    /// Succeeds immediately, because this member cannot receive a newer state.
+    async fn catch_up(&self) -> Result<(), ConsensusError> {
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Arc<ClusterState> {
+        Arc::clone(&self.0)
+    }
+
+    async fn applied_after(&self, _: u64) {
+        std::future::pending::<()>().await;
+    }
+
+    fn status(&self) -> ConsensusStatus {
+        ConsensusStatus::default()
+    }
+
+    async fn add_learner(&self, _: MemberId, _: NodeName, _: String) -> Result<(), ConsensusError> {
+        Err(ConsensusError::NoLeader)
+    }
+
+    async fn change_members(
+        &self,
+        _: BTreeSet<MemberId>,
+        _: BTreeSet<MemberId>,
+    ) -> Result<(), ConsensusError> {
+        Err(ConsensusError::NoLeader)
+    }
+
+    async fn shutdown(&self) {}
+}

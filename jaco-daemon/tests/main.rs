@@ -1,0 +1,8 @@
+//! Tests of the daemon on fake adapters, with paused time.
+// A panic is an adequate test failure.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod config;
+mod daemon;
+mod drive;
+mod support;

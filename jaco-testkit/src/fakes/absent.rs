@@ -1,0 +1,238 @@
+//! The ports that a fake machine lacks. Lists are empty, measurements are dropped, and every other
+//! operation fails, so that no test can pass on work that was not done.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::backup::BackupMeta;
+use jaco_core::cluster::backup::destination::Destination;
+use jaco_core::error::Error;
+use jaco_core::id::{ClusterId, DeploymentName, ReplicaId, ServiceName};
+use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter, SegmentUpdate};
+use jaco_core::node::health::usage::Counters;
+use jaco_core::ports::backup_store::BackupFile;
+use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
+use jaco_core::ports::container_logs::LogLine;
+use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::mailer::Mail;
+use jaco_core::ports::volume_copies::{
+    FileCall, RepositoryFiles, VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts,
+};
+use jaco_core::ports::volume_guard::VolumeGuard;
+use jaco_core::ports::volume_store::LocalVolume;
+use jaco_core::ports::webhook::WebhookReply;
+use jaco_core::ports::{
+    BackupStore, BackupStoreError, ContainerExec, HostError, LogArchive, Mailer, Measured, Meter,
+    Probe, RuntimeError, SystemProbe, VolumeStore, Webhook,
+};
+use jaco_core::trace::TraceParent;
+use jaco_core::volumes::OwnedVolume;
+use jaco_daemon::ports::{BackupError, BackupMedia, Tracer};
+use tracing::Span;
+
+pub(super) const UNSUPPORTED: &str = "a fake machine does not support this";
+
+pub(super) struct Absent;
+
+fn refused() -> RuntimeError {
+    RuntimeError::Refused(UNSUPPORTED.to_owned())
+}
+
+#[async_trait]
+impl ContainerExec for Absent {
+    async fn exec(
+        &self,
+        _: &ReplicaId,
+        _: &ExecRequest,
+        _: Box<dyn ExecInputs>,
+    ) -> Result<Box<dyn ExecOutputs>, RuntimeError> {
+        Err(refused())
+    }
+}
+
+#[async_trait]
+impl LogArchive for Absent {
+    async fn segments(&self, _: &SegmentFilter) -> io::Result<Vec<LogSegment>> {
+        Ok(Vec::new())
+    }
+
+    async fn lines(&self, _: &str) -> io::Result<Option<Vec<LogLine>>> {
+        Ok(None)
+    }
+
+    async fn append(&self, _: SegmentUpdate) -> io::Result<()> {
+        Err(io::Error::other(UNSUPPORTED))
+    }
+
+    async fn remove(&self, _: &str) -> io::Result<()> {
+        Err(io::Error::other(UNSUPPORTED))
+    }
+
+    async fn rescan(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl VolumeStore for Absent {
+    async fn list(&self, _: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    async fn read(&self, _: &str) -> Result<Box<dyn Archive>, RuntimeError> {
+        Err(refused())
+    }
+
+    async fn is_empty(&self, _: &VolumeSpec) -> Result<bool, RuntimeError> {
+        Err(refused())
+    }
+
+    async fn fill(&self, _: &str, _: Box<dyn Archive>) -> Result<(), RuntimeError> {
+        Err(refused())
+    }
+
+    async fn remove_volume(&self, _: &str) -> Result<(), RuntimeError> {
+        Err(refused())
+    }
+
+    async fn pause(&self, _: &ReplicaId, _: bool) -> Result<(), RuntimeError> {
+        Err(refused())
+    }
+
+    async fn close_all(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl VolumeHelpers for Absent {
+    async fn worker(&self, _: &WorkerMounts) -> Result<Box<dyn VolumeWorker>, RuntimeError> {
+        Err(refused())
+    }
+
+    fn scratch(&self, volume: &VolumeSpec) -> VolumeSpec {
+        volume.clone()
+    }
+
+    async fn check(&self, _: &str, _: &VolumeCheck) -> Result<(i64, String), RuntimeError> {
+        Err(refused())
+    }
+
+    async fn is_in_use(&self, _: &str) -> Result<bool, RuntimeError> {
+        Err(refused())
+    }
+
+    async fn discard(&self, _: &str) -> Result<(), RuntimeError> {
+        Err(refused())
+    }
+
+    fn uptime(&self) -> Result<Duration, RuntimeError> {
+        Ok(Duration::from_secs(86_400))
+    }
+}
+
+#[async_trait]
+impl VolumeGuard for Absent {
+    async fn set_leases(
+        &self,
+        deadlines: BTreeMap<OwnedVolume, Duration>,
+    ) -> Result<(), RuntimeError> {
+        deadlines.is_empty().then_some(()).ok_or_else(refused)
+    }
+
+    async fn limit_pauses(&self, replicas: &[ReplicaId], _: Duration) -> Result<(), RuntimeError> {
+        replicas.is_empty().then_some(()).ok_or_else(refused)
+    }
+
+    fn extend_pauses(&self, _: Duration) -> bool {
+        false
+    }
+
+    async fn has_writers(&self, _: &[OwnedVolume], _: &[String]) -> Result<bool, RuntimeError> {
+        Err(refused())
+    }
+
+    fn has_killed(&self, _: &str) -> bool {
+        false
+    }
+}
+
+#[async_trait]
+impl RepositoryFiles for Absent {
+    async fn call(&self, _: &FileCall, _: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        Err(io::Error::other(UNSUPPORTED).into())
+    }
+}
+
+impl BackupMedia for Absent {
+    fn store(&self, _: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
+        Err(Error::internal(UNSUPPORTED).into())
+    }
+
+    fn repositories(&self, _: &Destination) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
+        Err(Error::internal(UNSUPPORTED).into())
+    }
+
+    fn write(&self, _: &BackupMeta, _: &ClusterState) -> Result<Box<dyn Archive>, Error> {
+        Err(Error::internal(UNSUPPORTED))
+    }
+
+    fn restore(&self, _: Box<dyn BackupFile>) -> Result<ClusterState, Error> {
+        Err(Error::internal(UNSUPPORTED))
+    }
+}
+
+#[async_trait]
+impl Probe for Absent {
+    async fn echo(&self, _: Ipv4Addr, _: u16) -> Result<(), HostError> {
+        Err(HostError::Unavailable(UNSUPPORTED.to_owned()))
+    }
+
+    async fn resolve(&self, _: Ipv4Addr, _: &str) -> Result<BTreeSet<Ipv4Addr>, HostError> {
+        Err(HostError::Unavailable(UNSUPPORTED.to_owned()))
+    }
+}
+
+impl SystemProbe for Absent {
+    fn counters(&self) -> Option<Counters> {
+        None
+    }
+
+    fn real_path(&self, path: &str) -> String {
+        path.to_owned()
+    }
+}
+
+impl Meter for Absent {
+    fn record(&self, _: Measured) {}
+}
+
+impl Tracer for Absent {
+    fn plan_span(&self, _: &DeploymentName, _: &ServiceName, _: &TraceParent) -> Span {
+        Span::none()
+    }
+
+    fn start_span(&self, _: &ReplicaId, _: &TraceParent) -> Span {
+        Span::none()
+    }
+}
+
+#[async_trait]
+impl Webhook for Absent {
+    async fn post(&self, _: &str, _: String) -> Result<WebhookReply, String> {
+        Err(UNSUPPORTED.to_owned())
+    }
+}
+
+#[async_trait]
+impl Mailer for Absent {
+    async fn send(&self, _: Mail) -> Result<(), String> {
+        Err(UNSUPPORTED.to_owned())
+    }
+}
