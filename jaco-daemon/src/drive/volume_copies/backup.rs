@@ -48,6 +48,7 @@ impl Copier {
             let _own_share = slot.into_own_share();
             needs_after = false;
             let after = self.run_commands("after", &run.after, limit).await;
+            let outcome = after.and(history);
 
             let snapshots = taken.clone();
             if self
@@ -67,12 +68,14 @@ impl Copier {
 
                     let expired =
                         self.expire(&mut session, volume, snapshot, &run.retention[volume]);
-                    expired.await.map_err(|error| {
-                        CopyError::Failed(format!("cannot remove old snapshots: {error}"))
-                    })?;
+                    if let Err(error) = expired.await {
+                        // A database that stayed locked, or lost backups, matter more.
+                        let message = format!("cannot remove old snapshots: {error}");
+                        return outcome.and(Err(CopyError::Failed(message)));
+                    }
                 }
             }
-            after.and(history).and(check_exact(&session))
+            outcome.and(check_exact(&session))
         };
 
         let done = self.while_wanted(task, backup).await;
