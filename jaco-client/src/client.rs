@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, TryStreamExt};
 use jaco_core::context::Remote;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::images::push::{PushedImage, is_kept};
-use jaco_core::ports::Ids;
 use jaco_core::ports::container_exec::ExecInputs;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
@@ -19,16 +17,14 @@ use jaco_core::view::cluster::ClusterStatus;
 use jaco_core::view::image::ImagePush;
 use jaco_core::view::volume::VolumeRow;
 use prost::Message;
-use serde::de::DeserializeOwned;
+use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
 
-use crate::system::SystemIds;
+use crate::failover::KnownDaemons;
 use crate::transport::archive::{ArchiveChunk, send};
-use crate::transport::convert::{WRITE_ID, from_status, root_cause};
+use crate::transport::convert::WRITE_ID;
 use crate::transport::exec::inputs;
-use crate::transport::json::Json;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::cluster_client::ClusterClient;
 use crate::transport::proto::v1::deploy_client::DeployClient;
@@ -37,23 +33,10 @@ use crate::transport::proto::v1::logs_client::LogsClient;
 use crate::transport::proto::v1::volume_client::VolumeClient;
 use crate::transport::spans::{TRACEPARENT, parent_of_calls};
 use crate::transport::{CHUNK_BYTES, MAX_MESSAGE, Reply, connect, tls};
+use crate::write_ids::WriteIds;
 
+pub use crate::error::CallError;
 pub use crate::transport::proto::v1 as messages;
-
-/// The reason why a call failed.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum CallError {
-    /// The daemon rejected the call with one of JACO's error codes.
-    #[error(transparent)]
-    Refused(#[from] Error),
-    /// No daemon could be reached.
-    #[error("cannot reach {target}: {reason}")]
-    Unreachable { target: String, reason: String },
-    /// Only this daemon failed, and a retry will go to another one. Retried writes are
-    /// deduplicated.
-    #[error(transparent)]
-    RetryOnOtherNode(Box<CallError>),
-}
 
 /// The way in which a daemon's certificate is verified.
 #[derive(Clone, Copy, Debug)]
@@ -99,8 +82,8 @@ impl GetQuery {
 
 /// A client for a cluster's API. It connects on first use.
 ///
-/// Wrap each write in [`Client::retry`]. Outside it, a write that equals an earlier one of the same
-/// client counts as its retry, and is not applied again.
+/// Wrap calls in [`Client::retry`]. Outside it, a write counts as the retry of an equal write
+/// without a definite result, unless another write has succeeded in between.
 ///
 /// Each call has a fixed response type:
 ///
@@ -121,14 +104,9 @@ impl GetQuery {
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    /// One channel for each daemon that can serve calls.
-    channels: Arc<[Channel]>,
-    /// Selects the current channel. Incremented on each failover.
-    next: Arc<AtomicUsize>,
+    pub(crate) daemons: Arc<KnownDaemons>,
     bearer: Option<MetadataValue<Ascii>>,
-    target: String,
-    /// Random value from which this client's write IDs are derived.
-    nonce: Arc<str>,
+    write_ids: Arc<WriteIds>,
     pub(crate) on_retry: fn(&CallError),
 }
 
@@ -143,11 +121,9 @@ fn trace() -> Option<TraceParent> {
 impl Client {
     fn over(channels: impl Into<Arc<[Channel]>>, target: &str) -> Self {
         Self {
-            channels: channels.into(),
-            next: Arc::default(),
+            daemons: KnownDaemons::new(channels.into(), target),
             bearer: None,
-            target: target.to_owned(),
-            nonce: SystemIds.secret().into(),
+            write_ids: Arc::default(),
             on_retry: |_| {},
         }
     }
@@ -172,14 +148,6 @@ impl Client {
     #[must_use]
     pub fn on_retry(self, on_retry: fn(&CallError)) -> Self {
         Self { on_retry, ..self }
-    }
-
-    /// Returns a client whose writes do not count as retries of this one's.
-    pub(crate) fn with_new_write_ids(&self) -> Self {
-        Self {
-            nonce: SystemIds.secret().into(),
-            ..self.clone()
-        }
     }
 
     /// Creates a client for the daemon at a local socket.
@@ -263,19 +231,32 @@ impl Client {
         Ok(Self::over([channel], address))
     }
 
-    /// Builds a request with the caller's credentials and a write ID. Identical requests get the
-    /// same ID, so a retried write is applied only once.
-    pub(crate) fn request<T: Message>(&self, message: T) -> Request<T> {
-        let encoded = message.encode_to_vec();
-        let kind = std::any::type_name::<T>();
-        let id = [self.nonce.as_bytes(), kind.as_bytes(), &encoded].concat();
+    /// Sends a call with one response. It carries a write ID, so that a retry has no second effect.
+    pub(crate) async fn call<T, R, F>(
+        &self,
+        message: T,
+        send: impl FnOnce(Channel, Request<T>) -> F,
+    ) -> Result<R, CallError>
+    where
+        T: Message + 'static,
+        F: Future<Output = Reply<R>>,
+    {
+        let id = self.write_ids.assign(&message);
         let mut request = self.signed(message);
-        if let Ok(id) = sha256_hex(&id).parse() {
+        if let Some(id) = id.as_ref().and_then(|id| id.parse().ok()) {
             request.metadata_mut().insert(WRITE_ID, id);
         }
-        request
+
+        let daemon = self.daemons.current();
+        let result = daemon.message(send(daemon.channel(), request).await);
+
+        if let Some(id) = id {
+            self.write_ids.record(&id, result.as_ref().err());
+        }
+        result
     }
 
+    /// Builds a request with the caller's credentials.
     pub(crate) fn signed<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(bearer) = &self.bearer {
@@ -289,73 +270,6 @@ impl Client {
         request
     }
 
-    /// Returns the channel to the currently selected daemon.
-    pub(crate) fn channel(&self) -> Channel {
-        let turn = self.next.load(Ordering::Relaxed);
-        self.channels[turn % self.channels.len()].clone()
-    }
-
-    fn failed(&self, status: &Status) -> CallError {
-        let error = self.reason(status);
-        let is_node_specific = match &error {
-            // This daemon may be partitioned from the leader, or may no longer be a member.
-            CallError::Refused(error) => matches!(
-                error.code,
-                ErrorCode::NoLeader | ErrorCode::QuorumLost | ErrorCode::ClusterUninitialized
-            ),
-            // If no connection was established, all addresses have already been tried.
-            _ => connect::was_reached(status),
-        };
-
-        if self.channels.len() == 1 || !is_node_specific {
-            return error;
-        }
-        self.next.fetch_add(1, Ordering::Relaxed);
-        CallError::RetryOnOtherNode(Box::new(error))
-    }
-
-    fn reason(&self, status: &Status) -> CallError {
-        if let Some(error) = from_status(status) {
-            return CallError::Refused(error);
-        }
-
-        let reason = root_cause(status);
-        if connect::is_untrusted(status) {
-            let message = format!("{} is not trusted: {reason}", self.target);
-            return CallError::Refused(Error::new(ErrorCode::TlsUntrusted, message));
-        }
-
-        if matches!(
-            status.code(),
-            Code::InvalidArgument | Code::OutOfRange | Code::Unimplemented
-        ) {
-            let message = status.message().to_owned();
-            return CallError::Refused(Error::new(ErrorCode::ValidationFailed, message));
-        }
-
-        CallError::Unreachable {
-            target: self.target.clone(),
-            reason,
-        }
-    }
-
-    pub(crate) fn message<T>(&self, answer: Reply<T>) -> Result<T, CallError> {
-        let answer = answer.map_err(|status| self.failed(&status))?;
-        Ok(answer.into_inner())
-    }
-
-    pub(crate) fn documents<T: DeserializeOwned + 'static>(
-        &self,
-        answer: Reply<Streaming<Json<T>>>,
-    ) -> Result<impl Stream<Item = Result<T, CallError>> + use<T>, CallError> {
-        let stream = self.message(answer)?;
-        let client = self.clone();
-        Ok(stream.map(move |item| match item {
-            Ok(document) => parse(&document),
-            Err(status) => Err(client.failed(&status)),
-        }))
-    }
-
     /// Presents a join token and requests admission to the cluster.
     ///
     /// # Errors
@@ -365,7 +279,6 @@ impl Client {
         &self,
         request: AdmissionRequest,
     ) -> Result<Admission, CallError> {
-        let mut client = ClusterClient::new(self.channel());
         let message = proto::EnterRequest {
             secret: request.secret.to_string(),
             hostname: request.hostname.to_string(),
@@ -375,8 +288,8 @@ impl Client {
             version: request.version,
         };
 
-        let answer = client.enter(self.request(message)).await;
-        let answer = self.message(answer)?;
+        let enter = async |channel, request| ClusterClient::new(channel).enter(request).await;
+        let answer = self.call(message, enter).await?;
         Ok(Admission {
             cluster_id: answer.cluster_id,
             member: answer.member,
@@ -395,12 +308,13 @@ impl Client {
         &self,
         request: proto::ReadRequest,
     ) -> Result<ClusterStatus, CallError> {
-        for _ in 1..self.channels.len() {
+        for _ in 1..self.daemons.count() {
+            let daemon = self.daemons.current();
             let status = self.cluster_status(request).await?;
             if status.initialized {
                 return Ok(status);
             }
-            self.next.fetch_add(1, Ordering::Relaxed);
+            daemon.fail_over();
         }
         self.cluster_status(request).await
     }
@@ -412,9 +326,11 @@ impl Client {
     ///
     /// Fails if the daemon is unreachable or rejects the call.
     pub async fn ping(&self) -> Result<(), CallError> {
-        let mut client = ClusterClient::new(self.channel()).max_decoding_message_size(MAX_MESSAGE);
-        let request = self.request(proto::ReadRequest { consistent: false });
-        self.message(client.status(request).await).map(drop)
+        let daemon = self.daemons.current();
+        let mut client =
+            ClusterClient::new(daemon.channel()).max_decoding_message_size(MAX_MESSAGE);
+        let request = self.signed(proto::ReadRequest { consistent: false });
+        daemon.message(client.status(request).await).map(drop)
     }
 
     /// Uploads the blobs of a bundle that the cluster does not have, so that an apply can refer to
@@ -432,13 +348,14 @@ impl Client {
             return Ok(());
         }
 
-        let mut client = DeployClient::new(self.channel());
+        let daemon = self.daemons.current();
+        let mut client = DeployClient::new(daemon.channel());
         let list = proto::ContentList {
             deployment: deployment.to_owned(),
             hashes: contents.keys().cloned().collect(),
         };
-        let missing = client.missing(self.request(list)).await;
-        let missing = self.message(missing)?;
+        let missing = client.missing(self.signed(list)).await;
+        let missing = daemon.message(missing)?;
 
         let bytes = missing.hashes.iter().filter_map(|hash| contents.get(hash));
         let chunks: Vec<proto::ContentPiece> = bytes.flat_map(|bytes| chunks(bytes)).collect();
@@ -447,7 +364,7 @@ impl Client {
         }
 
         let sent = client.send(self.signed(futures::stream::iter(chunks)));
-        self.message(sent.await).map(drop)
+        daemon.message(sent.await).map(drop)
     }
 
     /// Pushes an image to the nodes, from an archive written by `docker save`. Sends only the parts
@@ -463,9 +380,10 @@ impl Client {
         archive: Box<dyn Archive>,
         progress: impl Fn(usize, bool) + Send + 'static,
     ) -> Result<ImagePush, CallError> {
-        let mut client = DeployClient::new(self.channel());
+        let daemon = self.daemons.current();
+        let mut client = DeployClient::new(daemon.channel());
         let held = client.uploaded(self.signed(proto::Empty {})).await;
-        let held: BTreeSet<String> = self.message(held)?.hashes.into_iter().collect();
+        let held: BTreeSet<String> = daemon.message(held)?.hashes.into_iter().collect();
 
         let first = proto::ImagePiece {
             name: image.name,
@@ -501,8 +419,10 @@ impl Client {
         &self,
         request: proto::VolumeRequest,
     ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<>, CallError> {
-        let mut client = VolumeClient::new(self.channel());
-        self.archive(client.backup(self.signed(request)).await)
+        let daemon = self.daemons.current();
+        let mut client = VolumeClient::new(daemon.channel());
+        let chunks = daemon.messages(client.backup(self.signed(request)).await)?;
+        Ok(chunks.map_ok(ArchiveChunk::data))
     }
 
     /// Streams the cluster state as an encrypted tar archive.
@@ -513,20 +433,10 @@ impl Client {
     pub async fn back_up(
         &self,
     ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<>, CallError> {
-        let mut client = ClusterClient::new(self.channel());
-        self.archive(client.backup(self.signed(proto::Empty {})).await)
-    }
-
-    fn archive<T: ArchiveChunk>(
-        &self,
-        answer: Reply<Streaming<T>>,
-    ) -> Result<impl Stream<Item = Result<Vec<u8>, CallError>> + use<T>, CallError> {
-        let chunks = self.message(answer)?;
-        let client = self.clone();
-        Ok(chunks.map(move |chunk| match chunk {
-            Ok(chunk) => Ok(chunk.data()),
-            Err(status) => Err(client.failed(&status)),
-        }))
+        let daemon = self.daemons.current();
+        let mut client = ClusterClient::new(daemon.channel());
+        let chunks = daemon.messages(client.backup(self.signed(proto::Empty {})).await)?;
+        Ok(chunks.map_ok(ArchiveChunk::data))
     }
 
     /// Restores a volume from a tar archive, which may be compressed.
@@ -550,17 +460,6 @@ impl Client {
         restored.await.map_err(archive_interrupted)?
     }
 
-    /// Returns the only document of a streamed response, which may arrive long after the headers.
-    pub(crate) async fn last_document<T: DeserializeOwned + 'static>(
-        &self,
-        answer: Reply<Streaming<Json<T>>>,
-    ) -> Result<T, CallError> {
-        let mut answers = std::pin::pin!(self.documents(answer)?);
-        let archive_interrupted =
-            || Err(Error::internal("the daemon closed the connection without a response").into());
-        answers.next().await.unwrap_or_else(archive_interrupted)
-    }
-
     /// Streams the log lines of a service.
     ///
     /// # Errors
@@ -570,11 +469,9 @@ impl Client {
         &self,
         request: proto::LogsRequest,
     ) -> Result<impl Stream<Item = Result<proto::LogsLine, CallError>> + use<>, CallError> {
-        let mut client = LogsClient::new(self.channel());
-        let answer = client.stream(self.request(request)).await;
-        let stream = self.message(answer)?;
-        let client = self.clone();
-        Ok(stream.map(move |item| item.map_err(|status| client.failed(&status))))
+        let daemon = self.daemons.current();
+        let mut client = LogsClient::new(daemon.channel());
+        daemon.messages(client.stream(self.signed(request)).await)
     }
 
     /// Runs a command in an existing or one-off container.
@@ -587,7 +484,8 @@ impl Client {
         start: proto::ExecStart,
         input: Box<dyn ExecInputs>,
     ) -> Result<impl Stream<Item = Result<proto::ExecOutput, CallError>> + use<>, CallError> {
-        let mut client = ExecClient::new(self.channel());
+        let daemon = self.daemons.current();
+        let mut client = ExecClient::new(daemon.channel());
         let is_one_off = start.one_off;
         let request = self.signed(inputs(start, input));
         let output = if is_one_off {
@@ -596,16 +494,8 @@ impl Client {
             client.run(request).await
         };
 
-        let output = self.message(output)?;
-        let client = self.clone();
-        Ok(output.map(move |item| item.map_err(|status| client.failed(&status))))
+        daemon.messages(output)
     }
-}
-
-pub(crate) fn parse<T: DeserializeOwned>(document: &Json<T>) -> Result<T, CallError> {
-    document
-        .parse()
-        .map_err(|error| Error::internal(error).into())
 }
 
 /// Returns the error for a local archive that could not be read to the end.

@@ -22,6 +22,8 @@ mod stubs;
 pub mod calls;
 pub mod client;
 pub mod contexts;
+mod error;
+mod failover;
 #[doc(hidden)]
 pub mod files;
 #[doc(hidden)]
@@ -34,6 +36,7 @@ pub mod retries;
 mod rollout;
 pub mod system;
 pub mod transport;
+mod write_ids;
 
 pub use client::{CallError, Client, GetQuery, Trust, messages};
 pub use contexts::Contexts;

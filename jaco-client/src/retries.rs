@@ -4,8 +4,11 @@ use std::time::{Duration, Instant};
 
 use jaco_core::backoff::Backoff;
 use jaco_core::error::ErrorCode;
+use jaco_core::ports::Ids;
 
 use crate::client::{CallError, Client};
+use crate::system::SystemIds;
+use crate::write_ids::as_attempt;
 
 /// Maximum time that a call waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,8 +29,7 @@ impl Client {
     where
         F: Future<Output = Result<T, CallError>>,
     {
-        let client = self.with_new_write_ids();
-        with_retries(|| call(client.clone()), self.on_retry).await
+        with_retries(|| call(self.clone()), self.on_retry).await
     }
 }
 
@@ -39,11 +41,12 @@ pub async fn with_retries<T, F>(
 where
     F: Future<Output = Result<T, CallError>>,
 {
+    let nonce = SystemIds.secret();
     let started_at = Instant::now();
     let mut attempts = FailedCalls::default();
 
     loop {
-        let error = match call().await {
+        let error = match as_attempt(&nonce, call()).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };

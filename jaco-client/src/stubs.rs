@@ -5,7 +5,8 @@ macro_rules! calls {
         use futures::Stream;
         use tonic::{Status, async_trait};
 
-        use crate::client::{CallError, Client, GetQuery, parse};
+        use crate::client::{CallError, Client, GetQuery};
+        use crate::failover::parse;
         use crate::transport::convert::{document, invalid, to_status};
         use crate::transport::MAX_MESSAGE;
         use crate::transport::json::Json;
@@ -35,10 +36,13 @@ macro_rules! documents {
                 &self,
                 message: proto::$request,
             ) -> Result<$answer, CallError> {
-                let mut client = $client::new(self.channel())
-                    .max_decoding_message_size(MAX_MESSAGE)
-                    .max_encoding_message_size(MAX_MESSAGE);
-                parse(&self.message(client.$rpc(self.request(message)).await)?)
+                let send = async |channel, request| {
+                    let mut client = $client::new(channel)
+                        .max_decoding_message_size(MAX_MESSAGE)
+                        .max_encoding_message_size(MAX_MESSAGE);
+                    client.$rpc(request).await
+                };
+                parse(&self.call(message, send).await?)
             }
         )*}
     };
@@ -55,9 +59,10 @@ macro_rules! streams {
                 &self,
                 message: proto::$request,
             ) -> Result<impl Stream<Item = Result<$answer, CallError>> + use<>, CallError> {
-                let mut client = $client::new(self.channel())
+                let daemon = self.daemons.current();
+                let mut client = $client::new(daemon.channel())
                     .max_decoding_message_size(MAX_MESSAGE);
-                self.documents(client.$rpc(self.request(message)).await)
+                daemon.documents(client.$rpc(self.signed(message)).await)
             }
         )*}
     };
@@ -74,8 +79,9 @@ macro_rules! uploads {
                 &self,
                 chunks: impl Stream<Item = proto::$request> + Send + 'static,
             ) -> Result<$answer, CallError> {
-                let mut client = $client::new(self.channel());
-                self.last_document(client.$rpc(self.signed(chunks)).await).await
+                let daemon = self.daemons.current();
+                let mut client = $client::new(daemon.channel());
+                daemon.last_document(client.$rpc(self.signed(chunks)).await).await
             }
         )*}
     };
@@ -92,8 +98,8 @@ macro_rules! messages {
                 &self,
                 message: proto::$request,
             ) -> Result<proto::$answer, CallError> {
-                let mut client = $client::new(self.channel());
-                self.message(client.$rpc(self.request(message)).await)
+                let send = async |channel, request| $client::new(channel).$rpc(request).await;
+                self.call(message, send).await
             }
         )*}
     };
@@ -104,10 +110,11 @@ macro_rules! kinds {
         impl Client {$(
             $(#[$doc])*
             pub async fn $name(&self, query: GetQuery) -> Result<$answer, CallError> {
-                let mut client = DeployClient::new(self.channel())
+                let daemon = self.daemons.current();
+                let mut client = DeployClient::new(daemon.channel())
                     .max_decoding_message_size(MAX_MESSAGE);
-                let request = self.request(query.of_kind($kind));
-                parse(&Json::from_untyped(self.message(client.get(request).await)?))
+                let request = self.signed(query.of_kind($kind));
+                parse(&Json::from_untyped(daemon.message(client.get(request).await)?))
             }
         )*}
 

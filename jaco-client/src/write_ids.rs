@@ -1,0 +1,142 @@
+//! Assigns the IDs by which the cluster tells the retry of a write from a new, equal write.
+//!
+//! "Scale to 3, to 5, to 3" needs three IDs, or the last write would succeed without any effect.
+//! "Restart, lose the response, restart" needs one, or the service would restart twice.
+
+use std::any::{Any, type_name};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use jaco_core::hash::sha256_hex;
+use jaco_core::ports::Ids;
+use parking_lot::Mutex;
+use prost::Message;
+
+use crate::error::CallError;
+use crate::system::SystemIds;
+use crate::transport::proto::v1::{AuditRequest, ReadRequest, StatusRequest};
+
+tokio::task_local! {
+    static CURRENT_ATTEMPT: RefCell<AttemptWrites>;
+}
+
+/// The writes of one attempt at an operation.
+struct AttemptWrites {
+    nonce: String,
+    /// The number of requests sent so far, by their hash.
+    counts: BTreeMap<String, u64>,
+}
+
+impl AttemptWrites {
+    fn next_id(&mut self, hash: &str) -> String {
+        let count = self.counts.entry(hash.to_owned()).or_default();
+        *count += 1;
+        sha256_hex(format!("{} {hash} {count}", self.nonce).as_bytes())
+    }
+}
+
+/// Runs one attempt at an operation. Attempts with the same `nonce` use the same write IDs.
+pub(crate) fn as_attempt<F: Future>(nonce: &str, calls: F) -> impl Future<Output = F::Output> {
+    let writes = AttemptWrites {
+        nonce: nonce.to_owned(),
+        counts: BTreeMap::new(),
+    };
+    CURRENT_ATTEMPT.scope(RefCell::new(writes), calls)
+}
+
+/// The source of one client's write IDs.
+#[derive(Default)]
+pub(crate) struct WriteIds {
+    /// The ID of each request outside [`as_attempt`] that has no definite result, by its hash.
+    unanswered: Mutex<BTreeMap<String, String>>,
+}
+
+impl WriteIds {
+    /// Returns the ID for a request, or `None` if no request of its type writes.
+    pub(crate) fn assign<T: Message + 'static>(&self, request: &T) -> Option<String> {
+        if is_read(request) {
+            return None;
+        }
+
+        let hash = sha256_hex(&[type_name::<T>().as_bytes(), &request.encode_to_vec()].concat());
+        if let Ok(id) = CURRENT_ATTEMPT.try_with(|writes| writes.borrow_mut().next_id(&hash)) {
+            return Some(id);
+        }
+
+        let random = || sha256_hex(SystemIds.secret().as_bytes());
+        let mut unanswered = self.unanswered.lock();
+        Some(unanswered.entry(hash).or_insert_with(random).clone())
+    }
+
+    /// Records the result of a write.
+    pub(crate) fn record(&self, id: &str, error: Option<&CallError>) {
+        let mut unanswered = self.unanswered.lock();
+
+        match error {
+            // This write may have undone the earlier ones, so repeating them must have an effect.
+            None => unanswered.clear(),
+            Some(CallError::Refused(error)) if !error.code.is_retryable() => {
+                unanswered.retain(|_, other| other != id);
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+fn is_read(request: &dyn Any) -> bool {
+    request.is::<ReadRequest>() || request.is::<StatusRequest>() || request.is::<AuditRequest>()
+}
+
+#[cfg(test)]
+mod tests {
+    use jaco_core::error::{Error, ErrorCode};
+
+    use super::*;
+    use crate::transport::proto::v1::ScaleRequest;
+
+    fn scale(ids: &WriteIds, replicas: u32) -> String {
+        let request = ScaleRequest {
+            replicas,
+            ..ScaleRequest::default()
+        };
+        ids.assign(&request).unwrap()
+    }
+
+    #[test]
+    fn write_keeps_its_id_until_a_definite_result() {
+        let refused = |code| Some(CallError::from(Error::new(code, "refused")));
+
+        for (error, is_kept) in [
+            (refused(ErrorCode::OutcomeUnknown), true),
+            (refused(ErrorCode::ValidationFailed), false),
+            (None, false),
+        ] {
+            let ids = WriteIds::default();
+            let first = scale(&ids, 3);
+            ids.record(&first, error.as_ref());
+
+            assert_eq!(scale(&ids, 3) == first, is_kept, "{error:?}");
+        }
+    }
+
+    #[test]
+    fn cancelled_write_loses_its_id_after_another_write() {
+        let ids = WriteIds::default();
+        let cancelled = scale(&ids, 3);
+        assert_eq!(scale(&ids, 3), cancelled);
+
+        ids.record(&scale(&ids, 5), None);
+        assert_ne!(scale(&ids, 3), cancelled);
+    }
+
+    #[tokio::test]
+    async fn attempts_repeat_the_ids_of_their_operation() {
+        let ids = WriteIds::default();
+        let writes = async || [3, 5, 3].map(|replicas| scale(&ids, replicas));
+        let first = as_attempt("one", writes()).await;
+
+        assert_ne!(first[0], first[2]);
+        assert_eq!(as_attempt("one", writes()).await, first);
+        assert_ne!(as_attempt("another", writes()).await, first);
+    }
+}
