@@ -47,7 +47,7 @@ pub trait InstalledDaemon {
     /// `jacod.yaml`.
     fn examine(&self, config: Option<&Path>) -> (GoHost, Report);
 
-    /// Makes the stopped daemon the only member of its cluster if `confirm` accepts the effects.
+    /// Removes all other members of a stopped daemon's cluster if `confirm` accepts the effects.
     /// Returns them with the new last index.
     async fn recover(
         &self,
@@ -55,7 +55,7 @@ pub trait InstalledDaemon {
         confirm: for<'a> fn(&'a Recovery) -> Result<(), Error>,
     ) -> Result<(Recovery, u64), Error>;
 
-    /// Makes this host the only member of the cluster in a backup.
+    /// Restores the cluster in a backup, with this host as its only member.
     async fn restore(&self, wanted: &Restore<'_>) -> Result<Restored, Error>;
 }
 

@@ -10,8 +10,8 @@ use crate::cluster::deployment::{Observation, ReplicaState};
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::{Engine, Isolation, NodeCondition, NodeReport};
 use crate::cluster::{Applied, ClusterState, Command, Entry, Proposal, apply};
-use crate::error::Error;
-use crate::id::{ClusterId, Identity, NodeName, ReplicaId};
+use crate::error::{Error, ErrorCode};
+use crate::id::{ClusterId, Identity, NodeName, ReplicaId, is_hostname};
 use crate::manifest::spec::Resources;
 use crate::manifest::{Bundle, parse};
 use crate::node::containers::replacement;
@@ -48,8 +48,13 @@ impl Scheduler {
     ///
     /// # Errors
     ///
-    /// Fails if the name is taken.
+    /// Fails if the name is taken or is not a hostname, or if there are 254 nodes.
     pub fn add_node(&mut self, name: &str, capacity: Resources) -> Result<(), Error> {
+        if !is_hostname(name) {
+            let message = format!("\"{name}\" is not a hostname, such as node-1");
+            return Err(Error::new(ErrorCode::ValidationFailed, message));
+        }
+
         let node = NodeName::new(name);
         self.admit(&node)?;
 
@@ -97,9 +102,14 @@ impl Scheduler {
     ///
     /// # Errors
     ///
-    /// Fails if the files are invalid, need access to the host, or conflict with another
-    /// deployment.
+    /// Fails if there is no node, or if the files are invalid, need access to the host, or conflict
+    /// with another deployment.
     pub fn deploy(&mut self, jaco: &str, compose: &str) -> Result<(), Error> {
+        if self.state.cluster.is_none() {
+            let message = "the scheduler has no node: call add_node first";
+            return Err(Error::new(ErrorCode::ValidationFailed, message));
+        }
+
         let bundle = Bundle {
             jaco: jaco.to_owned(),
             compose: compose.to_owned(),

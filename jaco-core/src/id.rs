@@ -151,6 +151,12 @@ pub fn is_dns_label(text: &str, max: usize) -> bool {
         && bytes[bytes.len() - 1] != b'-'
 }
 
+/// Returns true if a node may have this name.
+#[doc(hidden)]
+pub fn is_hostname(name: &str) -> bool {
+    is_dns_label(&name.replace('.', "-").to_ascii_lowercase(), 253)
+}
+
 /// Returns true if `text` is a fully qualified domain name that a route can use.
 pub fn is_domain(text: &str) -> bool {
     let labels: Vec<&str> = text.split('.').collect();

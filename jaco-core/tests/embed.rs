@@ -74,3 +74,16 @@ fn taken_and_unknown_names_are_rejected() {
     assert!(scheduler.add_node("oslo", MACHINE).is_err());
     assert!(scheduler.lose_node("lima").is_err());
 }
+
+#[test]
+fn bad_node_names_and_missing_nodes_are_rejected() {
+    let mut scheduler = Scheduler::default();
+
+    for name in ["", "a b/"] {
+        let error = scheduler.add_node(name, Default::default()).unwrap_err();
+        assert!(error.message.contains("is not a hostname"), "{error}");
+    }
+
+    let deployed = scheduler.deploy("deployment: shop", "services: {web: {image: web}}");
+    assert!(deployed.unwrap_err().message.contains("add_node"));
+}

@@ -194,7 +194,8 @@ fn crates_depend_only_as_documented() {
         for dependency in package["dependencies"].as_array().unwrap() {
             let to = text(&dependency["name"]);
             let normal = dependency["kind"].is_null();
-            let is_free = text(&dependency["kind"]) == "dev" && to == "jaco-testkit";
+            let is_for_tests = to == "jaco-testkit" || (name, to) == ("jaco-bin", "jaco-client");
+            let is_free = text(&dependency["kind"]) == "dev" && is_for_tests;
             if ours.contains(to) && !is_free {
                 assert!(
                     normal && allowed.contains(&to),

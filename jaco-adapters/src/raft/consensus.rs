@@ -409,6 +409,16 @@ impl RaftConsensus {
     }
 }
 
+impl Drop for RaftConsensus {
+    fn drop(&mut self) {
+        // The background tasks hold raft, and end only after it has stopped.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            let raft = self.shared.raft.clone();
+            runtime.spawn(async move { raft.shutdown().await });
+        }
+    }
+}
+
 #[async_trait]
 impl Consensus for RaftConsensus {
     async fn write(&self, author: &Author, command: Command) -> Result<Applied, ConsensusError> {

@@ -29,6 +29,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::storage::RaftLogStorage;
 use openraft::{Config, SnapshotPolicy};
+use redb::{Database, DatabaseError};
 use rustls::ClientConfig;
 use tokio::sync::watch;
 
@@ -58,6 +59,8 @@ const ELECTION_MAX: Duration = LEADER_LEASE;
 /// Number of entries between snapshots, and number of entries kept in the log for slow followers.
 const SNAPSHOT_EVERY: u64 = 5_000;
 const KEPT_ENTRIES: u64 = 1_000;
+/// Maximum time to wait for the lock of the log.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens this member's log and state, and starts participating in consensus.
 ///
@@ -77,7 +80,8 @@ pub async fn open(
         reason: error,
     };
     std::fs::create_dir_all(dir).map_err(|error| log(error.to_string()))?;
-    let db = open_database(&dir.join(LOG_FILE)).map_err(|error| log(error.to_string()))?;
+    let db = open_when_released(&dir.join(LOG_FILE)).await;
+    let db = db.map_err(|error| log(error.to_string()))?;
     let mut store =
         LogStore::new(db, Arc::clone(&sealer)).map_err(|error| log(error.to_string()))?;
     let stored = store.get_log_state().await;
@@ -112,6 +116,19 @@ pub async fn open(
     tokio::spawn(send_heartbeats(shared.raft.clone()));
     tokio::spawn(election::watch_leader(Arc::clone(&shared)));
     Ok(RaftConsensus { shared, disk })
+}
+
+/// Opens the log's file, which the tasks of a stopped member of this process may still hold.
+async fn open_when_released(file: &Path) -> Result<Database, DatabaseError> {
+    let started_at = Instant::now();
+
+    loop {
+        match open_database(file) {
+            Err(DatabaseError::DatabaseAlreadyOpen) if started_at.elapsed() < RELEASE_TIMEOUT => {}
+            opened => return opened,
+        }
+        tokio::time::sleep(HEARTBEAT).await;
+    }
 }
 
 /// Sends the leader's heartbeats until raft stops.
@@ -181,6 +198,11 @@ impl RaftConsensus {
             newer: Arc::default(),
             inquiring: Arc::default(),
         }
+    }
+
+    /// Returns a handle to the latest state, which does not keep the log open.
+    pub fn states(&self) -> watch::Receiver<Arc<ClusterState>> {
+        self.shared.state.clone()
     }
 
     /// Returns the channels to the other members, for calls other than consensus.

@@ -63,6 +63,13 @@ impl ConnectionSlots {
         self.size.store(size, Ordering::Relaxed);
     }
 
+    /// Aborts every open connection.
+    pub(crate) fn abort_all(&self) {
+        for slot in self.taken.lock().slots.values() {
+            slot.abort();
+        }
+    }
+
     fn tick(&self) -> u64 {
         let now = self.activity_counter.load(Ordering::Relaxed) + 1;
         self.activity_counter.store(now, Ordering::Relaxed);
@@ -77,8 +84,7 @@ impl ConnectionSlots {
         while taken.slots.len() >= self.size.load(Ordering::Relaxed)
             && let Some(slot) = taken.evict()
         {
-            slot.is_lost.store(true, Ordering::Release);
-            slot.waiting.wake();
+            slot.abort();
         }
         taken.last += 1;
         let number = taken.last;
@@ -119,6 +125,11 @@ impl Taken {
 }
 
 impl ConnectionSlot {
+    fn abort(&self) {
+        self.is_lost.store(true, Ordering::Release);
+        self.waiting.wake();
+    }
+
     /// Returns a value that changes whenever the connection reads or writes.
     pub(crate) fn last_activity(&self) -> u64 {
         self.last_activity.load(Ordering::Relaxed)

@@ -44,7 +44,7 @@ struct InProgress {
 }
 
 /// Returns a stream of established TLS connections for `serve_with_incoming`. At most `connections`
-/// are open at a time.
+/// are open at a time. Dropping the stream closes the listener and all its connections.
 pub fn tls(
     listener: TcpListener,
     server: Arc<ArcSwap<ServerConfig>>,
@@ -58,7 +58,7 @@ pub fn tls(
         while !ready.is_closed() {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
-                () = ready.closed() => return,
+                () = ready.closed() => break,
             };
             let (tcp, peer) = match accepted {
                 Ok(accepted) => accepted,
@@ -98,6 +98,8 @@ pub fn tls(
             }
             forget_finished(&in_progress);
         }
+
+        slots.abort_all();
     });
     ReceiverStream::new(incoming)
 }

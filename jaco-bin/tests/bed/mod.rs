@@ -5,5 +5,6 @@ mod cluster;
 mod containers;
 mod health;
 mod ingress;
+mod libraries;
 mod network;
 mod volumes;

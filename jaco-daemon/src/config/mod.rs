@@ -210,7 +210,7 @@ fn check(file: File, environment: &HostEnvironment, errors: &mut Vec<Error>) -> 
     let hostname = Some(file.hostname)
         .filter(|name| !name.is_empty())
         .unwrap_or_else(|| environment.hostname.clone());
-    if !jaco_core::id::is_dns_label(&hostname.replace('.', "-").to_ascii_lowercase(), 253) {
+    if !jaco_core::id::is_hostname(&hostname) {
         let message = format!("\"{hostname}\" is not a hostname");
         record(invalid("hostname", message));
     }

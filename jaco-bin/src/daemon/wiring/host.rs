@@ -120,7 +120,7 @@ pub(in crate::daemon) fn apply_process_limits() {
 }
 
 /// Reads the environment variables and files that the configuration depends on.
-pub(in crate::daemon) fn environment() -> HostEnvironment {
+pub fn environment() -> HostEnvironment {
     let path = |name: &str| {
         std::env::var_os(name)
             .filter(|v| !v.is_empty())

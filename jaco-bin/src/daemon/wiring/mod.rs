@@ -16,9 +16,8 @@ use jaco_daemon::ports::DaemonPorts;
 
 pub(super) use backup::{open_backup, seed_data_dir};
 pub(super) use cryptography::{SystemCryptography, sealer};
-pub(super) use host::{
-    LinuxHost, apply_process_limits, environment, is_managed, take_inherited_sockets,
-};
+pub use host::environment;
+pub(super) use host::{LinuxHost, apply_process_limits, is_managed, take_inherited_sockets};
 pub(super) use listeners::serve_local;
 pub(super) use node::use_json_access_log;
 pub(super) use storage::open_stopped_member;

@@ -8,17 +8,18 @@ use async_trait::async_trait;
 use jaco_adapters::api::client::{CallError, Client};
 use jaco_adapters::blobs::ContentStore;
 use jaco_adapters::metrics::Metrics;
-use jaco_adapters::raft::{self, Peers, RaftConsensus, StoppedMember};
+use jaco_adapters::raft::{self, Peers, StoppedMember};
 use jaco_adapters::system::SystemClock;
 use jaco_adapters::transport::pki;
 use jaco_adapters::transport::tls::{self, MemberTls};
 use jaco_core::cluster::ClusterState;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
-use jaco_core::ports::{BlobStore, Consensus, Keyring, Sealer};
+use jaco_core::ports::{BlobStore, Keyring, Sealer};
 use jaco_daemon::config::Config;
 use jaco_daemon::identity::{self, Identity};
 use jaco_daemon::ports::{BlobStores, MemberAdapters, NodeAdapters, StoragePorts};
+use tokio::sync::watch;
 
 use super::backup::TarBackups;
 use super::listeners::MemberListeners;
@@ -123,11 +124,11 @@ async fn open_log(
     sealer: Arc<dyn Sealer>,
 ) -> anyhow::Result<MemberListeners> {
     // TLS checks membership against the state, but opening the state needs TLS, so link them later.
-    let opened: Arc<OnceLock<Arc<RaftConsensus>>> = Arc::default();
+    let opened: Arc<OnceLock<watch::Receiver<Arc<ClusterState>>>> = Arc::default();
     let log = Arc::clone(&opened);
     let refused: tls::Refused = Arc::new(move |key: &str, serial: &str| {
         log.get()
-            .map(|consensus| consensus.snapshot())
+            .map(|states| states.borrow())
             .is_some_and(|state| state.cluster.is_some() && state.refuses(key, serial))
     });
     let tls = MemberTls::new(&identity.ca_cert, &tls_identity(identity), refused)?;
@@ -143,7 +144,7 @@ async fn open_log(
     )
     .await
     .map(Arc::new)?;
-    let _ = opened.set(Arc::clone(&raft));
+    let _ = opened.set(raft.states());
 
     Ok(MemberListeners {
         config: Arc::clone(config),

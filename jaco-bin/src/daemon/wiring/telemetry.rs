@@ -72,15 +72,13 @@ pub(in crate::daemon) fn serve_metrics(
     if config.metrics.is_none() && collector.is_none() {
         return;
     }
-    let consensus = Arc::clone(raft);
-    let replicas = move || {
-        let counts = replica::counts(&consensus.snapshot()).into_iter();
+    let replicas = |raft: &RaftConsensus| {
+        let counts = replica::counts(&raft.snapshot()).into_iter();
         let named = counts.map(|((service, state), n)| ([service, state.as_str().to_owned()], n));
         named.collect()
     };
-    let consensus = Arc::clone(raft);
-    let problems = move || {
-        let diagnosis = doctor::examine(&consensus.snapshot(), &consensus.status());
+    let problems = |raft: &RaftConsensus| {
+        let diagnosis = doctor::examine(&raft.snapshot(), &raft.status());
         let mut problems = BTreeMap::new();
         for finding in diagnosis.findings {
             let node = finding.node.map(|node| node.to_string());
@@ -95,13 +93,13 @@ pub(in crate::daemon) fn serve_metrics(
         "jaco_replica_state",
         "Replicas of the cluster by state",
         ["service", "state"],
-        Box::new(replicas),
+        while_open(raft, replicas),
     );
     metrics.add_gauge(
         "jaco_doctor_problems",
         "Problems found by `jaco doctor`, by node; the label is empty for cluster-wide problems",
         ["node"],
-        Box::new(problems),
+        while_open(raft, problems),
     );
     if let Some(collector) = collector {
         supervisor.spawn_forever("metrics_push", Arc::clone(metrics).push(collector));
@@ -122,6 +120,15 @@ pub(in crate::daemon) fn serve_metrics(
             metrics.serve(listener).await;
         }
     });
+}
+
+/// Samples raft without keeping it open. Raft holds the metrics, so that would be a cycle.
+fn while_open<const LABELS: usize>(
+    raft: &Arc<RaftConsensus>,
+    sample: impl Fn(&RaftConsensus) -> BTreeMap<[String; LABELS], u64> + Send + Sync + 'static,
+) -> Samples<LABELS> {
+    let raft = Arc::downgrade(raft);
+    Box::new(move || raft.upgrade().map(|raft| sample(&raft)).unwrap_or_default())
 }
 
 /// Returns one figure about the copies of a volume.
@@ -152,14 +159,13 @@ fn add_volume_metrics(raft: &Arc<RaftConsensus>, metrics: &Arc<Metrics>) {
     ];
 
     for (name, help, figure) in gauges {
-        let consensus = Arc::clone(raft);
-        let samples = move || {
-            let rows = volume_copies::status(&consensus.snapshot(), None).volumes;
+        let samples = move |raft: &RaftConsensus| {
+            let rows = volume_copies::status(&raft.snapshot(), None).volumes;
             rows.iter()
                 .filter_map(|row| Some(([row.name()], figure(row)?)))
                 .collect()
         };
-        metrics.add_gauge(name, help, ["volume"], Box::new(samples));
+        metrics.add_gauge(name, help, ["volume"], while_open(raft, samples));
     }
 }
 
