@@ -97,10 +97,13 @@ impl SelectedDaemon {
     fn failed(&self, status: &Status) -> CallError {
         let error = self.reason(status);
         let is_node_specific = match &error {
-            // This daemon may be partitioned from the leader, or may no longer be a member.
+            // This daemon may be cut off from the leader, be removed, or have a full disk.
             CallError::Refused(error) => matches!(
                 error.code,
-                ErrorCode::NoLeader | ErrorCode::QuorumLost | ErrorCode::ClusterUninitialized
+                ErrorCode::NoLeader
+                    | ErrorCode::QuorumLost
+                    | ErrorCode::ClusterUninitialized
+                    | ErrorCode::StorageFailed
             ),
             // If no connection was established, all addresses have already been tried.
             _ => connect::was_reached(status),
@@ -154,10 +157,15 @@ mod tests {
     async fn concurrent_failures_cause_one_failover() {
         let channels = ["a", "b", "c"].map(|socket| connect::unix(socket.into()));
         let daemons = KnownDaemons::new(channels.into(), "a, b, c");
-        let calls = [daemons.current(), daemons.current(), daemons.current()];
+        let codes = [
+            ErrorCode::NoLeader,
+            ErrorCode::QuorumLost,
+            ErrorCode::StorageFailed,
+        ];
+        let calls = codes.map(|code| (daemons.current(), code));
 
-        for call in calls {
-            let error = call.failed(&to_status(&Error::new(ErrorCode::NoLeader, "no leader")));
+        for (call, code) in calls {
+            let error = call.failed(&to_status(&Error::new(code, "refused")));
             assert!(matches!(error, CallError::RetryOnOtherNode(_)));
         }
 

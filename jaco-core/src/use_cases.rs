@@ -255,7 +255,10 @@ async fn commit_revision(
         .map(|it| Arc::clone(it.spec()));
     let outcome = control_plane.write(caller, command).await?;
     // The leader has applied the command, but this node may lag behind.
-    let after = control_plane.state(true).await?;
+    let after = control_plane
+        .state(true)
+        .await
+        .map_err(Error::after_change)?;
     let changes = view::changes(old.as_deref(), after.deployment(deployment)?.spec());
     AppliedRevision::new(outcome, changes, Vec::new())
 }

@@ -189,9 +189,9 @@ impl RaftShared {
                 Err(LeaderRefusal::NotLeader)
             }
             // Another member may have the entry, and commit it.
-            Ok(Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)))) => {
-                Err(LeaderRefusal::Unknown)
-            }
+            Ok(Err(
+                RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_),
+            )) => Err(LeaderRefusal::Unknown),
             Ok(Err(error)) => Err(LeaderRefusal::Failed(error.to_string())),
         }
     }
@@ -221,8 +221,7 @@ impl RaftShared {
             Err(_) if is_alone => Err(LeaderRefusal::NotLeader),
             Err(_) => Err(LeaderRefusal::QuorumLost),
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index().max(self.inherited_index())),
-            Ok(Err(RaftError::Fatal(fatal))) => Err(LeaderRefusal::Failed(fatal.to_string())),
-            Ok(Err(RaftError::APIError(_))) => Err(LeaderRefusal::NotLeader),
+            Ok(Err(_)) => Err(LeaderRefusal::NotLeader),
         }
     }
 
@@ -465,6 +464,11 @@ impl Consensus for RaftConsensus {
             self.shared.forward_read_index(&leader).await?
         };
         self.shared.applied_to(index).await;
+
+        // The wait also ends when raft stops.
+        if self.snapshot().index < index {
+            return Err(ConsensusError::NoLeader);
+        }
         Ok(())
     }
 

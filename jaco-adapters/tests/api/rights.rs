@@ -68,6 +68,7 @@ fn daemon() -> Arc<Daemon> {
         force: true,
     });
     Arc::new(Daemon {
+        loses_leader_after: Default::default(),
         state: Mutex::new(Arc::new(state)),
     })
 }
@@ -110,6 +111,12 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         "Deploy/Apply" => proto::ApplyRequest {
             bundle: serde_json::to_vec(&jaco_testkit::builders::bundle()).unwrap(),
             ..proto::ApplyRequest::default()
+        }
+        .encode_to_vec(),
+        "Cluster/LabelNode" => proto::LabelNodeRequest {
+            hostname: "n1".to_owned(),
+            set: [("zone".to_owned(), "north".to_owned())].into(),
+            remove: Vec::new(),
         }
         .encode_to_vec(),
         "Deploy/Missing" => proto::ContentList {
@@ -463,4 +470,20 @@ async fn waiting_plans_are_bounded_and_do_not_block_status() {
         assert_eq!(field, "bundle");
     }
     assert_eq!(plan("read").await, "bundle");
+}
+
+#[tokio::test]
+async fn no_call_reports_no_leader_after_its_write() {
+    for rpc in RPCS {
+        let daemon = daemon();
+        let index = daemon.state.lock().unwrap().index;
+        daemon.loses_leader_after.set(index).unwrap();
+
+        let result = call(&daemon, Some("socket"), rpc).await;
+
+        assert_ne!(result, Err(ErrorCode::NoLeader), "{}", rpc.path);
+        if rpc.path == "Cluster/LabelNode" {
+            assert_eq!(result, Err(ErrorCode::OutcomeUnknown));
+        }
+    }
 }

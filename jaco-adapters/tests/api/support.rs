@@ -1,7 +1,7 @@
 //! A fake daemon for the role matrix, which holds only an in-memory cluster state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
@@ -35,6 +35,8 @@ use jaco_core::volumes::Wanted;
 /// A daemon with an in-memory cluster state, to which writes are applied immediately.
 pub struct Daemon {
     pub state: Mutex<Arc<ClusterState>>,
+    /// The last index at which consistent reads succeed.
+    pub loses_leader_after: OnceLock<u64>,
 }
 
 fn unimplemented_call<T>() -> Result<T, Error> {
@@ -47,8 +49,15 @@ impl StateCalls for Daemon {
         NodeName::new("n1")
     }
 
-    async fn state(&self, _: bool) -> Result<Arc<ClusterState>, Error> {
-        Ok(Arc::clone(&self.state.lock().unwrap()))
+    async fn state(&self, consistent: bool) -> Result<Arc<ClusterState>, Error> {
+        let state = Arc::clone(&self.state.lock().unwrap());
+
+        match self.loses_leader_after.get() {
+            Some(&index) if consistent && state.index > index => {
+                Err(Error::new(ErrorCode::NoLeader, "no leader"))
+            }
+            _ => Ok(state),
+        }
     }
 
     fn consensus(&self) -> ConsensusStatus {

@@ -1,4 +1,4 @@
-//! Consistent reads on a member that is slow.
+//! Reads and writes on a member that is slow or stops.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -8,8 +8,10 @@ use jaco_adapters::raft::{self, RaftConsensus};
 use jaco_adapters::seal::AesSealer;
 use jaco_adapters::system::SystemClock;
 use jaco_adapters::transport::tls;
+use jaco_core::access::Author;
+use jaco_core::cluster::Command;
 use jaco_core::id::NodeName;
-use jaco_core::ports::Consensus;
+use jaco_core::ports::{Consensus, ConsensusError};
 use jaco_testkit::bed::{SOON, poll_ok};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
@@ -54,4 +56,24 @@ fn stalled_only_voter_does_not_lose_its_quorum() {
     has_stalled.recv().unwrap();
 
     read().unwrap();
+}
+
+#[test]
+fn stopping_leader_returns_errors_that_clients_retry() {
+    let directory = TempDir::new().unwrap();
+    let runtime = Runtime::new().unwrap();
+    let log = runtime.block_on(only_voter(&directory));
+    let read = || runtime.block_on(log.catch_up());
+    poll_ok(SOON, "the member leads", || Ok(read()?)).unwrap();
+
+    runtime.block_on(log.shutdown());
+
+    let author = Author::Member(NodeName::new("n1"));
+    let written = runtime.block_on(log.write_leading(&author, Command::ImagePrune));
+    assert_eq!(written.unwrap_err(), ConsensusError::Unknown);
+    assert!(
+        jaco_core::error::Error::from(read().unwrap_err())
+            .code
+            .is_retryable()
+    );
 }

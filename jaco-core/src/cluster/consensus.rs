@@ -83,6 +83,21 @@ pub enum ConsensusError {
     Failed(String),
 }
 
+impl Error {
+    /// Adapts the error of a step that follows a change. `no_leader` and `quorum_lost` would claim
+    /// that nothing has changed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_change(self) -> Self {
+        if !matches!(self.code, ErrorCode::NoLeader | ErrorCode::QuorumLost) {
+            return self;
+        }
+
+        let message = "the leader was lost after the change had begun";
+        Self::new(ErrorCode::OutcomeUnknown, message)
+    }
+}
+
 impl From<ConsensusError> for Error {
     fn from(error: ConsensusError) -> Self {
         match error {

@@ -65,7 +65,7 @@ impl LocalControlPlane {
         let replica = guard.replica.clone();
 
         // Another member may have committed the command, so catch up first.
-        let mut state = self.state(true).await?;
+        let mut state = self.state(true).await.map_err(Error::after_change)?;
         while !has_started(&state, &deployment, &replica)? {
             self.changed_after(state.index).await;
             state = self.state(false).await?;

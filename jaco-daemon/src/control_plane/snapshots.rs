@@ -202,7 +202,8 @@ impl LocalControlPlane {
         // The transfers come first, so that no container starts before its data is there.
         self.write(&other, Command::VolumeCopies(plan.step)).await?;
         self.deploy(caller, bundle, DeployOptions::default())
-            .await?;
+            .await
+            .map_err(Error::after_change)?;
         Ok(notices)
     }
 }

@@ -133,7 +133,9 @@ impl VolumeCalls for LocalControlPlane {
         check_decryption()?;
         filled.map_err(|reason| failed(&id, &reason))?;
 
-        self.record_held(caller, id, true).await?;
+        self.record_held(caller, id, true)
+            .await
+            .map_err(Error::after_change)?;
         Ok(row)
     }
 
@@ -154,7 +156,9 @@ impl VolumeCalls for LocalControlPlane {
         let removed = volumes.remove(&id).await;
         removed.map_err(|reason| failed(&id, &reason))?;
 
-        self.record_held(caller, id, false).await?;
+        self.record_held(caller, id, false)
+            .await
+            .map_err(Error::after_change)?;
         Ok(row)
     }
 

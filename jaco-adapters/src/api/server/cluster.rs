@@ -171,8 +171,7 @@ impl Cluster for Api {
             remove: request.remove.into_iter().collect(),
         };
         self.write(&caller, command).await?;
-        // Read consistently, because this node may lag behind the leader.
-        let state = self.control_plane.state(true).await.map_err(refuse)?;
+        let state = self.state_after_write().await?;
         let labels = state.node(&node).map_err(refuse)?.labels();
         answer(&NodeLabels {
             hostname: node,
@@ -215,8 +214,7 @@ impl Cluster for Api {
         }
         let command = Command::RotateKeys { ca, state_key };
         self.write(&caller, command).await?;
-        // Read consistently, because this node may lag behind the leader.
-        let state = self.control_plane.state(true).await.map_err(refuse)?;
+        let state = self.state_after_write().await?;
         answer(&RotationsStarted {
             rotations: view::keys::rotations(&state),
         })

@@ -104,6 +104,12 @@ impl Api {
         written.map_err(refuse)
     }
 
+    /// Returns a state that includes the call's own write, even if this node lags behind.
+    async fn state_after_write(&self) -> Result<Arc<ClusterState>, Status> {
+        let state = self.control_plane.state(true).await;
+        state.map_err(|error| refuse(error.after_change()))
+    }
+
     /// Returns the part of the state that is visible to the caller.
     async fn visible_state(
         &self,
