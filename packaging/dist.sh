@@ -67,13 +67,16 @@ cp "$tree/usr/lib/jaco/install.sh" "$work/$name/install.sh"
 tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
     -C "$work" -c "$name" | gzip -"$level"n >"$output/$name.tar.gz"
 
+# Each package takes one processor to compress, so the RPM is built meanwhile from its own copy.
+cp -a "$tree" "$work/rpm-tree"
 if command -v rpmbuild >/dev/null; then
     rpmbuild -bb --quiet --target "$machine" --define "_topdir $work/rpm" --define "_rpmdir $output" \
         --define "_build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm" \
         --define "_binary_payload w$level.xzdio" \
-        --define "jaco_version $version" --define "jaco_tree $tree" "$root/packaging/jaco.spec"
+        --define "jaco_version $version" --define "jaco_tree $work/rpm-tree" "$root/packaging/jaco.spec"
     ln -f "$output/jaco-$version-1.$machine.rpm" "$output/jaco_$arch.rpm"
-fi
+fi &
+rpm_job=$!
 
 # The newest version of the C library that the programs need.
 libc=$("${tools}objdump" -T "$tree"/usr/bin/* | grep -o 'GLIBC_2\.[0-9]*' | sort -uV | tail -n 1)
@@ -102,6 +105,7 @@ find "$tree" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 dpkg-deb --root-owner-group -Zxz -z"$level" --build "$tree" "$output/jaco_${version}_$arch.deb" >/dev/null
 # For links to the latest release, which cannot know its version.
 ln -f "$output/jaco_${version}_$arch.deb" "$output/jaco_$arch.deb"
+wait "$rpm_job"
 
 cp "$work/sbom.json" "$work/licenses.txt" "$output"
 install -m 755 "$tree/usr/bin/jaco" "$output/jaco-v$version-cli-linux-$arch"
