@@ -11,11 +11,12 @@ const FILES: &[&str] = &["jaco/v1/jaco.proto", "jaco/internal/v1/internal.proto"
 macro_rules! calls {
     (
         documents { $($documents:tt)* }
+        reads { $($reads:tt)* }
         streams { $($streams:tt)* }
         uploads { $($uploads:tt)* }
         $($others:tt)*
     ) => {
-        calls! { $($documents)* $($streams)* $($uploads)* }
+        calls! { $($documents)* $($reads)* $($streams)* $($uploads)* }
     };
     ($(
         $(#[$doc:meta])*

@@ -8,49 +8,28 @@
 //! `client.rs`.
 
 calls! {
-    // Calls with a single JSON response.
+    // Writes with a single JSON response.
     documents {
         /// Joins the daemon to a cluster.
         join = ClusterClient::join(JoinRequest) -> view::receipt::NodeJoined;
-        /// Returns the cluster and its members.
-        cluster_status = ClusterClient::status(ReadRequest) -> view::cluster::ClusterStatus;
-        /// Lists the nodes with their resources and versions.
-        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeInventory;
-        /// Lists the shared networks.
-        networks = ClusterClient::networks(ReadRequest) -> view::network::SharedNetworks;
         /// Creates a shared network.
         create_network = ClusterClient::create_network(NameRequest)
             -> view::receipt::NetworkCreated;
         /// Removes an unused shared network.
         remove_network = ClusterClient::remove_network(NameRequest)
             -> view::receipt::NetworkRemoved;
-        /// Runs the network checks on every node.
-        check_network = ClusterClient::check_network(Empty) -> view::check::NetworkCheck;
-        /// Returns current and upcoming problems.
-        diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
-        /// Returns the resource usage of nodes and replicas.
-        top = ClusterClient::top(ReadRequest) -> view::top::Top;
-        /// Returns the slow requests of all nodes by path.
-        slow_paths = ClusterClient::slow_paths(ReadRequest) -> view::slow_paths::SlowPaths;
-        /// Lists the registries that the cluster has credentials for.
-        registries = ClusterClient::registries(ReadRequest) -> view::registry::RegistryList;
         /// Stores the credential of a registry.
         log_in_to_registry = ClusterClient::log_in_to_registry(RegistryLogin)
             -> view::receipt::RegistryLoggedIn;
         /// Removes the credential of a registry.
         log_out_of_registry = ClusterClient::log_out_of_registry(NameRequest)
             -> view::receipt::RegistryLoggedOut;
-        /// Returns the backup schedule.
-        backup_schedule = ClusterClient::backup_schedule(ReadRequest)
-            -> view::backup::ScheduledBackups;
         /// Creates or replaces the backup schedule.
         schedule_backups = ClusterClient::schedule_backups(ScheduleBackupsRequest)
             -> view::receipt::BackupScheduleSet;
         /// Removes the backup schedule.
         end_backup_schedule = ClusterClient::end_backup_schedule(Empty)
             -> view::receipt::BackupScheduleRemoved;
-        /// Lists the images on every node.
-        images = ClusterClient::images(Empty) -> view::image::ImageList;
         /// Removes unused images now.
         prune_images = ClusterClient::prune_images(Empty) -> view::image::ImageList;
         /// Starts or cancels the drain of a node.
@@ -64,8 +43,6 @@ calls! {
             -> view::receipt::RotationsStarted;
         /// Validates and commits manifests.
         apply = DeployClient::apply(ApplyRequest) -> view::changes::AppliedRevision;
-        /// Predicts the effect of an apply, or of losing a node.
-        plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
         /// Stops and deletes a deployment.
         delete = DeployClient::delete(NameRequest) -> view::receipt::DeploymentDeleting;
         /// Restores an older revision.
@@ -88,41 +65,21 @@ calls! {
             -> view::receipt::MaintenanceSet;
         /// Starts a run of a scheduled service.
         run_now = DeployClient::run_now(RestartRequest) -> view::receipt::RunStarted;
-        /// Returns deployments, replicas, routes and certificates.
-        status = DeployClient::status(StatusRequest) -> view::status::Status;
-        /// Lists the retained revisions of a deployment.
-        history = DeployClient::history(NameRequest) -> view::deployment::History;
-        /// Compares two revisions of a deployment.
-        diff = DeployClient::diff(DiffRequest) -> view::revision_diff::RevisionDiff;
-        /// Lists the secrets or configs of the cluster.
-        files = FileClient::list(FileRequest) -> view::file::FileList;
         /// Sets a secret or config.
         set_file = FileClient::set(SetFileRequest) -> view::receipt::FileStored;
         /// Removes an unused secret or config.
         remove_file = FileClient::remove(FileRequest) -> view::receipt::FileRemoved;
-        /// Lists the receivers of notifications.
-        receivers = NotifyClient::list(ReadRequest) -> view::receiver::ReceiverList;
         /// Adds a notification receiver.
         add_receiver = NotifyClient::add(ReceiverRequest) -> view::receipt::ReceiverAdded;
         /// Removes a notification receiver.
         remove_receiver = NotifyClient::remove(NameRequest) -> view::receipt::ReceiverRemoved;
         /// Sends a test message to one or all receivers.
         test_receivers = NotifyClient::test(NameRequest) -> view::receiver::ReceiverTests;
-        /// Lists the volumes of deployments.
-        volumes = VolumeClient::list(ReadRequest) -> view::volume::VolumeList;
         /// Removes an unused volume.
         remove_volume = VolumeClient::remove(VolumeRequest) -> view::receipt::VolumeRemoved;
-        /// Returns the backups, standby copies and transfers of volumes.
-        volume_status = VolumeClient::status(StatusRequest) -> view::volume_copies::CopyStatus;
         /// Sets the store for backups of volumes.
         set_volume_store = VolumeClient::set_store(VolumeStoreRequest)
             -> view::volume_copies::StoreReceipt;
-        /// Lists the snapshots of a deployment.
-        snapshots = VolumeClient::snapshots(SnapshotRequest)
-            -> view::volume_copies::SnapshotHistory;
-        /// Returns the notices of a restore without beginning it.
-        preview_restore = VolumeClient::preview_restore(SnapshotRequest)
-            -> view::volume_copies::CopyStatus;
         /// Begins a backup of volumes.
         snapshot = VolumeClient::snapshot(VolumeRequest) -> view::volume_copies::CopyStatus;
         /// Begins to restore a volume from the store.
@@ -139,6 +96,52 @@ calls! {
         cancel_transfer = VolumeClient::cancel(VolumeRequest) -> view::volume_copies::CopyStatus;
         /// Revokes an operator token.
         revoke_token = TokenClient::revoke(RevokeTokenRequest) -> view::receipt::TokenRevoked;
+    }
+    // Calls with a single JSON response that change nothing, and therefore need no write ID.
+    reads {
+        /// Returns the cluster and its members.
+        cluster_status = ClusterClient::status(ReadRequest) -> view::cluster::ClusterStatus;
+        /// Lists the nodes with their resources and versions.
+        nodes = ClusterClient::nodes(ReadRequest) -> view::cluster::NodeInventory;
+        /// Lists the shared networks.
+        networks = ClusterClient::networks(ReadRequest) -> view::network::SharedNetworks;
+        /// Runs the network checks on every node.
+        check_network = ClusterClient::check_network(Empty) -> view::check::NetworkCheck;
+        /// Returns current and upcoming problems.
+        diagnose = ClusterClient::diagnose(ReadRequest) -> view::doctor::Diagnosis;
+        /// Returns the resource usage of nodes and replicas.
+        top = ClusterClient::top(ReadRequest) -> view::top::Top;
+        /// Returns the slow requests of all nodes by path.
+        slow_paths = ClusterClient::slow_paths(ReadRequest) -> view::slow_paths::SlowPaths;
+        /// Lists the registries that the cluster has credentials for.
+        registries = ClusterClient::registries(ReadRequest) -> view::registry::RegistryList;
+        /// Returns the backup schedule.
+        backup_schedule = ClusterClient::backup_schedule(ReadRequest)
+            -> view::backup::ScheduledBackups;
+        /// Lists the images on every node.
+        images = ClusterClient::images(Empty) -> view::image::ImageList;
+        /// Predicts the effect of an apply, or of losing a node.
+        plan = DeployClient::plan(PlanRequest) -> scheduler::forecast::Forecast;
+        /// Returns deployments, replicas, routes and certificates.
+        status = DeployClient::status(StatusRequest) -> view::status::Status;
+        /// Lists the retained revisions of a deployment.
+        history = DeployClient::history(NameRequest) -> view::deployment::History;
+        /// Compares two revisions of a deployment.
+        diff = DeployClient::diff(DiffRequest) -> view::revision_diff::RevisionDiff;
+        /// Lists the secrets or configs of the cluster.
+        files = FileClient::list(FileRequest) -> view::file::FileList;
+        /// Lists the receivers of notifications.
+        receivers = NotifyClient::list(ReadRequest) -> view::receiver::ReceiverList;
+        /// Lists the volumes of deployments.
+        volumes = VolumeClient::list(ReadRequest) -> view::volume::VolumeList;
+        /// Returns the backups, standby copies and transfers of volumes.
+        volume_status = VolumeClient::status(StatusRequest) -> view::volume_copies::CopyStatus;
+        /// Lists the snapshots of a deployment.
+        snapshots = VolumeClient::snapshots(SnapshotRequest)
+            -> view::volume_copies::SnapshotHistory;
+        /// Returns the notices of a restore without beginning it.
+        preview_restore = VolumeClient::preview_restore(SnapshotRequest)
+            -> view::volume_copies::CopyStatus;
         /// Lists the operator tokens.
         tokens = TokenClient::list(ReadRequest) -> view::cluster::DetailedTokenList;
         /// Returns the caller's name and rights.

@@ -106,7 +106,7 @@ impl GetQuery {
 pub struct Client {
     pub(crate) daemons: Arc<KnownDaemons>,
     bearer: Option<MetadataValue<Ascii>>,
-    write_ids: Arc<WriteIds>,
+    pub(crate) write_ids: Arc<WriteIds>,
     pub(crate) on_retry: fn(&CallError),
 }
 
@@ -231,28 +231,27 @@ impl Client {
         Ok(Self::over([channel], address))
     }
 
-    /// Sends a call with one response. It carries a write ID, so that a retry has no second effect.
-    pub(crate) async fn call<T, R, F>(
+    /// Sends a write with an ID, so that a retry has no second effect.
+    pub(crate) async fn write<T, R, F>(
         &self,
         message: T,
         send: impl FnOnce(Channel, Request<T>) -> F,
     ) -> Result<R, CallError>
     where
-        T: Message + 'static,
+        T: Message,
         F: Future<Output = Reply<R>>,
     {
-        let id = self.write_ids.assign(&message);
+        let write_ids = self.write_ids.current();
+        let id = write_ids.assign(&message);
         let mut request = self.signed(message);
-        if let Some(id) = id.as_ref().and_then(|id| id.parse().ok()) {
+        if let Ok(id) = id.parse() {
             request.metadata_mut().insert(WRITE_ID, id);
         }
 
         let daemon = self.daemons.current();
         let result = daemon.message(send(daemon.channel(), request).await);
 
-        if let Some(id) = id {
-            self.write_ids.record(&id, result.as_ref().err());
-        }
+        write_ids.record(&id, result.as_ref().err());
         result
     }
 
@@ -289,7 +288,7 @@ impl Client {
         };
 
         let enter = async |channel, request| ClusterClient::new(channel).enter(request).await;
-        let answer = self.call(message, enter).await?;
+        let answer = self.write(message, enter).await?;
         Ok(Admission {
             cluster_id: answer.cluster_id,
             member: answer.member,

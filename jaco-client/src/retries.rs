@@ -29,7 +29,13 @@ impl Client {
     where
         F: Future<Output = Result<T, CallError>>,
     {
-        with_retries(|| call(self.clone()), self.on_retry).await
+        let attempt = || async {
+            // The client carries the IDs of this attempt into any task that `call` spawns.
+            let mut client = self.clone();
+            client.write_ids = self.write_ids.current();
+            call(client).await
+        };
+        with_retries(attempt, self.on_retry).await
     }
 }
 
@@ -126,6 +132,29 @@ mod tests {
             let error = attempts.record(&refused(last), LATE).unwrap_err();
             assert_eq!(error.to_string(), refused(reported).to_string());
         }
+    }
+
+    #[tokio::test]
+    async fn spawned_write_keeps_its_id_in_the_next_attempt() {
+        let ids = parking_lot::Mutex::new(Vec::new());
+        let write = |client: Client| async move {
+            let write_ids = client.write_ids.current();
+            let id = write_ids.assign(&crate::client::messages::RestartRequest::default());
+            write_ids.record(&id, None);
+            id
+        };
+
+        let client = Client::local("unused".into());
+        let operation = client.retry(async |client| {
+            let id = tokio::spawn(write(client)).await.unwrap();
+            let mut ids = ids.lock();
+            ids.push(id);
+            (ids.len() == 2).then_some(()).ok_or(refused(NoLeader))
+        });
+        operation.await.unwrap();
+
+        let ids = ids.into_inner();
+        assert_eq!(ids[0], ids[1]);
     }
 
     #[test]

@@ -42,7 +42,25 @@ macro_rules! documents {
                         .max_encoding_message_size(MAX_MESSAGE);
                     client.$rpc(request).await
                 };
-                parse(&self.call(message, send).await?)
+                parse(&self.write(message, send).await?)
+            }
+        )*}
+    };
+}
+
+macro_rules! reads {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident = $client:ident :: $rpc:ident($request:ident) -> $answer:ty;
+    )*) => {
+        impl Client {$(
+            $(#[$doc])*
+            pub async fn $name(&self, message: proto::$request) -> Result<$answer, CallError> {
+                let daemon = self.daemons.current();
+                let mut client = $client::new(daemon.channel())
+                    .max_decoding_message_size(MAX_MESSAGE)
+                    .max_encoding_message_size(MAX_MESSAGE);
+                parse(&daemon.message(client.$rpc(self.signed(message)).await)?)
             }
         )*}
     };
@@ -99,7 +117,7 @@ macro_rules! messages {
                 message: proto::$request,
             ) -> Result<proto::$answer, CallError> {
                 let send = async |channel, request| $client::new(channel).$rpc(request).await;
-                self.call(message, send).await
+                self.write(message, send).await
             }
         )*}
     };

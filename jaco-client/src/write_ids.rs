@@ -3,9 +3,9 @@
 //! "Scale to 3, to 5, to 3" needs three IDs, or the last write would succeed without any effect.
 //! "Restart, lose the response, restart" needs one, or the service would restart twice.
 
-use std::any::{Any, type_name};
-use std::cell::RefCell;
+use std::any::type_name;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use jaco_core::hash::sha256_hex;
 use jaco_core::ports::Ids;
@@ -14,10 +14,9 @@ use prost::Message;
 
 use crate::error::CallError;
 use crate::system::SystemIds;
-use crate::transport::proto::v1::{AuditRequest, ReadRequest, StatusRequest};
 
 tokio::task_local! {
-    static CURRENT_ATTEMPT: RefCell<AttemptWrites>;
+    static CURRENT_ATTEMPT: Arc<WriteIds>;
 }
 
 /// The writes of one attempt at an operation.
@@ -41,31 +40,40 @@ pub(crate) fn as_attempt<F: Future>(nonce: &str, calls: F) -> impl Future<Output
         nonce: nonce.to_owned(),
         counts: BTreeMap::new(),
     };
-    CURRENT_ATTEMPT.scope(RefCell::new(writes), calls)
+    let ids = WriteIds {
+        attempt: Some(Mutex::new(writes)),
+        unanswered: Mutex::default(),
+    };
+    CURRENT_ATTEMPT.scope(Arc::new(ids), calls)
 }
 
-/// The source of one client's write IDs.
+/// The source of write IDs for one client, or for one attempt.
 #[derive(Default)]
 pub(crate) struct WriteIds {
-    /// The ID of each request outside [`as_attempt`] that has no definite result, by its hash.
+    /// Without an attempt, new IDs are random.
+    attempt: Option<Mutex<AttemptWrites>>,
+    /// The ID of each request that has no definite result, by its hash.
     unanswered: Mutex<BTreeMap<String, String>>,
 }
 
 impl WriteIds {
-    /// Returns the ID for a request, or `None` if no request of its type writes.
-    pub(crate) fn assign<T: Message + 'static>(&self, request: &T) -> Option<String> {
-        if is_read(request) {
-            return None;
-        }
+    /// Returns the source of the attempt that this task runs, or else this source.
+    pub(crate) fn current(self: &Arc<Self>) -> Arc<Self> {
+        CURRENT_ATTEMPT
+            .try_get()
+            .unwrap_or_else(|_| Arc::clone(self))
+    }
 
+    /// Returns the ID for a write.
+    pub(crate) fn assign<T: Message>(&self, request: &T) -> String {
         let hash = sha256_hex(&[type_name::<T>().as_bytes(), &request.encode_to_vec()].concat());
-        if let Ok(id) = CURRENT_ATTEMPT.try_with(|writes| writes.borrow_mut().next_id(&hash)) {
-            return Some(id);
-        }
+        let new_id = |hash: &String| match &self.attempt {
+            Some(writes) => writes.lock().next_id(hash),
+            None => sha256_hex(SystemIds.secret().as_bytes()),
+        };
 
-        let random = || sha256_hex(SystemIds.secret().as_bytes());
         let mut unanswered = self.unanswered.lock();
-        Some(unanswered.entry(hash).or_insert_with(random).clone())
+        unanswered.entry(hash).or_insert_with_key(new_id).clone()
     }
 
     /// Records the result of a write.
@@ -83,10 +91,6 @@ impl WriteIds {
     }
 }
 
-fn is_read(request: &dyn Any) -> bool {
-    request.is::<ReadRequest>() || request.is::<StatusRequest>() || request.is::<AuditRequest>()
-}
-
 #[cfg(test)]
 mod tests {
     use jaco_core::error::{Error, ErrorCode};
@@ -99,7 +103,7 @@ mod tests {
             replicas,
             ..ScaleRequest::default()
         };
-        ids.assign(&request).unwrap()
+        ids.assign(&request)
     }
 
     #[test]
@@ -131,8 +135,14 @@ mod tests {
 
     #[tokio::test]
     async fn attempts_repeat_the_ids_of_their_operation() {
-        let ids = WriteIds::default();
-        let writes = async || [3, 5, 3].map(|replicas| scale(&ids, replicas));
+        let writes = async || {
+            let ids = CURRENT_ATTEMPT.get();
+            [3, 5, 3].map(|replicas| {
+                let id = scale(&ids, replicas);
+                ids.record(&id, None);
+                id
+            })
+        };
         let first = as_attempt("one", writes()).await;
 
         assert_ne!(first[0], first[2]);
