@@ -297,6 +297,11 @@ soak-busy: deps release ## Count elections and lost nodes while no CPU time is l
 	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) soak-busy
 
+.PHONY: soak-histories
+soak-histories: deps release ## Check that reads and writes are linearizable under faults (ROUNDS=300, FAULT=kills)
+	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),300,$(ROUNDS)) \
+		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) soak-histories $(FAULT)
+
 .PHONY: soak-rollout
 soak-rollout: deps release ## Updates, scaling, drains, leader kills under load (ROUNDS=10)
 	@JACO_SOAK_ROUNDS=$(if $(filter file,$(origin ROUNDS)),10,$(ROUNDS)) \

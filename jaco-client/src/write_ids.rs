@@ -1,4 +1,4 @@
-//! Assigns the IDs by which the cluster tells the retry of a write from a new, equal write.
+//! Assigns the IDs that distinguish the retry of a write from a new, equal write.
 //!
 //! "Scale to 3, to 5, to 3" needs three IDs, or the last write would succeed without any effect.
 //! "Restart, lose the response, restart" needs one, or the service would restart twice.

@@ -15,6 +15,7 @@ mod rollout;
 mod scale;
 mod slow_links;
 mod soak_busy;
+mod soak_histories;
 mod soak_hostile_clients;
 mod soak_ingress;
 mod soak_rollout;
@@ -72,6 +73,11 @@ enum Action {
     },
     /// False alarms of failure detection at full CPU load.
     SoakBusy,
+    /// Linearizability of concurrent reads and writes under faults.
+    SoakHistories {
+        /// The kind of fault. By default, each kind is tested.
+        fault: Option<soak_histories::HistoryFault>,
+    },
     /// The ingress under changes, with long-lived and hostile clients.
     SoakIngress,
     /// Updates, scaling, drains and leader kills under load.
@@ -109,6 +115,7 @@ fn main() -> Result<()> {
         Action::Scale => scale::main(),
         Action::SlowLinks { round_trips } => slow_links::main(&round_trips),
         Action::SoakBusy => soak_busy::main(),
+        Action::SoakHistories { fault } => soak_histories::main(fault),
         Action::SoakIngress => soak_ingress::main(),
         Action::SoakRollout => soak_rollout::main(),
         Action::SoakHostileClients => soak_hostile_clients::main(),
