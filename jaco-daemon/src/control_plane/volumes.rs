@@ -144,10 +144,10 @@ impl VolumeCalls for LocalControlPlane {
         let list = self.volumes().await?;
         let row = match volumes::find(&state, &list, wanted) {
             Ok(row) => row.clone(),
-            Err(_) if let Some(lost) = volumes::lost(&state, wanted) => {
-                return self.accept_loss(caller, lost).await;
-            }
-            Err(error) => volumes::only_recorded(&state, &list, wanted).ok_or(error)?,
+            Err(error) => match volumes::lost(&state, wanted) {
+                Some(lost) => return self.accept_loss(caller, lost).await,
+                None => volumes::only_recorded(&state, &list, wanted).ok_or(error)?,
+            },
         };
 
         let (id, volumes) = self

@@ -170,12 +170,13 @@ impl CertIssuer {
                 }
             }
             Ok(None) => return tokio::time::sleep(certs::ORDER_RETRY_AFTER).await,
-            // The order remains valid, and the plan ends it if the CA stays down.
-            Err(refusal) if let Some(pause) = retries::poll_pause(&refusal, clock.now()) => {
-                tracing::warn!(subsystem = "acme", %domain, %refusal, "failed to poll order");
-                return tokio::time::sleep(pause).await;
-            }
             Err(refusal) => {
+                // The order remains valid, and the plan ends it if the CA stays down.
+                if let Some(pause) = retries::poll_pause(&refusal, clock.now()) {
+                    tracing::warn!(subsystem = "acme", %domain, %refusal, "failed to poll order");
+                    return tokio::time::sleep(pause).await;
+                }
+
                 self.drop_unknown_account(&order.account, &refusal).await;
                 self.fail(domain, after, order.environment, refusal).await;
             }

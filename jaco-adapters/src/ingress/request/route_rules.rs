@@ -81,9 +81,11 @@ impl RoutedRequest<'_> {
                 RequestCheck::AddressLists if !policy.admits(self.address) => {
                     return Err(ProxyError::Forbidden);
                 }
-                RequestCheck::RateLimit if let Some(limit) = &policy.rules.rate_limit => {
-                    let admitted = shared.rate_limits.admit((policy.id, limit), client);
-                    admitted.map_err(ProxyError::TooManyRequests)?;
+                RequestCheck::RateLimit => {
+                    if let Some(limit) = &policy.rules.rate_limit {
+                        let admitted = shared.rate_limits.admit((policy.id, limit), client);
+                        admitted.map_err(ProxyError::TooManyRequests)?;
+                    }
                     None
                 }
                 RequestCheck::PathSpelling
@@ -98,13 +100,16 @@ impl RoutedRequest<'_> {
                     redirect => redirect,
                 },
                 // A browser sends no credentials with a preflight.
-                RequestCheck::Password if let Some(response) = self.preflight(policy) => {
-                    Some(response)
-                }
-                RequestCheck::Password if let Some(auth) = &policy.rules.basic_auth => {
-                    let (logins, headers) = (&shared.logins, &self.head.headers);
-                    rules.user = basic_auth::user(logins, policy, auth, headers, client).await?;
-                    (rules.user.is_none()).then(|| responses::unauthorized(&auth.realm))
+                RequestCheck::Password => {
+                    match (self.preflight(policy), &policy.rules.basic_auth) {
+                        (None, Some(auth)) => {
+                            let (logins, headers) = (&shared.logins, &self.head.headers);
+                            rules.user =
+                                basic_auth::user(logins, policy, auth, headers, client).await?;
+                            (rules.user.is_none()).then(|| responses::unauthorized(&auth.realm))
+                        }
+                        (preflight, _) => preflight,
+                    }
                 }
                 RequestCheck::Maintenance => {
                     policy.maintenance_for(self.address).map(|maintenance| {
@@ -114,20 +119,16 @@ impl RoutedRequest<'_> {
                         )
                     })
                 }
-                RequestCheck::BodySize
-                    if let Some((upload, limit)) = self.upload.zip(policy.rules.max_body)
-                        && !upload.limit(limit) =>
-                {
-                    return Err(ProxyError::TooLarge);
-                }
+                RequestCheck::BodySize => match self.upload.zip(policy.rules.max_body) {
+                    Some((upload, limit)) if !upload.limit(limit) => {
+                        return Err(ProxyError::TooLarge);
+                    }
+                    _ => None,
+                },
                 RequestCheck::Redirect => {
                     (self.redirect(route, policy)).or_else(|| self.add_slash(route, policy))
                 }
-                RequestCheck::AddressLists
-                | RequestCheck::RateLimit
-                | RequestCheck::PathSpelling
-                | RequestCheck::Password
-                | RequestCheck::BodySize => None,
+                RequestCheck::AddressLists | RequestCheck::PathSpelling => None,
             };
             if response.is_some() {
                 return Ok(response);

@@ -128,24 +128,21 @@ fn report(
             }
         }
         CopyEvent::Failed {
-            volumes, reason, ..
-        } if state.has_format_2()
-            && let Some(finding) = CopyFinding::decode(reason) =>
-        {
-            for volume in volumes {
-                let id = VolumeId {
-                    deployment: deployment.clone(),
-                    volume: volume.clone(),
-                    node: node.clone(),
-                };
-                copy_findings::apply(state, &id, &finding)?;
-            }
-        }
-        CopyEvent::Failed {
             volumes,
             kind,
             reason,
         } => {
+            if has_format_2 && let Some(finding) = CopyFinding::decode(reason) {
+                return volumes.iter().try_for_each(|volume| {
+                    let id = VolumeId {
+                        deployment: deployment.clone(),
+                        volume: volume.clone(),
+                        node: node.clone(),
+                    };
+                    copy_findings::apply(state, &id, &finding)
+                });
+            }
+
             require_holder(state, node, deployment, volumes)?;
             let backoff = match kind {
                 CopyKind::Standby => URGENT_BACKOFF,

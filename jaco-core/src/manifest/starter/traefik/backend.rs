@@ -78,8 +78,8 @@ impl<'a> TraefikBackend<'a> {
             }
 
             match (key.strip_prefix("loadbalancer."), label.text) {
-                (Some("server.port"), text) if let Some(number) = last_number(text) => {
-                    port = Some(number);
+                (Some("server.port"), text) if last_number(text).is_some() => {
+                    port = last_number(text);
                 }
                 (Some("server.scheme"), "https") => settings.push(ProxySetting::upstream_tls()),
                 (Some("server.scheme"), "http" | "h2c")
