@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use jaco_core::ports::{Ids, NodeApi, Sealer};
+use tokio::sync::Semaphore;
 
 use crate::config::Config;
 use crate::identity::{self, Identity, STANDBY_DIR};
@@ -55,12 +56,15 @@ impl NodeComponents {
         link: &ClusterLink,
     ) -> anyhow::Result<Self> {
         let member = &link.member;
-        let mesh_key = identity::mesh_key(config, &*link.sealer, || random_key(&*daemon.ids))
-            .context("read the mesh key")?;
+        let mesh_key = identity::mesh_key(&*daemon.files, config, &*link.sealer, || {
+            random_key(&*daemon.ids)
+        })
+        .context("read the mesh key")?;
         let ports = link.adapters.start(&mesh_key)?;
 
         let images = Arc::new(ImageService::new(
             config,
+            Arc::clone(&member.files),
             Arc::clone(&member.consensus),
             Arc::clone(&ports.containers.runtime),
             Arc::clone(&daemon.clock),
@@ -69,6 +73,7 @@ impl NodeComponents {
 
         let unnamed = Arc::new(NodeUnnamedVolumes::new(
             config,
+            Arc::clone(&member.files),
             member.cluster.clone(),
             Arc::clone(&ports.containers.runtime),
             Arc::clone(&ports.volumes.store),
@@ -148,6 +153,7 @@ impl NodeComponents {
             sealer: Arc::clone(&self.sealer),
             media: Arc::clone(&storage.backups.media),
             helpers: Arc::clone(&self.ports.volumes.helpers),
+            readers: Arc::new(Semaphore::new(StoreService::MAX_READERS)),
         }
     }
 }
@@ -165,7 +171,7 @@ fn open_volumes(
     unnamed: &Arc<NodeUnnamedVolumes>,
 ) -> anyhow::Result<(Arc<VolumeService>, Arc<VolumeLocks>)> {
     let data_dir = &config.data_dir;
-    let locks = VolumeLocks::open(member.name.clone(), data_dir, Arc::clone(&ports.helpers))
+    let locks = VolumeLocks::open(member, data_dir, Arc::clone(&ports.helpers))
         .map(Arc::new)
         .context("read the volumes that transfers have created")?;
 
@@ -175,8 +181,7 @@ fn open_volumes(
 
     let volumes = VolumeService::new(
         config,
-        member.cluster.clone(),
-        Arc::clone(&member.consensus),
+        member,
         Arc::clone(&ports.store),
         Arc::clone(unnamed),
         presence,

@@ -33,11 +33,16 @@ impl Daemon {
     ///
     /// Fails if the data directory or the state key cannot be read, or a port cannot be opened.
     pub async fn start(ports: DaemonPorts, config: Config) -> anyhow::Result<Self> {
-        identity::prepare(&config)
+        identity::prepare(&*ports.files, &config)
             .with_context(|| format!("prepare {}", config.data_dir.display()))?;
 
         let config = Arc::new(config);
-        let supervisor = Supervisor::new(&config.data_dir, Arc::clone(&ports.clock));
+        let supervisor = Supervisor::new(
+            &config.data_dir,
+            Arc::clone(&ports.clock),
+            Arc::clone(&ports.executor),
+            Arc::clone(&ports.files),
+        );
         let daemon = Self {
             control_plane: LocalControlPlane::new(
                 ports.clone(),
@@ -47,7 +52,7 @@ impl Daemon {
             supervisor,
         };
 
-        if identity::exists(&config) {
+        if identity::exists(&*ports.files, &config) {
             daemon.resume(&ports, &config).await?;
         } else {
             tracing::info!(
@@ -81,6 +86,7 @@ impl Daemon {
     /// runs.
     pub async fn supervise(&self, on_progress: impl Fn()) -> StopReason {
         tokio::select! {
+            biased;
             reason = self.supervisor.stop_reason() => reason,
             () = self.supervisor.until_restart(on_progress) => StopReason::LoopCrashed,
         }
@@ -103,18 +109,20 @@ impl Daemon {
         let _ = timeout(SHUTDOWN_STEP_TIMEOUT, self.supervisor.all_ended()).await;
 
         // Adapters may wait for their threads when they are dropped.
-        let dropped = tokio::task::spawn_blocking(move || drop(self));
+        let executor = Arc::clone(&self.supervisor.executor);
+        let dropped = executor.unblock(move || drop(self));
         let _ = timeout(SHUTDOWN_STEP_TIMEOUT, dropped).await;
     }
 
     async fn resume(&self, ports: &DaemonPorts, config: &Arc<Config>) -> anyhow::Result<()> {
         let file = config.state_key.display();
-        let state_keys = identity::load_state_keys(config, ports.host.user())
+        let state_keys = identity::load_state_keys(&*ports.files, config, ports.host.user())
             .with_context(|| format!("read {file}"))?;
         anyhow::ensure!(!state_keys.is_empty(), "the state key {file} is missing");
 
         let keyring = ports.crypto.keyring(&state_keys);
-        let identity = identity::load(config, &*keyring).context("read this node's identity")?;
+        let identity = identity::load(&*ports.files, config, &*keyring)
+            .context("read this node's identity")?;
 
         if let Err(error) = ports.host.check_disk() {
             self.control_plane.refuse_all_calls(error);

@@ -4,7 +4,6 @@
 //! again as a non-member.
 
 use std::net::IpAddr;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 use std::{fs, io};
 
@@ -17,8 +16,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::config::Config;
-
-pub(crate) use crate::secret_file::write as write_secret;
+use crate::ports::{FileOwnership, FileSystem};
 
 const FILE: &str = "node.json";
 const MESH_KEY: &str = "mesh.key";
@@ -73,19 +71,19 @@ const NODE_KEY: &str = "node-key";
 const MESH_KEY_NAME: &str = "mesh-key";
 
 /// Returns true if the data directory contains an identity.
-pub fn exists(config: &Config) -> bool {
-    config.data_dir.join(FILE).exists()
+pub fn exists(files: &dyn FileSystem, config: &Config) -> bool {
+    files.exists(&config.data_dir.join(FILE))
 }
 
 /// Returns true if the Go version has used this data directory. We write the CA's certificate only
 /// after the identity, and delete it first.
-pub fn has_go_state(config: &Config) -> bool {
-    config.data_dir.join(CA_FILE).exists() && !exists(config)
+pub fn has_go_state(files: &dyn FileSystem, config: &Config) -> bool {
+    files.exists(&config.data_dir.join(CA_FILE)) && !exists(files, config)
 }
 
 /// Fails if the data directory has the Go version's raft log, which uses the same path as ours.
-pub fn refuse_go_state(config: &Config) -> Result<(), Error> {
-    if has_go_state(config) {
+pub fn refuse_go_state(files: &dyn FileSystem, config: &Config) -> Result<(), Error> {
+    if has_go_state(files, config) {
         let directory = config.data_dir.display();
         let message =
             format!("{directory} contains state from the Go version; run `jaco migrate check`");
@@ -95,23 +93,24 @@ pub fn refuse_go_state(config: &Config) -> Result<(), Error> {
 }
 
 /// Updates the copy of the CA's certificate. The daemon works without it.
-pub(crate) fn publish_ca(config: &Config, identity: &Identity) {
+pub(crate) fn publish_ca(files: &dyn FileSystem, config: &Config, identity: &Identity) {
     let path = config.data_dir.join(CA_FILE);
-    let written = fs::create_dir_all(path.with_file_name(""))
-        .and_then(|()| write_secret(&path, identity.ca_cert.as_bytes()));
+    let written = files
+        .create_directory(&path.with_file_name(""))
+        .and_then(|()| files.replace(&path, identity.ca_cert.as_bytes()));
     if let Err(error) = written {
         tracing::warn!(subsystem = "cluster", %error, "failed to write {CA_FILE}");
     }
 }
 
 /// Loads the identity. If its key is stored in plaintext, encrypts it.
-pub fn load(config: &Config, sealer: &dyn Sealer) -> io::Result<Identity> {
-    let json = fs::read(config.data_dir.join(FILE))?;
+pub fn load(files: &dyn FileSystem, config: &Config, sealer: &dyn Sealer) -> io::Result<Identity> {
+    let json = files.read(&config.data_dir.join(FILE))?;
     let stored: Stored = serde_json::from_slice(&json).map_err(io::Error::other)?;
     let mut identity = stored.identity;
 
     if stored.key_sealed.is_empty() {
-        if let Err(error) = save(config, &identity, sealer) {
+        if let Err(error) = save(files, config, &identity, sealer) {
             tracing::warn!(subsystem = "cluster", %error, "failed to encrypt the node key");
         }
         return Ok(identity);
@@ -123,18 +122,24 @@ pub fn load(config: &Config, sealer: &dyn Sealer) -> io::Result<Identity> {
 }
 
 /// Saves the identity, which makes this daemon a member on its next start.
-pub fn save(config: &Config, identity: &Identity, sealer: &dyn Sealer) -> io::Result<()> {
+pub fn save(
+    files: &dyn FileSystem,
+    config: &Config,
+    identity: &Identity,
+    sealer: &dyn Sealer,
+) -> io::Result<()> {
     let stored = Stored {
         identity: identity.clone(),
         key_sealed: hex(&sealer.seal(NODE_KEY, identity.key.as_bytes())),
     };
     let json = serde_json::to_vec_pretty(&stored).map_err(io::Error::other)?;
-    write_secret(&config.data_dir.join(FILE), &json)
+    files.replace(&config.data_dir.join(FILE), &json)
 }
 
 /// Loads this node's WireGuard private key, or generates it with `generate` on first boot. If the
 /// key is stored in plaintext, encrypts it.
 pub(crate) fn mesh_key(
+    files: &dyn FileSystem,
     config: &Config,
     sealer: &dyn Sealer,
     generate: impl FnOnce() -> [u8; 32],
@@ -142,7 +147,7 @@ pub(crate) fn mesh_key(
     let path = config.data_dir.join(MESH_KEY);
     let shape = || io::Error::other(format!("{} does not contain a valid key", path.display()));
 
-    let key = match fs::read_to_string(&path) {
+    let key = match files.read_text(&path) {
         Ok(text) if text.trim().len() > 64 => {
             let key = open_mesh_key(text.trim(), sealer)?;
             let key = key.as_slice().try_into().map_err(|_| shape())?;
@@ -153,15 +158,19 @@ pub(crate) fn mesh_key(
         Err(error) => return Err(error),
     };
 
-    write_secret(&path, hex(&sealer.seal(MESH_KEY_NAME, &key)).as_bytes())?;
+    files.replace(&path, hex(&sealer.seal(MESH_KEY_NAME, &key)).as_bytes())?;
     Ok(Zeroizing::new(key))
 }
 
 /// Re-encrypts the mesh key with the newest state key.
-pub(crate) fn reseal_mesh_key(config: &Config, sealer: &dyn Sealer) -> io::Result<()> {
+pub(crate) fn reseal_mesh_key(
+    files: &dyn FileSystem,
+    config: &Config,
+    sealer: &dyn Sealer,
+) -> io::Result<()> {
     let path = config.data_dir.join(MESH_KEY);
-    let key = open_mesh_key(fs::read_to_string(&path)?.trim(), sealer)?;
-    write_secret(&path, hex(&sealer.seal(MESH_KEY_NAME, &key)).as_bytes())
+    let key = open_mesh_key(files.read_text(&path)?.trim(), sealer)?;
+    files.replace(&path, hex(&sealer.seal(MESH_KEY_NAME, &key)).as_bytes())
 }
 
 fn open_mesh_key(sealed: &str, sealer: &dyn Sealer) -> io::Result<Zeroizing<Vec<u8>>> {
@@ -171,27 +180,19 @@ fn open_mesh_key(sealed: &str, sealer: &dyn Sealer) -> io::Result<Zeroizing<Vec<
 
 /// Deletes all membership data: the identity, the keys and the copy of the state. This includes the
 /// state key file.
-pub(crate) fn forget(config: &Config) -> io::Result<()> {
-    let ignore_not_found = |result: io::Result<()>| match result {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    };
-
-    ignore_not_found(fs::remove_file(config.data_dir.join(CA_FILE)))?;
-    ignore_not_found(fs::remove_file(config.data_dir.join(FILE)))?;
-    ignore_not_found(fs::remove_file(config.data_dir.join(MESH_KEY)))?;
-    clear(config)?;
-    ignore_not_found(fs::remove_file(&config.state_key))
+pub(crate) fn forget(files: &dyn FileSystem, config: &Config) -> io::Result<()> {
+    files.remove(&config.data_dir.join(CA_FILE))?;
+    files.remove(&config.data_dir.join(FILE))?;
+    files.remove(&config.data_dir.join(MESH_KEY))?;
+    clear(files, config)?;
+    files.remove(&config.state_key)
 }
 
 /// Deletes data from an interrupted attempt to become a member, so that it is not loaded as the log
 /// of another cluster.
-pub fn clear(config: &Config) -> io::Result<()> {
+pub fn clear(files: &dyn FileSystem, config: &Config) -> io::Result<()> {
     for directory in [LOG_DIR, CONTENTS_DIR, CONTAINER_LOGS_DIR, UPLOADS_DIR] {
-        match fs::remove_dir_all(config.data_dir.join(directory)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        files.remove(&config.data_dir.join(directory))?;
     }
     Ok(())
 }
@@ -210,18 +211,20 @@ pub fn written(config: &Config) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Creates the data directory, accessible only to the daemon's user.
-pub fn prepare(config: &Config) -> io::Result<()> {
-    fs::create_dir_all(&config.data_dir)?;
-    fs::set_permissions(&config.data_dir, fs::Permissions::from_mode(0o700))
+pub fn prepare(files: &dyn FileSystem, config: &Config) -> io::Result<()> {
+    files.create_directory(&config.data_dir)?;
+    files.restrict(&config.data_dir)
 }
 
 /// Loads the state keys, newest first. There are several during a rotation and none before the node
 /// is a member. Rejects a file that other users can read, since the keys decrypt everything.
-pub fn load_state_keys(config: &Config, user: u32) -> io::Result<StateKeys> {
+pub fn load_state_keys(
+    files: &dyn FileSystem,
+    config: &Config,
+    user: u32,
+) -> io::Result<StateKeys> {
     let path = &config.state_key;
-    if let Ok(file) = fs::metadata(path) {
-        let mode = file.mode() & 0o777;
-        let owner = file.uid();
+    if let Some(FileOwnership { user: owner, mode }) = files.ownership(path) {
         // Root may read the file of the daemon's user, as `jaco cluster recover` does.
         let is_foreign = ![0, owner].contains(&user) && owner != 0;
         if mode & 0o177 != 0 || is_foreign {
@@ -233,7 +236,7 @@ pub fn load_state_keys(config: &Config, user: u32) -> io::Result<StateKeys> {
         }
     }
 
-    let text = match fs::read_to_string(path) {
+    let text = match files.read_text(path) {
         Ok(text) => Zeroizing::new(text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(StateKeys::default()),
         Err(error) => return Err(error),
@@ -249,12 +252,16 @@ pub fn load_state_keys(config: &Config, user: u32) -> io::Result<StateKeys> {
 }
 
 /// Saves the state keys, which are stored outside the data directory.
-pub fn save_state_keys(config: &Config, keys: &[[u8; 32]]) -> io::Result<()> {
+pub fn save_state_keys(
+    files: &dyn FileSystem,
+    config: &Config,
+    keys: &[[u8; 32]],
+) -> io::Result<()> {
     if let Some(dir) = config.state_key.parent() {
-        fs::create_dir_all(dir)?;
+        files.create_directory(dir)?;
     }
 
     let lines = keys.iter().map(|key| hex(key) + "\n");
     let text = Zeroizing::new(lines.collect::<String>());
-    write_secret(&config.state_key, text.as_bytes())
+    files.replace(&config.state_key, text.as_bytes())
 }

@@ -19,7 +19,6 @@ pub mod identity;
 mod member;
 pub mod ports;
 mod removal;
-mod secret_file;
 mod services;
 mod signals;
 mod stalled;

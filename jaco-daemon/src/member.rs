@@ -13,18 +13,21 @@ use jaco_core::node::network::firewall::LocalFirewallInputs;
 use jaco_core::ports::{Clock, Consensus, ConsensusError};
 use jaco_core::volumes::OwnedVolume;
 
+use crate::ports::{Executor, FileSystem};
 use crate::supervisor::without_deadline;
 
 /// The delay before a node without a leader asks for the current state again.
 const CATCH_UP_RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// This node's name and its access to the replicated state.
+/// This node's name, its access to the replicated state, and the ports that most services need.
 #[derive(Clone)]
 pub(crate) struct LocalMember {
     pub(crate) name: NodeName,
     pub(crate) cluster: ClusterId,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) files: Arc<dyn FileSystem>,
 }
 
 impl LocalMember {

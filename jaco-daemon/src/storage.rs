@@ -110,6 +110,8 @@ impl ClusterLink {
                 cluster: ClusterId::new(&identity.cluster_id),
                 consensus,
                 clock: Arc::clone(&ports.clock),
+                executor: Arc::clone(&ports.executor),
+                files: Arc::clone(&ports.files),
             },
             dial: adapters.dial(),
             sealer,

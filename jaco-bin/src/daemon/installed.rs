@@ -9,6 +9,7 @@ use jaco_cli::ports::{InstalledDaemon, Restore, Restored};
 use jaco_core::cluster::recover::Recovery;
 use jaco_core::error::{Error, Report};
 use jaco_core::migration::GoHost;
+use jaco_daemon::ports::HostFileSystem;
 use jaco_daemon::{config, identity};
 
 use super::lifecycle::Args;
@@ -59,10 +60,10 @@ fn examine(file: Option<&Path>) -> (GoHost, Report) {
         let listed = config.data_dir.read_dir();
         if listed.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
             host.unchecked.push(directory);
-        } else if identity::has_go_state(&config) {
+        } else if identity::has_go_state(&HostFileSystem::default(), &config) {
             host.state_directory = Some(directory);
         }
-        host.is_member = identity::exists(&config);
+        host.is_member = identity::exists(&HostFileSystem::default(), &config);
         host.hostname = config.hostname;
     }
 

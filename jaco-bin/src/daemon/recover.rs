@@ -18,6 +18,7 @@ use jaco_core::id::NodeName;
 use jaco_core::ports::Clock;
 use jaco_daemon::config::{self, Config};
 use jaco_daemon::identity::{self, Identity};
+use jaco_daemon::ports::HostFileSystem;
 use tokio::net::TcpStream;
 
 use super::wiring;
@@ -44,7 +45,7 @@ pub struct Stopped {
 ///   other members.
 pub async fn examine(config: Option<&Path>) -> Result<Stopped, Error> {
     let config = stopped_config(config)?;
-    if !identity::exists(&config) {
+    if !identity::exists(&HostFileSystem::default(), &config) {
         let message = format!(
             "{} contains no cluster membership",
             config.data_dir.display()
@@ -53,13 +54,13 @@ pub async fn examine(config: Option<&Path>) -> Result<Stopped, Error> {
     }
 
     let path = config.state_key.display();
-    let keys = identity::load_state_keys(&config, user())
+    let keys = identity::load_state_keys(&HostFileSystem::default(), &config, user())
         .map_err(|error| unreadable("state_key", &error))?;
     if keys.is_empty() {
         return Err(unreadable("state_key", &format!("{path} is missing")));
     }
 
-    let identity = identity::load(&config, &wiring::sealer(&keys))
+    let identity = identity::load(&HostFileSystem::default(), &config, &wiring::sealer(&keys))
         .map_err(|error| unreadable("data_dir", &error))?;
     let stopped = wiring::open_stopped_member(&config, Arc::new(wiring::sealer(&keys)))
         .await

@@ -19,6 +19,7 @@ use jaco_daemon::address::Endpoints;
 use jaco_daemon::config::Config;
 use jaco_daemon::identity::{self, Identity, StateKeys};
 use jaco_daemon::ports::Cryptography;
+use jaco_daemon::ports::HostFileSystem;
 use zeroize::Zeroizing;
 
 use super::recover::{chown_to_daemon, refused, require_unreachable, stopped_config, unreadable};
@@ -104,7 +105,7 @@ pub async fn restore(wanted: &Restore<'_>) -> Result<Restored, Error> {
     let written = write(&config, &state_keys, &backup, state, identity).await;
     written.map_err(|error| {
         // Clean up, so that the next restore, init or join starts from scratch.
-        let _ = identity::clear(&config);
+        let _ = identity::clear(&HostFileSystem::default(), &config);
         let directory = config.data_dir.display();
         let message = format!("cannot write to {directory}: {error}");
         let error = Error::new(ErrorCode::StorageFailed, message).with("reason", error);
@@ -129,33 +130,38 @@ async fn write(
     (identity, node): (&Identity, &NewNode),
 ) -> anyhow::Result<()> {
     let is_new = !config.data_dir.exists();
-    identity::prepare(config)?;
+    identity::prepare(&HostFileSystem::default(), config)?;
     if is_new && let Some(settings) = config.state_key.parent() {
         // The owner of the state key's directory is the daemon's user.
         let owner = std::fs::metadata(settings)?;
         chown(&config.data_dir, Some(owner.uid()), Some(owner.gid()))?;
     }
 
-    identity::clear(config)?;
-    identity::save_state_keys(config, state_keys)?;
+    identity::clear(&HostFileSystem::default(), config)?;
+    identity::save_state_keys(&HostFileSystem::default(), config, state_keys)?;
     let voter = (identity.member, &node.name, node.cluster_address.as_str());
     wiring::seed_data_dir(config, state_keys, backup, state, voter).await?;
 
     chown_to_daemon(config)?;
-    identity::save(config, identity, &wiring::sealer(state_keys))?;
+    identity::save(
+        &HostFileSystem::default(),
+        config,
+        identity,
+        &wiring::sealer(state_keys),
+    )?;
     chown_to_daemon(config)?;
     Ok(())
 }
 
 fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
-    if identity::exists(config) {
+    if identity::exists(&HostFileSystem::default(), config) {
         let message = format!(
             "{} belongs to a cluster member; restore on a host that is not a member",
             config.data_dir.display()
         );
         return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
     }
-    identity::refuse_go_state(config)?;
+    identity::refuse_go_state(&HostFileSystem::default(), config)?;
 
     match wanted.name {
         Some(name) if name != config.hostname => {
@@ -173,7 +179,7 @@ fn check_host(config: &Config, wanted: &Restore<'_>) -> Result<(), Error> {
 /// Returns the keys that decrypt the backup. Fails if they would overwrite a different key on this
 /// host.
 fn state_keys(config: &Config, named: Option<&Path>) -> Result<StateKeys, Error> {
-    let own = identity::load_state_keys(config, user())
+    let own = identity::load_state_keys(&HostFileSystem::default(), config, user())
         .map_err(|error| unreadable("state_key", &error))?;
     let path = config.state_key.display();
 

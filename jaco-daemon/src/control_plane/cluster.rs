@@ -68,7 +68,7 @@ impl ClusterCalls for LocalControlPlane {
             address: Some(endpoints.address),
         };
 
-        identity::clear(config).map_err(Error::internal)?;
+        identity::clear(&*self.ports.files, config).map_err(Error::internal)?;
         let state_keys = self.state_keys()?;
         let storage = MemberStorage::open(&self.ports, config, &identity, &state_keys)
             .await
@@ -95,7 +95,8 @@ impl ClusterCalls for LocalControlPlane {
         write_when_elected(&*storage.log, node, command).await??;
 
         // Saved last, so that a daemon that is interrupted earlier starts again as a non-member.
-        identity::save(config, &identity, &*storage.link.sealer).map_err(Error::internal)?;
+        identity::save(&*self.ports.files, config, &identity, &*storage.link.sealer)
+            .map_err(Error::internal)?;
         self.activate(identity, storage)
             .await
             .map_err(Error::internal)?;
@@ -148,9 +149,10 @@ impl ClusterCalls for LocalControlPlane {
             .state_key
             .try_into()
             .map_err(|_| Error::internal("the state key is not 32 bytes long"))?;
-        identity::clear(config).map_err(Error::internal)?;
+        identity::clear(&*self.ports.files, config).map_err(Error::internal)?;
         let state_keys = StateKeys::new(vec![state_key]);
-        identity::save_state_keys(config, &state_keys).map_err(Error::internal)?;
+        identity::save_state_keys(&*self.ports.files, config, &state_keys)
+            .map_err(Error::internal)?;
 
         let identity = Identity {
             cluster_id: admission.cluster_id,
@@ -165,7 +167,8 @@ impl ClusterCalls for LocalControlPlane {
         let storage = MemberStorage::open(&self.ports, config, &identity, &state_keys)
             .await
             .map_err(Error::internal)?;
-        identity::save(config, &identity, &*storage.link.sealer).map_err(Error::internal)?;
+        identity::save(&*self.ports.files, config, &identity, &*storage.link.sealer)
+            .map_err(Error::internal)?;
         self.activate(identity, storage)
             .await
             .map_err(Error::internal)
@@ -361,12 +364,14 @@ impl LocalControlPlane {
 
     /// Loads this host's state keys, and generates one if there are none.
     fn state_keys(&self) -> Result<StateKeys, Error> {
-        let mut keys = identity::load_state_keys(&self.config, self.ports.host.user())
-            .map_err(Error::internal)?;
+        let mut keys =
+            identity::load_state_keys(&*self.ports.files, &self.config, self.ports.host.user())
+                .map_err(Error::internal)?;
         if keys.is_empty() {
             keys.push([0; 32]);
             self.ports.ids.fill(&mut keys[0]);
-            identity::save_state_keys(&self.config, &keys).map_err(Error::internal)?;
+            identity::save_state_keys(&*self.ports.files, &self.config, &keys)
+                .map_err(Error::internal)?;
         }
         Ok(keys)
     }

@@ -111,7 +111,7 @@ impl LocalControlPlane {
             }),
         };
         storage.server.serve(supervisor, apis).await?;
-        identity::publish_ca(&self.config, &identity);
+        identity::publish_ca(&*self.ports.files, &self.config, &identity);
         drive::start(supervisor, &node, &storage);
 
         // A member must not run with a state that has stopped following the log.
@@ -157,6 +157,6 @@ impl LocalControlPlane {
             return Err(Error::new(ErrorCode::ClusterAlreadyInitialized, message));
         }
 
-        identity::refuse_go_state(&self.config)
+        identity::refuse_go_state(&*self.ports.files, &self.config)
     }
 }

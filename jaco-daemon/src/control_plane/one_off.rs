@@ -8,13 +8,14 @@ use jaco_core::access::{Author, Caller};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::{Command, Outcome};
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
+use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
+use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutput, ExecOutputs, ExecRequest, Process};
 use jaco_core::ports::control_plane::StateCalls;
-use jaco_core::ports::{Consensus, RuntimeError};
 use jaco_core::view::one_off::has_started;
 
 use super::LocalControlPlane;
+use crate::member::LocalMember;
 
 /// Interval between attempts to commit the end of a one-off container.
 const END_RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,22 +47,20 @@ impl LocalControlPlane {
 
         let caller = caller.clone();
         let name = deployment.clone();
-        let consensus = Arc::clone(&membership.consensus) as Arc<dyn Consensus>;
-        let node = self.node();
+
         // Use a separate task, so that the guard is created and cleans up even if the caller
         // disconnects during the write.
-        let started = tokio::spawn(async move {
+        let started = self.ports.executor.complete(async move {
             match membership.write(&caller, command).await? {
                 Outcome::OneOff { replica } => Ok(KeepAliveGuard {
-                    consensus,
-                    node,
+                    member: membership.member.clone(),
                     deployment: name,
                     replica,
                 }),
                 other => Err(Error::internal(format!("unexpected outcome {other:?}"))),
             }
         });
-        let guard = started.await.map_err(Error::internal)??;
+        let guard = started.await??;
         let replica = guard.replica.clone();
 
         // Another member may have committed the command, so catch up first.
@@ -98,8 +97,7 @@ impl LocalControlPlane {
                     all.filter(|one_off| one_off.attendant.as_ref() == Some(&self.node()))
                 {
                     drop(KeepAliveGuard {
-                        consensus: Arc::clone(&membership.consensus) as _,
-                        node: self.node(),
+                        member: membership.member.clone(),
                         deployment: deployment.name.clone(),
                         replica: one_off.replica.clone(),
                     });
@@ -120,29 +118,28 @@ impl LocalControlPlane {
 
 /// A guard that ends a one-off container when it is dropped.
 struct KeepAliveGuard {
-    consensus: Arc<dyn Consensus>,
-    node: NodeName,
+    member: LocalMember,
     deployment: DeploymentName,
     replica: ReplicaId,
 }
 
 impl Drop for KeepAliveGuard {
     fn drop(&mut self) {
-        let consensus = Arc::clone(&self.consensus);
-        let author = Author::Member(self.node.clone());
+        let consensus = Arc::clone(&self.member.consensus);
+        let author = Author::Member(self.member.name.clone());
         let command = Command::OneOffEnd {
             deployment: self.deployment.clone(),
             replica: self.replica.clone(),
         };
 
-        tokio::spawn(async move {
+        self.member.executor.spawn(Box::pin(async move {
             for _ in 0..END_RETRIES {
                 if consensus.write(&author, command.clone()).await.is_ok() {
                     return;
                 }
                 tokio::time::sleep(END_RETRY_INTERVAL).await;
             }
-        });
+        }));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::certs::{
@@ -20,6 +20,7 @@ use jaco_core::node::ingress::approval;
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, HostLookup, Measured, Meter, Sealer, WebProbe};
 use jaco_core::time::Timestamp;
+use tokio::time::Instant;
 
 use super::cert_demand;
 use super::cert_records::ChallengeRecords;

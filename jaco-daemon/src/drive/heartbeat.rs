@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::node::NodeReport;
@@ -16,6 +16,7 @@ use jaco_core::node::health::intervals::{FIRST_REPORT_INTERVAL, HOST_INTERVAL, R
 use jaco_core::node::network::advertise::egress_addresses;
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::config::Config;
 use crate::member::LocalMember;

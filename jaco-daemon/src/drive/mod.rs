@@ -372,7 +372,7 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         blobs: Arc::clone(&storage.blobs),
         node: Arc::clone(&node.api),
         dial: Arc::clone(&storage.link.dial),
-        slots: Default::default(),
+        slots: volume_copies::WorkerSlots::new(&member.executor),
         overdue: Default::default(),
     };
     supervisor.spawn_loop(member, volume_copies::CopyLoop::new(supervisor, copier));

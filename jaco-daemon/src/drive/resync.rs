@@ -1,9 +1,10 @@
 //! A timer for a driver's periodic check of the host, which detects changes made by other programs.
 //! State changes do not reset it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
+use tokio::time::Instant;
 
 pub(super) struct Resync {
     last: Instant,

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::command::Step;
@@ -11,6 +11,7 @@ use jaco_core::node::health::intervals::{self, LEADERSHIP_INTERVAL, PLAN_DEBOUNC
 use jaco_core::ports::{Measured, Meter};
 use jaco_core::scheduler::{Planner, decide, traced_services};
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::config::Config;
 use crate::member::LocalMember;
@@ -53,12 +54,11 @@ impl Reconciler for SchedulerLoop {
         let basis = Arc::clone(state);
         let mut planner = std::mem::take(&mut self.planner);
         let work = move || (decide(&mut planner, &basis, now), planner);
-        let (steps, planner) = match tokio::task::spawn_blocking(work).await {
-            Ok(planned) => planned,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The task was cancelled because the daemon is stopping.
-            Err(_) => return Ok(LEADERSHIP_INTERVAL),
-        };
+        let (steps, planner) = member
+            .executor
+            .unblock(work)
+            .await
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         self.planner = planner;
 
         if !steps.is_empty() {

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::node::containers;
 use jaco_core::node::health::usage::{self, Sample};
 use jaco_core::ports::{ContainerRuntime, IngressProxy, SystemProbe};
+use tokio::time::Instant;
 
 use crate::member::LocalMember;
 use crate::supervisor::{LoopSpec, Reconciler, Wake, report_progress};

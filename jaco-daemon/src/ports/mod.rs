@@ -2,7 +2,7 @@
 //!
 //! | when | what |
 //! |---|---|
-//! | from the start | [`DaemonPorts`]: clock, randomness, the host, cryptography |
+//! | from the start | [`DaemonPorts`]: clock, randomness, tasks, files, the host, cryptography |
 //! | once it has an identity | [`StoragePorts`]: the log, blobs and the other members |
 //! | once its storage is open | [`NodePorts`]: containers, volumes, network, ingress, health |
 //!
@@ -10,6 +10,8 @@
 
 mod backups;
 mod cryptography;
+mod executor;
+mod file_system;
 mod host;
 mod member;
 mod node;
@@ -21,6 +23,8 @@ use jaco_core::ports::{Clock, DataDisk, Ids};
 
 pub use backups::{BackupError, BackupMedia};
 pub use cryptography::{Cryptography, DecryptedArchive, OwnerCheck};
+pub use executor::{Executor, TokioExecutor};
+pub use file_system::{FileOwnership, FileSystem, HostFileSystem};
 pub use host::{Compute, LocalHost};
 pub use member::{BlobStores, MemberAdapters, MemberApis, MemberServer, StoragePorts};
 pub use node::{
@@ -40,4 +44,10 @@ pub struct DaemonPorts {
     pub compute: Arc<dyn Compute>,
     pub crypto: Arc<dyn Cryptography>,
     pub member: Arc<dyn MemberAdapters>,
+    /// By default, the current tokio runtime.
+    #[new(value = "Arc::new(TokioExecutor)")]
+    pub executor: Arc<dyn Executor>,
+    /// By default, the files of the host.
+    #[new(value = "Arc::new(HostFileSystem)")]
+    pub files: Arc<dyn FileSystem>,
 }

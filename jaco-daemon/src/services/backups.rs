@@ -52,9 +52,11 @@ impl BackupService {
         let term = self.member.consensus.status().term;
         let meta = BackupMeta::of(&state, term, env!("CARGO_PKG_VERSION"))?;
         let media = Arc::clone(&self.media);
-        tokio::task::spawn_blocking(move || media.write(&meta, &state))
+        self.member
+            .executor
+            .unblock(move || media.write(&meta, &state))
             .await
-            .map_err(Error::internal)?
+            .map_err(|_| Error::internal("the backup has panicked"))?
     }
 
     /// Checks that files can be created, read, listed and removed at a destination.
@@ -122,9 +124,11 @@ impl BackupService {
                 Err(BackupError::StateDiffers)
             }
         };
-        tokio::task::spawn_blocking(compare)
+        self.member
+            .executor
+            .unblock(compare)
             .await
-            .map_err(Error::internal)?
+            .map_err(|_| Error::internal("the backup has panicked"))?
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{join_all, select_ok};
@@ -15,6 +15,7 @@ use jaco_core::ports::{
     BridgeNetworks, Firewall, HostError, HostNetwork, Mesh, Probe, RuntimeError, SelfCheck,
 };
 use jaco_core::view::check::{CheckKind, CheckRow};
+use tokio::time::Instant;
 
 use crate::member::LocalMember;
 use crate::ports::LocalHost;

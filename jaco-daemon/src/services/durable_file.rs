@@ -1,27 +1,31 @@
 //! A value that is kept in a JSON file of the data directory, and survives a power cut.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::ports::FileSystem;
+
 pub(crate) struct DurableFile<T> {
+    files: Arc<dyn FileSystem>,
     path: PathBuf,
     value: Mutex<T>,
 }
 
 impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> DurableFile<T> {
     /// Reads the file. A missing one stands for the default value.
-    pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
-        let value = match fs::read(&path) {
+    pub(crate) fn open(files: &Arc<dyn FileSystem>, path: PathBuf) -> io::Result<Self> {
+        let value = match files.read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => T::default(),
             json => serde_json::from_slice(&json?)?,
         };
 
         Ok(Self {
+            files: Arc::clone(files),
             path,
             value: Mutex::new(value),
         })
@@ -40,12 +44,8 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> DurableFile<
             return Ok(result);
         }
 
-        let partial = self.path.with_extension("partial");
-        let mut file = File::create(&partial)?;
-        file.write_all(&serde_json::to_vec(&next)?)?;
-        file.sync_all()?;
-        fs::rename(&partial, &self.path)?;
-        File::open(self.path.with_file_name("."))?.sync_all()?;
+        self.files
+            .replace(&self.path, &serde_json::to_vec(&next)?)?;
 
         *value = next;
         Ok(result)

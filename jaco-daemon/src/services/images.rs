@@ -15,7 +15,7 @@ use jaco_core::view::image::ImageRow;
 use parking_lot::Mutex;
 
 use crate::config::Config;
-use crate::identity;
+use crate::ports::FileSystem;
 use crate::supervisor::report_progress;
 
 /// Name of the file in the data directory that records pulled images.
@@ -38,6 +38,7 @@ pub(crate) struct ImageService {
     clock: Arc<dyn Clock>,
     sealer: Arc<dyn Sealer>,
     settings: PruneSettings,
+    files: Arc<dyn FileSystem>,
     path: PathBuf,
     record: Mutex<Record>,
     /// Held while pruning, so that only one prune runs at a time.
@@ -49,13 +50,14 @@ impl ImageService {
     /// unreadable record disables their cleanup.
     pub(crate) fn new(
         config: &Config,
+        files: Arc<dyn FileSystem>,
         consensus: Arc<dyn Consensus>,
         runtime: Arc<dyn ContainerRuntime>,
         clock: Arc<dyn Clock>,
         sealer: Arc<dyn Sealer>,
     ) -> Self {
         let path = config.data_dir.join(FILE);
-        let record = match std::fs::read(&path) {
+        let record = match files.read(&path) {
             Ok(json) => serde_json::from_slice(&json).map_err(io::Error::other),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Record::default()),
             Err(error) => Err(error),
@@ -74,6 +76,7 @@ impl ImageService {
             clock,
             sealer,
             settings: config.images,
+            files,
             path,
             record: Mutex::new(record),
             prune_lock: tokio::sync::Mutex::default(),
@@ -90,7 +93,7 @@ impl ImageService {
         }
 
         let json = serde_json::to_vec(&*record).map_err(io::Error::other);
-        if let Err(error) = json.and_then(|json| identity::write_secret(&self.path, &json)) {
+        if let Err(error) = json.and_then(|json| self.files.replace(&self.path, &json)) {
             let path = self.path.display();
             tracing::warn!(subsystem = "runtime", %error, "failed to write {path}");
         }

@@ -153,7 +153,7 @@ impl KeyService {
     pub(crate) fn leave(&self) -> io::Result<()> {
         let mut stored = self.stored.lock();
         stored.has_left = true;
-        identity::forget(&self.config)
+        identity::forget(&*self.member.files, &self.config)
     }
 
     /// Returns this node's keys in the form that the planner compares with `state`.
@@ -222,7 +222,7 @@ impl KeyService {
         let mut keys = stored.state_keys.clone();
         keys.push(key);
 
-        identity::save_state_keys(&self.config, &keys)?;
+        identity::save_state_keys(&*self.member.files, &self.config, &keys)?;
         self.sealer.use_keys(&keys[0], &keys[1..]);
         stored.state_keys = keys;
         Ok(())
@@ -234,11 +234,16 @@ impl KeyService {
             let mut stored = self.change()?;
             let mut keys = stored.state_keys.clone();
             keys.sort_by_key(|key| state_key_name(key) != name);
-            identity::save_state_keys(&self.config, &keys)?;
+            identity::save_state_keys(&*self.member.files, &self.config, &keys)?;
             self.sealer.use_keys(&keys[0], &keys[1..]);
             stored.state_keys = keys;
-            identity::save(&self.config, &stored.identity, &*self.sealer)?;
-            identity::reseal_mesh_key(&self.config, &*self.sealer)?;
+            identity::save(
+                &*self.member.files,
+                &self.config,
+                &stored.identity,
+                &*self.sealer,
+            )?;
+            identity::reseal_mesh_key(&*self.member.files, &self.config, &*self.sealer)?;
         }
 
         self.log.reseal().await?;
@@ -262,7 +267,7 @@ impl KeyService {
         let newest = keys[0];
         keys.retain(|key| *key == newest || Some(&*state_key_name(key)) == except);
 
-        identity::save_state_keys(&self.config, &keys)?;
+        identity::save_state_keys(&*self.member.files, &self.config, &keys)?;
         self.sealer.use_keys(&keys[0], &keys[1..]);
         stored.state_keys = keys;
         Ok(())
@@ -299,8 +304,8 @@ impl KeyService {
         self.pki
             .install(&identity.ca_cert, certified_key(&identity))?;
 
-        identity::save(&self.config, &identity, &*self.sealer)?;
-        identity::publish_ca(&self.config, &identity);
+        identity::save(&*self.member.files, &self.config, &identity, &*self.sealer)?;
+        identity::publish_ca(&*self.member.files, &self.config, &identity);
         stored.identity = identity;
         Ok(())
     }

@@ -9,12 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt;
+use futures::future::RemoteHandle;
 use jaco_core::id::ReplicaId;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::VolumeStore;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
-use tokio::task::AbortHandle;
+
+use crate::ports::{Executor, FileSystem};
 
 /// Maximum time that a copy waits for a stalled client while containers are paused.
 pub(super) const MAX_STALL: Duration = Duration::from_secs(60);
@@ -26,6 +29,8 @@ const EXTEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The paused replicas of this node.
 pub(super) struct Pauses {
+    executor: Arc<dyn Executor>,
+    files: Arc<dyn FileSystem>,
     store: Arc<dyn VolumeStore>,
     guard: Arc<dyn VolumeGuard>,
     /// A directory with a marker file for each paused replica.
@@ -41,18 +46,22 @@ pub(super) struct Paused {
     pauses: Arc<Pauses>,
     replicas: Vec<ReplicaId>,
     /// The task that extends the pause. It ends if the guard has resumed the containers.
-    extension: Option<AbortHandle>,
+    extension: Option<RemoteHandle<()>>,
 }
 
 impl Pauses {
     /// Loads the replicas that a previous daemon process left paused.
     pub(super) fn new(
+        executor: Arc<dyn Executor>,
+        files: Arc<dyn FileSystem>,
         store: Arc<dyn VolumeStore>,
         guard: Arc<dyn VolumeGuard>,
         markers: PathBuf,
     ) -> Arc<Self> {
-        let left = left_paused(&markers);
+        let left = left_paused(&*files, &markers);
         Arc::new(Self {
+            executor,
+            files,
             store,
             guard,
             markers,
@@ -71,7 +80,7 @@ impl Pauses {
         let pauses = Arc::clone(self);
         // Use a separate task, so that a client disconnect cannot make the resume request overtake
         // the pause request.
-        let task = tokio::spawn(async move {
+        let task = self.executor.complete(async move {
             let mut all = pauses.replicas.lock().await;
             all.extend(replicas.iter().cloned());
             let extension = pauses.arm_guard(&all).await;
@@ -79,8 +88,14 @@ impl Pauses {
             // Publish first, so that the runtime driver does not report them as paused.
             pauses.shown.send_replace(all.iter().cloned().collect());
             for replica in &replicas {
-                let recorded = std::fs::create_dir_all(&pauses.markers)
-                    .and_then(|()| std::fs::write(pauses.markers.join(replica.as_str()), ""));
+                let recorded = pauses
+                    .files
+                    .create_directory(&pauses.markers)
+                    .and_then(|()| {
+                        pauses
+                            .files
+                            .write(&pauses.markers.join(replica.as_str()), &[])
+                    });
                 if let Err(error) = recorded {
                     tracing::warn!(subsystem = "runtime", %replica, %error, "failed to record \
                         pause");
@@ -102,7 +117,7 @@ impl Pauses {
     }
 
     /// Sets the deadline at which the guard resumes `replicas`. The returned task extends it.
-    async fn arm_guard(&self, replicas: &[ReplicaId]) -> Option<AbortHandle> {
+    async fn arm_guard(&self, replicas: &[ReplicaId]) -> Option<RemoteHandle<()>> {
         if replicas.is_empty() {
             return None;
         }
@@ -112,7 +127,7 @@ impl Pauses {
         }
 
         let guard = Arc::clone(&self.guard);
-        let extension = tokio::spawn(async move {
+        let extension = self.executor.spawn_owned(async move {
             loop {
                 tokio::time::sleep(EXTEND_INTERVAL).await;
                 if !guard.extend_pauses(GUARD_LIMIT) {
@@ -120,12 +135,12 @@ impl Pauses {
                 }
             }
         });
-        Some(extension.abort_handle())
+        Some(extension)
     }
 
     /// Resumes the containers that a previous daemon process left paused.
     pub(super) async fn resume_stale(&self) {
-        self.end(left_paused(&self.markers)).await;
+        self.end(left_paused(&*self.files, &self.markers)).await;
     }
 
     /// Resumes all containers at shutdown. They would otherwise stay paused until the next start.
@@ -154,7 +169,7 @@ impl Pauses {
                         container");
                     failed.push(replica);
                 } else {
-                    let _ = std::fs::remove_file(self.markers.join(replica.as_str()));
+                    let _ = self.files.remove(&self.markers.join(replica.as_str()));
                 }
             }
 
@@ -174,30 +189,33 @@ impl Pauses {
     }
 }
 
-fn left_paused(markers: &Path) -> Vec<ReplicaId> {
-    let files = std::fs::read_dir(markers).into_iter().flatten().flatten();
-    let names = files.filter_map(|file| file.file_name().into_string().ok());
-    names.map(ReplicaId::from).collect()
+fn left_paused(files: &dyn FileSystem, markers: &Path) -> Vec<ReplicaId> {
+    files
+        .list(markers)
+        .into_iter()
+        .map(ReplicaId::from)
+        .collect()
 }
 
 impl Paused {
-    /// Returns true if the guard may have resumed the containers, because the daemon had stalled.
-    fn has_lapsed(&self) -> bool {
-        let extension = self.extension.as_ref();
-        extension
-            .is_some_and(|task| task.is_finished() || !self.pauses.guard.extend_pauses(GUARD_LIMIT))
+    /// Ends the pause. Returns true if the guard may have done so earlier, during a stall.
+    fn end_was_early(mut self) -> bool {
+        let extension = self.extension.take();
+        extension.is_some_and(|task| {
+            task.now_or_never().is_some() || !self.pauses.guard.extend_pauses(GUARD_LIMIT)
+        })
     }
 }
 
 impl Drop for Paused {
     fn drop(&mut self) {
-        if let Some(extension) = &self.extension {
-            extension.abort();
-        }
+        self.extension = None;
 
         let pauses = Arc::clone(&self.pauses);
         let replicas = std::mem::take(&mut self.replicas);
-        tokio::spawn(async move { pauses.end(replicas).await });
+        self.pauses
+            .executor
+            .spawn(Box::pin(async move { pauses.end(replicas).await }));
     }
 }
 
@@ -211,14 +229,16 @@ pub(super) fn while_paused(
     let (sender, chunks) = mpsc::channel(1);
     let (stalled, has_stalled) = oneshot::channel();
 
-    tokio::spawn(async move {
+    let executor = Arc::clone(&paused.pauses.executor);
+    executor.spawn(Box::pin(async move {
         loop {
             let next = tokio::select! {
+                biased;
                 next = archive.next() => next,
                 () = sender.closed() => return,
             };
             let Some(chunk) = next else {
-                if paused.has_lapsed() {
+                if paused.end_was_early() {
                     let _ = stalled.send("the containers resumed during the copy".to_owned());
                 }
                 return;
@@ -238,7 +258,7 @@ pub(super) fn while_paused(
                 }
             }
         }
-    });
+    }));
 
     Box::new(VolumeExport {
         chunks,
@@ -370,6 +390,8 @@ mod tests {
         let engine = Arc::new(SlowEngine::default());
         let dir = tempfile::tempdir().unwrap();
         let pauses = Pauses::new(
+            Arc::new(TokioExecutor),
+            Arc::new(HostFileSystem),
             Arc::clone(&engine) as _,
             Arc::new(NoGuard),
             dir.path().join("paused"),
@@ -396,14 +418,26 @@ mod tests {
         let engine = Arc::new(SlowEngine::default());
         let dir = tempfile::tempdir().unwrap();
         let markers = dir.path().join("paused");
-        let pauses = Pauses::new(Arc::clone(&engine) as _, Arc::new(NoGuard), markers.clone());
+        let pauses = Pauses::new(
+            Arc::new(TokioExecutor),
+            Arc::new(HostFileSystem),
+            Arc::clone(&engine) as _,
+            Arc::new(NoGuard),
+            markers.clone(),
+        );
         // Leak the guard to simulate a killed process.
         std::mem::forget(pauses.begin(replicas()).await);
         *engine.refusals.lock().await = 1;
-        let restarted = Pauses::new(Arc::clone(&engine) as _, Arc::new(NoGuard), markers.clone());
+        let restarted = Pauses::new(
+            Arc::new(TokioExecutor),
+            Arc::new(HostFileSystem),
+            Arc::clone(&engine) as _,
+            Arc::new(NoGuard),
+            markers.clone(),
+        );
         assert_eq!(restarted.shown(), replicas().into_iter().collect());
         restarted.resume_stale().await;
         assert!(engine.paused.borrow().is_empty() && restarted.shown().is_empty());
-        assert!(left_paused(&markers).is_empty());
+        assert!(left_paused(&HostFileSystem, &markers).is_empty());
     }
 }

@@ -40,10 +40,10 @@ impl NodeRepositories {
     /// Deletes the repositories that are no longer needed.
     pub(crate) async fn sweep(&self) -> io::Result<()> {
         let removed = self.directory.join(REMOVED);
-        for (deployment, folder) in entries(&self.directory) {
+        for (deployment, folder) in self.entries(&self.directory) {
             let deployment = DeploymentName::new(deployment);
-            for (volume, path) in entries(&folder) {
-                delete(&removed).await?;
+            for (volume, path) in self.entries(&folder) {
+                self.delete(&removed).await?;
 
                 let state = self.member.state();
                 let node = &self.member.name;
@@ -53,24 +53,24 @@ impl NodeRepositories {
                     && !keeps_repository(&state, node, &deployment, &volume)
                 {
                     // A repository must never be seen with some of its files missing.
-                    std::fs::rename(&path, &removed)?;
+                    self.member.files.rename(&path, &removed)?;
                 }
             }
         }
 
-        delete(&removed).await
+        self.delete(&removed).await
     }
 
     /// Deletes the repositories of a node that is removed, given the last state before that. One
     /// that may be the only copy of its volume stays.
     pub(crate) async fn leave(&self, state: Option<&ClusterState>) {
-        for (deployment, folder) in entries(&self.directory) {
+        for (deployment, folder) in self.entries(&self.directory) {
             let deployment = DeploymentName::new(deployment);
-            for (volume, path) in entries(&folder) {
+            for (volume, path) in self.entries(&folder) {
                 let id = (deployment.clone(), volume);
                 let is_spare = state.is_some_and(|state| is_spare(state, &self.member.name, &id));
 
-                if !is_spare || delete(&path).await.is_err() {
+                if !is_spare || self.delete(&path).await.is_err() {
                     tracing::warn!(subsystem = "runtime", path = %path.display(),
                         "a standby copy remains on this host");
                 }
@@ -82,8 +82,8 @@ impl NodeRepositories {
     /// Returns the sizes of the files.
     pub(crate) async fn scrub(&self) -> Vec<u64> {
         let mut sizes = Vec::new();
-        for (deployment, folder) in entries(&self.directory) {
-            for (volume, _) in entries(&folder) {
+        for (deployment, folder) in self.entries(&self.directory) {
+            for (volume, _) in self.entries(&folder) {
                 let id = (DeploymentName::new(&deployment), volume);
                 match self.scrub_repository(&id).await {
                     Ok(checked) => sizes.extend(checked),
@@ -147,7 +147,11 @@ impl NodeRepositories {
         let read = FileCall::Read(path.to_owned(), None);
         match self.files.call(&read, Vec::new()).await {
             Ok(bytes) => {
-                let hashed = tokio::task::spawn_blocking(move || sha256_hex(&bytes)).await;
+                let hashed = self
+                    .member
+                    .executor
+                    .unblock(move || sha256_hex(&bytes))
+                    .await;
                 hashed.is_ok_and(|hash| !path.ends_with(&hash))
             }
             // Other errors are about the daemon, or about a file that a newer copy has replaced.
@@ -156,24 +160,29 @@ impl NodeRepositories {
         }
     }
 
+    fn entries(&self, directory: &Path) -> Vec<(String, PathBuf)> {
+        let names = self.member.files.list(directory).into_iter();
+        names
+            .filter(|name| name != REMOVED)
+            .map(|name| (name.clone(), directory.join(name)))
+            .collect()
+    }
+
+    async fn delete(&self, path: &Path) -> io::Result<()> {
+        let files = Arc::clone(&self.member.files);
+        let path = path.to_owned();
+        let removed = self
+            .member
+            .executor
+            .unblock(move || files.remove(&path))
+            .await;
+        removed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
     /// Fails unless the disk has room for a file, and a reserve for the raft log and the logs.
     fn require_room(&self, bytes: u64) -> io::Result<()> {
         let size = self.disk.usage().map_or(0, |disk| disk.size);
         self.disk.require_room(bytes + MAX_RESERVE.min(size / 10))
-    }
-}
-
-fn entries(directory: &Path) -> Vec<(String, PathBuf)> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let named =
-        entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())));
-    named.filter(|(name, _)| name != REMOVED).collect()
-}
-
-async fn delete(path: &Path) -> io::Result<()> {
-    match tokio::fs::remove_dir_all(path).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done,
     }
 }
 
@@ -190,8 +199,8 @@ impl RepositoryFiles for NodeRepositories {
         let deployment = DeploymentName::new(deployment);
         let is_allowed = if call.is_change() {
             // Without its `config`, the repository was deleted after the writer opened it.
-            let is_intact =
-                config.exists() || call.path().is_some_and(|path| config.ends_with(path));
+            let is_intact = self.member.files.exists(&config)
+                || call.path().is_some_and(|path| config.ends_with(path));
             is_intact && accepts_writes(&state, node, &deployment, volume)
         } else {
             keeps_repository(&state, node, &deployment, volume)

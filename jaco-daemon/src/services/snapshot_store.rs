@@ -35,9 +35,6 @@ const PATIENT_RETRY_TIME: Duration = Duration::from_secs(600);
 /// Maximum number of repositories that a password is tried on.
 const MAX_PROBED_REPOSITORIES: usize = 20;
 
-/// Limits the workers that API calls start.
-static READERS: Semaphore = Semaphore::const_new(2);
-
 /// The repositories of one deployment in one place.
 #[derive(Clone)]
 pub(crate) struct DeploymentRepositories {
@@ -180,9 +177,13 @@ pub(crate) struct StoreService {
     pub(crate) sealer: Arc<dyn Sealer>,
     pub(crate) media: Arc<dyn BackupMedia>,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
+    pub(crate) readers: Arc<Semaphore>,
 }
 
 impl StoreService {
+    /// Maximum number of workers that API calls start.
+    pub(crate) const MAX_READERS: usize = 2;
+
     pub(crate) fn open(&self, name: &DeploymentName) -> Result<DeploymentRepositories, CopyError> {
         let state = self.member.state();
         let store = state.volume_copies.require_store()?;
@@ -246,7 +247,7 @@ impl StoreService {
             return Ok(StoreContents::Empty);
         }
 
-        let _permit = READERS.acquire().await;
+        let _permit = self.readers.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
         for (deployment, volume) in found {
             let store = self.open_at(destination, password, &deployment)?;
@@ -274,7 +275,7 @@ impl StoreService {
             files.require_mounted(&self.member).await?;
         }
 
-        let _permit = READERS.acquire().await;
+        let _permit = self.readers.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
         let mut history = SnapshotHistory::default();
         for volume in volumes {
@@ -295,7 +296,7 @@ impl StoreService {
         let store = self.open(name)?;
         let step = WorkerStep::Deployment(snapshot.to_owned());
 
-        let _permit = READERS.acquire().await;
+        let _permit = self.readers.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
         let reply = store.run(&mut *worker, volume, step).await?;
         Ok(serde_json::from_str(&reply.deployment)?)

@@ -41,7 +41,7 @@ use super::uploads::Uploads;
 use crate::config::{self, HostEnvironment};
 use crate::identity::{self, Identity, StateKeys};
 use crate::member::LocalMember;
-use crate::ports::{BackupError, BackupMedia};
+use crate::ports::{BackupError, BackupMedia, HostFileSystem, TokioExecutor};
 
 const FIRST_KEY: [u8; 32] = [7; 32];
 const SECRET: &[u8] = b"battery-staple";
@@ -100,8 +100,8 @@ impl Members {
         };
         let config = Arc::new(config::parse("", &environment).unwrap());
         let sealer = Arc::new(FakeKeyring::new(FIRST_KEY));
-        identity::prepare(&config).unwrap();
-        identity::mesh_key(&config, &*sealer, || [1; 32]).unwrap();
+        identity::prepare(&HostFileSystem, &config).unwrap();
+        identity::mesh_key(&HostFileSystem, &config, &*sealer, || [1; 32]).unwrap();
         let identity = Identity {
             cluster_id: "cluster".to_owned(),
             member: number,
@@ -116,6 +116,8 @@ impl Members {
             cluster: ClusterId::new("cluster"),
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
+            executor: Arc::new(TokioExecutor),
+            files: Arc::new(HostFileSystem),
         };
         let reachable = Arc::clone(&self.reachable);
         let dial: Dial<dyn NodeStorage> =
@@ -366,12 +368,18 @@ async fn state_key_rotation_leaves_only_the_new_key() {
     assert!(new != FIRST_KEY && rotations(&state).is_empty());
     let after_restart = FakeKeyring::new(new);
     for TestNode { keys, store, .. } in &members.nodes {
-        assert_eq!(*identity::load_state_keys(&keys.config, 0).unwrap(), [new]);
         assert_eq!(
-            *identity::load(&keys.config, &after_restart).unwrap().key,
+            *identity::load_state_keys(&HostFileSystem, &keys.config, 0).unwrap(),
+            [new]
+        );
+        assert_eq!(
+            *identity::load(&HostFileSystem, &keys.config, &after_restart)
+                .unwrap()
+                .key,
             "node key"
         );
-        let mesh_key = identity::mesh_key(&keys.config, &after_restart, || [2; 32]);
+        let mesh_key =
+            identity::mesh_key(&HostFileSystem, &keys.config, &after_restart, || [2; 32]);
         assert_eq!(*mesh_key.unwrap(), [1; 32]);
         assert_eq!(
             keys.ca_key(state.cluster.as_ref().unwrap())
@@ -418,7 +426,7 @@ async fn ca_rotation_renews_every_node_and_drops_the_old_ca() {
     let ca = members.state().cluster.as_ref().unwrap().ca_cert.clone();
     assert_ne!(ca, "ca\n");
     for TestNode { keys, pki, .. } in &members.nodes {
-        let stored = identity::load(&keys.config, &*keys.sealer).unwrap();
+        let stored = identity::load(&HostFileSystem, &keys.config, &*keys.sealer).unwrap();
         assert!(
             stored
                 .chain
@@ -443,7 +451,9 @@ async fn removed_node_writes_no_keys() {
         members.reconcile_keys().await[..],
         [KeyError::Removed, ..]
     ));
-    assert!(!removed.config.state_key.exists() && !identity::exists(&removed.config));
+    assert!(
+        !removed.config.state_key.exists() && !identity::exists(&HostFileSystem, &removed.config)
+    );
 }
 
 #[tokio::test]

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::config::Config;
-use crate::identity;
 use crate::member::LocalMember;
+use crate::ports::FileSystem;
 use crate::supervisor::{report_progress, without_deadline};
 
 /// Name of the record file in the data directory.
@@ -30,6 +30,7 @@ pub(crate) struct NodeUnnamedVolumes {
     cluster: ClusterId,
     runtime: Arc<dyn ContainerRuntime>,
     store: Arc<dyn VolumeStore>,
+    files: Arc<dyn FileSystem>,
     path: PathBuf,
     record: Mutex<UnnamedVolumes>,
     recovered: OnceCell<()>,
@@ -38,12 +39,13 @@ pub(crate) struct NodeUnnamedVolumes {
 impl NodeUnnamedVolumes {
     pub(crate) fn new(
         config: &Config,
+        files: Arc<dyn FileSystem>,
         cluster: ClusterId,
         runtime: Arc<dyn ContainerRuntime>,
         store: Arc<dyn VolumeStore>,
     ) -> Self {
         let path = config.data_dir.join(FILE);
-        let record = match std::fs::read(&path) {
+        let record = match files.read(&path) {
             Ok(json) => serde_json::from_slice(&json).map_err(io::Error::other),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(UnnamedVolumes::default()),
             Err(error) => Err(error),
@@ -60,6 +62,7 @@ impl NodeUnnamedVolumes {
             cluster,
             runtime,
             store,
+            files,
             path,
             record: Mutex::new(record),
             recovered: OnceCell::new(),
@@ -102,7 +105,7 @@ impl NodeUnnamedVolumes {
 
         if *record != changed {
             let json = serde_json::to_vec(&changed).map_err(io::Error::other)?;
-            identity::write_secret(&self.path, &json)?;
+            self.files.replace(&self.path, &json)?;
             *record = changed;
         }
         Ok(())

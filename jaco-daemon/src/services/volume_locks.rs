@@ -16,6 +16,7 @@ use jaco_core::volumes::standby::owned_leases;
 use parking_lot::Mutex;
 
 use super::durable_file::DurableFile;
+use crate::member::LocalMember;
 
 /// Files in the data directory for the two records of [`VolumeLocks`].
 const INCOMING: &str = "incoming-volumes.json";
@@ -35,15 +36,15 @@ pub(crate) struct VolumeLocks {
 
 impl VolumeLocks {
     pub(crate) fn open(
-        node: NodeName,
+        member: &LocalMember,
         data_dir: &Path,
         helpers: Arc<dyn VolumeHelpers>,
     ) -> io::Result<Self> {
         Ok(Self {
-            node,
+            node: member.name.clone(),
             helpers,
-            incoming: DurableFile::open(data_dir.join(INCOMING))?,
-            prepared: DurableFile::open(data_dir.join(PREPARED))?,
+            incoming: DurableFile::open(&member.files, data_dir.join(INCOMING))?,
+            prepared: DurableFile::open(&member.files, data_dir.join(PREPARED))?,
             deadlines: Mutex::default(),
         })
     }

@@ -67,10 +67,10 @@ impl VolumePresence {
         locks: Arc<VolumeLocks>,
     ) -> io::Result<Self> {
         Ok(Self {
+            ledger: DurableFile::open(&member.files, data_dir.join(LEDGER))?,
             member,
             store,
             locks,
-            ledger: DurableFile::open(data_dir.join(LEDGER))?,
             changes: Arc::default(),
             checked: Mutex::default(),
         })

@@ -11,12 +11,12 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::apply::{is_granted, volume_users};
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
-use jaco_core::id::{ClusterId, NodeName, ReplicaId};
+use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes, VolumeStore};
-use jaco_core::ports::{Consensus, RuntimeError};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::adopted;
 use jaco_core::volumes::places::mark_filled;
@@ -26,6 +26,7 @@ use super::pauses::{MAX_STALL, Pauses, while_paused};
 use super::unnamed_volumes::NodeUnnamedVolumes;
 use super::volume_presence::VolumePresence;
 use crate::config::Config;
+use crate::member::LocalMember;
 
 /// Subdirectory of the data directory with a marker file for each volume that is being filled.
 const FILLING: &str = "filling";
@@ -38,9 +39,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Manages the volumes of this node.
 pub(crate) struct VolumeService {
-    cluster: ClusterId,
-    node: NodeName,
-    consensus: Arc<dyn Consensus>,
+    member: LocalMember,
     store: Arc<dyn VolumeStore>,
     unnamed: Arc<NodeUnnamedVolumes>,
     pub(crate) presence: VolumePresence,
@@ -56,23 +55,24 @@ impl VolumeService {
     /// Creates the service and finds the volumes that a crash left partially filled.
     pub(crate) fn new(
         config: &Config,
-        cluster: ClusterId,
-        consensus: Arc<dyn Consensus>,
+        member: &LocalMember,
         store: Arc<dyn VolumeStore>,
         unnamed: Arc<NodeUnnamedVolumes>,
         presence: VolumePresence,
         guard: Arc<dyn VolumeGuard>,
     ) -> Self {
         let filling = config.data_dir.join(FILLING);
-        let left = std::fs::read_dir(&filling).into_iter().flatten();
-        let names = left.flatten().map(|entry| entry.file_name());
-        let unfinished = names.filter_map(|name| name.into_string().ok());
-        let pauses = Pauses::new(Arc::clone(&store), guard, config.data_dir.join(PAUSED));
+        let unfinished = member.files.list(&filling).into_iter();
+        let pauses = Pauses::new(
+            Arc::clone(&member.executor),
+            Arc::clone(&member.files),
+            Arc::clone(&store),
+            guard,
+            config.data_dir.join(PAUSED),
+        );
 
         Self {
-            cluster,
-            node: NodeName::new(&config.hostname),
-            consensus,
+            member: member.clone(),
             store,
             unnamed,
             presence,
@@ -164,11 +164,11 @@ impl VolumeService {
     async fn grant(&self, id: &VolumeId, access: VolumeAccess) -> Result<(), VolumeError> {
         let granted = async {
             loop {
-                let state = self.consensus.snapshot();
+                let state = self.member.consensus.snapshot();
                 if is_granted(&state, id, access) {
                     return;
                 }
-                self.consensus.applied_after(state.index).await;
+                self.member.consensus.applied_after(state.index).await;
             }
         };
 
@@ -191,7 +191,7 @@ impl VolumeService {
     }
 
     fn end_filling(&self, name: &str) {
-        let _ = std::fs::remove_file(self.filling.join(name));
+        let _ = self.member.files.remove(&self.filling.join(name));
         self.unfinished.send_modify(|unfinished| {
             unfinished.remove(name);
         });
@@ -212,8 +212,15 @@ impl VolumeService {
         }
 
         // A marked volume is removed after a crash. That is safe because it was empty.
-        let recorded = std::fs::create_dir_all(&self.filling)
-            .and_then(|()| std::fs::write(self.filling.join(&volume.engine_name), ""));
+        let recorded = self
+            .member
+            .files
+            .create_directory(&self.filling)
+            .and_then(|()| {
+                self.member
+                    .files
+                    .write(&self.filling.join(&volume.engine_name), &[])
+            });
         recorded.map_err(VolumeError::Marker)
     }
 }
@@ -247,16 +254,16 @@ impl NodeVolumes for VolumeService {
     async fn list(&self) -> Result<Vec<LocalVolume>, String> {
         let mut volumes = self
             .store
-            .list(&self.cluster)
+            .list(&self.member.cluster)
             .await
             .map_err(VolumeError::Engine)?;
 
         let unlabelled = self.store.unlabelled().await.map_err(VolumeError::Engine)?;
-        let state = self.consensus.snapshot();
+        let state = self.member.consensus.snapshot();
         volumes.extend(
             unlabelled
                 .iter()
-                .filter_map(|name| adopted(&state, &self.node, name)),
+                .filter_map(|name| adopted(&state, &self.member.name, name)),
         );
 
         volumes.extend(self.unnamed.adopted());
@@ -270,7 +277,7 @@ impl NodeVolumes for VolumeService {
             return Err(VolumeError::Engine(RuntimeError::VolumeNotOwned(name)).into());
         }
 
-        let state = self.consensus.snapshot();
+        let state = self.member.consensus.snapshot();
         let users: Vec<ReplicaId> = if live {
             Vec::new()
         } else {
@@ -304,7 +311,7 @@ impl NodeVolumes for VolumeService {
 
         let owned = (id.deployment.clone(), name.clone());
         let mut marked = volume.clone();
-        mark_filled(&mut marked, self.consensus.snapshot().index);
+        mark_filled(&mut marked, self.member.consensus.snapshot().index);
 
         let _change = self.presence.begin_change(name);
         if let Err(reason) = self.begin_filling(&owned, &marked).await {

@@ -3,10 +3,12 @@
 //! A test writes `<loop> panic` or `<loop> hang` to `inject-fault` in the data directory. A hanging
 //! pass gets a deadline of one tick, so that the test does not wait for minutes.
 
+use std::future;
 use std::path::{Path, PathBuf};
-use std::{fs, future};
 
 use tokio::sync::watch;
+
+use crate::ports::FileSystem;
 
 #[derive(Clone, Copy)]
 pub(super) enum InjectedFault {
@@ -38,12 +40,12 @@ impl InjectedFaults {
     }
 
     /// Reads and deletes the request, if there is one.
-    pub(super) fn poll(&self) {
+    pub(super) fn poll(&self, files: &dyn FileSystem) {
         if !cfg!(debug_assertions) {
             return;
         }
 
-        let request = fs::read_to_string(&self.file).unwrap_or_default();
+        let request = files.read_text(&self.file).unwrap_or_default();
         let (name, fault) = match request.trim().split_once(' ') {
             Some((name, "panic")) => (name, InjectedFault::Panic),
             Some((name, "hang")) => (name, InjectedFault::Hang),
@@ -51,7 +53,7 @@ impl InjectedFaults {
         };
 
         self.pending.send_replace(Some((name.to_owned(), fault)));
-        let _ = fs::remove_file(&self.file);
+        let _ = files.remove(&self.file);
     }
 
     /// Waits until a fault is pending for a loop.

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, future, io};
+use std::{future, io};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, SetOnce, watch};
 
 use super::faults::{InjectedFault, InjectedFaults};
-use crate::secret_file;
+use crate::ports::{Executor, FileSystem};
 
 /// Name of the file in the data directory that records crashes.
 const CRASHES_FILE: &str = "crashes.json";
@@ -44,6 +44,8 @@ pub enum StopReason {
 pub struct Supervisor {
     status: Mutex<Supervision>,
     clock: Arc<dyn Clock>,
+    pub(crate) executor: Arc<dyn Executor>,
+    files: Arc<dyn FileSystem>,
     crashes_file: PathBuf,
     crashed: Notify,
     is_halted: watch::Sender<bool>,
@@ -54,14 +56,21 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Reads the crashes of earlier processes. A missing or damaged record counts as empty.
-    pub(crate) fn new(data_dir: &Path, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub(crate) fn new(
+        data_dir: &Path,
+        clock: Arc<dyn Clock>,
+        executor: Arc<dyn Executor>,
+        files: Arc<dyn FileSystem>,
+    ) -> Arc<Self> {
         let crashes_file = data_dir.join(CRASHES_FILE);
-        let json = fs::read(&crashes_file).unwrap_or_default();
+        let json = files.read(&crashes_file).unwrap_or_default();
         let crashes = serde_json::from_slice(&json).unwrap_or_default();
 
         Arc::new(Self {
             status: Mutex::new(Supervision::new(crashes)),
             clock,
+            executor,
+            files,
             crashes_file,
             crashed: Notify::new(),
             is_halted: watch::Sender::new(false),
@@ -86,7 +95,7 @@ impl Supervisor {
             // not count.
             let _ = tokio::time::timeout(TICK, self.crashed.notified()).await;
 
-            self.faults.poll();
+            self.faults.poll(&*self.files);
             let overdue = self.status().tick();
             for pass in overdue {
                 self.crash(pass.name, Crash::Hung, &pass.subject);
@@ -130,13 +139,13 @@ impl Supervisor {
     pub(super) fn spawn(&self, work: BoxFuture<'static, ()>) {
         let mut is_cancelled = self.is_cancelled.subscribe();
 
-        tokio::spawn(async move {
+        self.executor.spawn(Box::pin(async move {
             tokio::select! {
                 biased;
                 _ = is_cancelled.wait_for(|is_cancelled| *is_cancelled) => {}
                 () = work => {}
             }
-        });
+        }));
     }
 
     /// Cancels all loops, tasks and servers.
@@ -226,7 +235,7 @@ impl Supervisor {
 
         let saved = serde_json::to_vec(status.crashes())
             .map_err(io::Error::other)
-            .and_then(|json| secret_file::write(&self.crashes_file, &json));
+            .and_then(|json| self.files.replace(&self.crashes_file, &json));
         if let Err(error) = saved {
             tracing::warn!(subsystem = "supervisor", %error, "failed to write {CRASHES_FILE}");
         }

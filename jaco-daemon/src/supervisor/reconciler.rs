@@ -132,9 +132,11 @@ impl Supervisor {
             // An idle loop must not keep an old snapshot in memory.
             drop(state);
             tokio::select! {
+                biased;
+                // First, so that frequent changes cannot starve it.
+                () = reconciler.woken() => {}
                 () = sleep(timeout) => {}
                 () = changed, if spec.wake == Wake::TimerOrStateChange => {}
-                () = reconciler.woken() => {}
                 () = self.faults.requested(name) => {}
             }
 

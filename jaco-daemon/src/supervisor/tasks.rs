@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, RemoteHandle};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use jaco_core::node::health::supervision::TASK_DEADLINE;
-use tokio::task::JoinSet;
 
 use super::monitor::Supervisor;
 
@@ -39,7 +39,7 @@ impl Supervisor {
 pub(crate) struct TaskSet<K> {
     supervisor: Arc<Supervisor>,
     name: &'static str,
-    tasks: JoinSet<K>,
+    tasks: FuturesUnordered<RemoteHandle<K>>,
     busy: BTreeSet<K>,
 }
 
@@ -48,7 +48,7 @@ impl<K: Clone + Display + Ord + Send + 'static> TaskSet<K> {
         Self {
             supervisor: Arc::clone(supervisor),
             name,
-            tasks: JoinSet::new(),
+            tasks: FuturesUnordered::new(),
             busy: BTreeSet::new(),
         }
     }
@@ -63,23 +63,24 @@ impl<K: Clone + Display + Ord + Send + 'static> TaskSet<K> {
         let task =
             Arc::clone(&self.supervisor).run_task(self.name, key.to_string(), Box::pin(work));
         self.busy.insert(key.clone());
-        self.tasks.spawn(task.map(|()| key));
+        self.tasks
+            .push(self.supervisor.executor.spawn_owned(task.map(|()| key)));
     }
 
     /// Waits until at least one task has finished.
     pub(crate) async fn finished(&mut self) {
-        let Some(first) = self.tasks.join_next().await else {
+        let Some(first) = self.tasks.next().await else {
             return std::future::pending().await;
         };
 
-        let others = std::iter::from_fn(|| self.tasks.try_join_next());
-        for key in others.chain([first]).flatten() {
+        let others = std::iter::from_fn(|| self.tasks.next().now_or_never().flatten());
+        for key in others.chain([first]) {
             self.busy.remove(&key);
         }
     }
 
     pub(crate) fn cancel_all(&mut self) {
-        self.tasks = JoinSet::new();
+        self.tasks = FuturesUnordered::new();
         self.busy.clear();
     }
 }

@@ -19,6 +19,7 @@ use super::monitor::{Supervisor, without_deadline};
 use super::reconciler::{LoopSpec, Reads, Reconciler};
 use super::tasks::TaskSet;
 use crate::member::LocalMember;
+use crate::ports::{HostFileSystem, TokioExecutor};
 
 type PassResult = Result<Duration, &'static str>;
 
@@ -51,12 +52,19 @@ impl Rig {
         let directory = TempDir::new().unwrap();
         let clock = Arc::new(FakeClock::default());
         let consensus = Arc::new(FakeConsensus::leading(Cluster::of(1).state, clock.clone()));
-        let supervisor = Supervisor::new(directory.path(), clock.clone());
+        let supervisor = Supervisor::new(
+            directory.path(),
+            clock.clone(),
+            Arc::new(TokioExecutor),
+            Arc::new(HostFileSystem),
+        );
         let member = LocalMember {
             name: NodeName::new("n1"),
             cluster: ClusterId::new("cluster"),
             consensus: consensus.clone(),
             clock,
+            executor: Arc::new(TokioExecutor),
+            files: Arc::new(HostFileSystem),
         };
         Self {
             directory,
@@ -92,7 +100,12 @@ impl Rig {
         self.supervisor
             .until_restart(|| panic!("the watchdog was fed after a crash"))
             .await;
-        let next = Supervisor::new(self.directory.path(), Arc::clone(&self.member.clock));
+        let next = Supervisor::new(
+            self.directory.path(),
+            Arc::clone(&self.member.clock),
+            Arc::new(TokioExecutor),
+            Arc::new(HostFileSystem),
+        );
         next.status().crashes()["test"]
             .counts
             .keys()

@@ -71,7 +71,7 @@ impl Copier {
             let started = timeout(limit, self.start_command(command)).await;
             let mut outputs = started.map_err(|_| timed_out(key, limit))??;
             let Ok(ended) = timeout(limit, wait_for_exit(outputs.as_mut())).await else {
-                self.overdue.watch(command, outputs);
+                self.overdue.watch(&*self.member.executor, command, outputs);
                 return Err(timed_out(key, limit));
             };
 

@@ -29,6 +29,7 @@ use crate::services::copy_error::CopyError;
 use crate::supervisor::{LoopSpec, Reads, Reconciler, Supervisor, TaskSet, without_deadline};
 
 pub(super) use copier::Copier;
+pub(super) use slots::WorkerSlots;
 
 /// The keys of the periodic checks.
 const VOLUME_CHECK: &str = "volumes";
@@ -141,6 +142,7 @@ impl Reconciler for CopyLoop {
 
     async fn woken(&mut self) {
         tokio::select! {
+            biased;
             () = self.tasks.finished() => {}
             () = self.checks.finished() => {}
         }

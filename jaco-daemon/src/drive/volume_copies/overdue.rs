@@ -4,22 +4,30 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt;
+use futures::future::RemoteHandle;
 use jaco_core::id::ReplicaId;
 use jaco_core::ports::container_exec::ExecOutputs;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
+
+use crate::ports::Executor;
 
 /// A replica, and a command line that runs in it.
 pub(super) type ReplicaCommand = (ReplicaId, Vec<String>);
 
 /// The overdue commands, each with the task that reads its output to the end.
 #[derive(Default)]
-pub(crate) struct OverdueCommands(Mutex<BTreeMap<ReplicaCommand, JoinSet<()>>>);
+pub(crate) struct OverdueCommands(Mutex<BTreeMap<ReplicaCommand, RemoteHandle<()>>>);
 
 impl OverdueCommands {
-    pub(super) fn watch(&self, command: &ReplicaCommand, mut outputs: Box<dyn ExecOutputs>) {
-        let mut reader = JoinSet::new();
-        reader.spawn(async move { while let Some(Ok(_)) = outputs.next().await {} });
+    pub(super) fn watch(
+        &self,
+        executor: &dyn Executor,
+        command: &ReplicaCommand,
+        mut outputs: Box<dyn ExecOutputs>,
+    ) {
+        let reader =
+            executor.spawn_owned(async move { while let Some(Ok(_)) = outputs.next().await {} });
 
         self.0.lock().insert(command.clone(), reader);
     }
@@ -27,7 +35,7 @@ impl OverdueCommands {
     /// Returns true if the command is still running.
     pub(super) fn contains(&self, command: &ReplicaCommand) -> bool {
         let mut commands = self.0.lock();
-        commands.retain(|_, reader| reader.try_join_next().is_none());
+        commands.retain(|_, reader| reader.now_or_never().is_none());
         commands.contains_key(command)
     }
 }

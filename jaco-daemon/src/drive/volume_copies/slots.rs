@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::RemoteHandle;
 use jaco_core::id::DeploymentName;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
+
+use crate::ports::Executor;
 
 const HEAD_START: Duration = Duration::from_secs(10);
 /// Maximum number of copies of one kind, for one deployment and for all.
@@ -25,17 +27,18 @@ pub(crate) struct WorkerSlots {
     pub(super) transfers: WorkerQueue,
 }
 
-impl Default for WorkerSlots {
-    fn default() -> Self {
+impl WorkerSlots {
+    pub(crate) fn new(executor: &Arc<dyn Executor>) -> Self {
         Self {
-            backups: WorkerQueue::new(1, HEAD_START),
-            standby: WorkerQueue::new(2, HEAD_START),
-            transfers: WorkerQueue::new(MAX_PER_NODE, HEAD_START),
+            backups: WorkerQueue::new(Arc::clone(executor), 1, HEAD_START),
+            standby: WorkerQueue::new(Arc::clone(executor), 2, HEAD_START),
+            transfers: WorkerQueue::new(Arc::clone(executor), MAX_PER_NODE, HEAD_START),
         }
     }
 }
 
 pub(super) struct WorkerQueue {
+    executor: Arc<dyn Executor>,
     deployments: Mutex<BTreeMap<DeploymentName, Weak<Semaphore>>>,
     node: Arc<Semaphore>,
     /// The copies that are still within their head start.
@@ -48,12 +51,13 @@ pub(super) struct WorkerSlot {
     own: OwnedSemaphorePermit,
     _shared: OwnedSemaphorePermit,
     /// The task that holds the permit of the head start.
-    _head_start: JoinSet<()>,
+    _head_start: RemoteHandle<()>,
 }
 
 impl WorkerQueue {
-    fn new(starting: usize, head_start: Duration) -> Self {
+    fn new(executor: Arc<dyn Executor>, starting: usize, head_start: Duration) -> Self {
         Self {
+            executor,
             deployments: Mutex::default(),
             node: Arc::new(Semaphore::new(MAX_PER_NODE)),
             starting: Arc::new(Semaphore::new(starting)),
@@ -67,8 +71,7 @@ impl WorkerQueue {
         let starting = acquire(Arc::clone(&self.starting)).await;
 
         let elapsed = tokio::time::sleep(self.head_start);
-        let mut head_start = JoinSet::new();
-        head_start.spawn(async move {
+        let head_start = self.executor.spawn_owned(async move {
             elapsed.await;
             drop(starting);
         });
@@ -111,7 +114,11 @@ mod tests {
 
     #[tokio::test]
     async fn slow_copies_hold_up_only_their_own_deployment() {
-        let queue = WorkerQueue::new(1, Duration::from_millis(1));
+        let queue = WorkerQueue::new(
+            Arc::new(crate::ports::TokioExecutor),
+            1,
+            Duration::from_millis(1),
+        );
         let blog = "blog".into();
         let shop = "shop".into();
         let patience = Duration::from_secs(60);
