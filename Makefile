@@ -19,6 +19,7 @@ ARM64 := aarch64-unknown-linux-gnu
 CLIS ?= aarch64-apple-darwin:darwin-arm64 x86_64-pc-windows-gnu:windows-amd64.exe
 BENCH := $(RELEASE)/jaco-bench
 # Benchmarks and tests share one set of packages, because a different set would trigger a rebuild.
+SIMULATE = $(CARGO) run --quiet --profile simulation -p jaco-testkit --features simulation --bin jaco-sim --
 BUILD_RELEASE = $(CARGO) build --release -p jaco-bin -p jaco-benches -p jaco-testkit
 CAPPED := prlimit --data=512000000
 JACO_COMPOSE ?= $(CURDIR)/target/compose/bin/docker-compose
@@ -222,7 +223,7 @@ soak-copies: deps ## Copy random trees through backups, restores, moves and prom
 
 .PHONY: soak-days
 soak-days: deps build ## A simulated day, then every kind of fault on a cluster in use (MINUTES=30)
-	@$(BIN)/jaco-sim --hours 24
+	@$(SIMULATE) --fault mixed --hours 24
 	@$(BIN)/jaco-lab soak days --minutes $(MINUTES)
 
 .PHONY: soak-leader-kills
@@ -378,8 +379,16 @@ parity-traefik: deps ## Compare Traefik with the routes that init writes (JACO_T
 		bed::ingress::traefik -- --ignored --nocapture
 
 .PHONY: soak-sim
-soak-sim: release ## Simulate clusters under faults (SEEDS=20000)
-	@$(RELEASE)/jaco-sim --seeds $(SEEDS)
+soak-sim: ## Simulate clusters under faults (SEEDS=20000, FAULT=partitions, or REPLAY=<seed>)
+	@$(SIMULATE) $(if $(REPLAY),--replay $(REPLAY),--seeds $(SEEDS) $(if $(FAULT),--fault $(FAULT)))
+
+.PHONY: soak-planted-bugs
+soak-planted-bugs: ## Count the planted bugs that the simulation finds (BUG=<name> for one)
+	@packaging/planted-bugs.sh 2000 $(BUG)
+
+.PHONY: soak-mutants
+soak-mutants: deps ## Run the core's tests against a fixed sample of its mutants
+	@packaging/mutants.sh
 
 .PHONY: soak-props
 soak-props: ## Run the property tests with more seeds (SEEDS=200)

@@ -10,6 +10,7 @@ use jaco_core::node::containers::log_archive::{
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::{BlobStore, LogArchive};
 use jaco_core::time::Timestamp;
+use jaco_testkit::contract;
 use jaco_testkit::fakes::{FakeBlobStore, FakeDisk};
 
 fn lines(count: u64) -> Vec<LogLine> {
@@ -61,7 +62,6 @@ async fn segment_grows_and_survives_a_restart() {
     assert_eq!(archive.lines(&id).await.unwrap(), Some(lines(2_000)));
 
     archive.remove(&id).await.unwrap();
-    assert_eq!(archive.lines(&id).await.unwrap(), None);
     assert!(store.blobs.lock().is_empty());
 }
 
@@ -83,4 +83,10 @@ async fn failed_append_changes_nothing() {
     let error = archive.append(update(&archive, 20).await).await;
     assert_eq!(error.unwrap_err().kind(), ErrorKind::StorageFull);
     assert!(store.blobs.lock().is_empty());
+}
+
+#[tokio::test]
+async fn zstd_archive_meets_the_contract() {
+    let archive = ZstdLogArchive::new(Arc::<FakeBlobStore>::default(), Arc::<FakeDisk>::default());
+    contract::log_archive::suite(&archive).await;
 }

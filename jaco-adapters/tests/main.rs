@@ -15,6 +15,7 @@ mod log_archive;
 mod mail;
 mod raft;
 mod release;
+mod repositories;
 mod store;
 mod transport;
 mod web_probe;

@@ -181,9 +181,9 @@ fn open_mesh_key(sealed: &str, sealer: &dyn Sealer) -> io::Result<Zeroizing<Vec<
 /// Deletes all membership data: the identity, the keys and the copy of the state. This includes the
 /// state key file.
 pub(crate) fn forget(files: &dyn FileSystem, config: &Config) -> io::Result<()> {
-    files.remove(&config.data_dir.join(CA_FILE))?;
-    files.remove(&config.data_dir.join(FILE))?;
-    files.remove(&config.data_dir.join(MESH_KEY))?;
+    files.remove_durably(&config.data_dir.join(CA_FILE))?;
+    files.remove_durably(&config.data_dir.join(FILE))?;
+    files.remove_durably(&config.data_dir.join(MESH_KEY))?;
     clear(files, config)?;
     files.remove(&config.state_key)
 }

@@ -53,8 +53,11 @@ pub(crate) async fn when_removed(
         let is_silent = tokio::time::timeout(REMOVAL_CHECK_INTERVAL, change)
             .await
             .is_err();
-        if is_silent && !consensus.hears_leader() && is_refused(&member, &*consensus, &state).await
-        {
+        let is_cut_off = || {
+            !consensus.hears_leader()
+                || members::is_ignored_leader(&consensus.status(), REMOVAL_CHECK_INTERVAL / 2)
+        };
+        if is_silent && is_cut_off() && is_refused(&member, &*consensus, &state).await {
             before = None;
             break;
         }

@@ -2,6 +2,7 @@
 // A panic is an adequate test failure.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod changes;
 mod config;
 mod daemon;
 mod drive;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,11 +18,13 @@ use jaco_core::ports::{
     BridgeNetworks, Clock, Consensus, ConsensusError, ContainerRuntime, RuntimeError,
 };
 use jaco_core::time::Timestamp;
+use jaco_daemon::ports::{FileSystem, HostFileSystem};
 use jaco_testkit::contract;
 use jaco_testkit::contract::container_runtime::request;
 use jaco_testkit::fakes::{
-    Behaviour, FakeAuthority, FakeBridges, FakeClock, FakeConsensus, FakeDns, FakeHost,
-    FakeIngress, FakeLogs, FakeLookup, FakeRuntime, FakeWeb,
+    Behaviour, FakeAuthority, FakeBridges, FakeClock, FakeConsensus, FakeDns, FakeFileSystem,
+    FakeHost, FakeIngress, FakeLogArchive, FakeLogs, FakeLookup, FakeRemoteNode, FakeRepositories,
+    FakeRuntime, FakeWeb,
 };
 
 const CLUSTER: &str = "0c0ffee0";
@@ -251,4 +254,76 @@ fn fake_web_meets_the_contract() {
     };
     let web = FakeWeb([(server, pages)].into());
     block_on(contract::web_probe::suite(&web, &world));
+}
+
+#[test]
+fn fake_file_system_meets_the_contract() {
+    contract::file_system::suite(&FakeFileSystem::default(), Path::new("/data"));
+}
+
+#[test]
+fn host_file_system_meets_the_contract() {
+    let directory = tempfile::tempdir().unwrap();
+    contract::file_system::suite(&HostFileSystem::default(), directory.path());
+}
+
+#[test]
+fn power_loss_drops_what_was_not_synced() {
+    for keeps_names in [false, true] {
+        let fake = FakeFileSystem::default();
+        let files: &dyn FileSystem = &fake;
+        let [durable, removed, synced, unsynced] =
+            ["/durable", "/removed", "/synced", "/unsynced"].map(Path::new);
+        files.replace(durable, b"old").unwrap();
+        files.replace(removed, b"old").unwrap();
+
+        files.remove(removed).unwrap();
+        for path in [durable, synced, unsynced] {
+            files.write(path, b"new").unwrap();
+        }
+        files.sync(synced).unwrap();
+        fake.lose_power(keeps_names);
+
+        assert_eq!(files.read(durable).unwrap(), b"old");
+        assert_eq!(files.exists(removed), !keeps_names);
+        assert_eq!(
+            files.read(synced).ok(),
+            keeps_names.then(|| b"new".to_vec())
+        );
+        assert_eq!(files.read(unsynced).ok(), keeps_names.then(Vec::new));
+    }
+}
+
+fn repositories() -> FakeRepositories {
+    FakeRepositories::new(Arc::new(FakeFileSystem::default()), "/store")
+}
+
+#[test]
+fn fake_repositories_meet_the_contract() {
+    block_on(contract::repository_files::suite(&repositories()));
+}
+
+#[test]
+fn fake_log_archive_meets_the_contract() {
+    block_on(contract::log_archive::suite(&FakeLogArchive::default()));
+}
+
+#[tokio::test]
+async fn fake_remote_node_meets_the_contract() {
+    contract::remote_node::suite(FakeRemoteNode).await;
+}
+
+#[tokio::test]
+async fn fake_volumes_meet_the_contract() {
+    let (runtime, containers) = engine();
+    let world = contract::volumes::World {
+        runtime: &runtime,
+        store: &runtime,
+        helpers: &runtime,
+        repositories: &repositories(),
+        containers,
+        set_data: &|name, data| runtime.volumes.set_data(name, data.into()),
+        data: &|name| String::from_utf8(runtime.volumes.data(name).unwrap()).unwrap(),
+    };
+    contract::volumes::suite(&world).await;
 }

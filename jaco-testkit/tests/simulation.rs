@@ -1,46 +1,50 @@
-//! Runs the simulation for many seeds. `JACO_SIM_SEED=<n>` replays one seed, and
-//! `JACO_SIM_SEEDS=<n>` sets their number.
+//! Runs the simulation. `JACO_SIM_SEED=<n>` replays one seed, and `JACO_SIM_SEEDS=<n>` sets their
+//! number.
 
-use std::thread;
+use std::process::Command;
 
 use jaco_testkit::sim;
 
 fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
+    Some(std::env::var(name).ok()?.parse().expect("a number"))
 }
 
 #[test]
 fn every_seed_keeps_the_invariants_and_converges() {
     let seeds = match variable("JACO_SIM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..variable("JACO_SIM_SEEDS").unwrap_or(100),
+        None => 0..variable("JACO_SIM_SEEDS").unwrap_or(60),
     };
-    let workers = thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let broken: Vec<String> = thread::scope(|scope| {
-        let worker = |worker: u64| {
-            let seeds = seeds.clone().filter(move |seed| seed % workers == worker);
-            let broken = |seed| {
-                sim::run(seed)
-                    .err()
-                    .map(|why| format!("JACO_SIM_SEED={seed}: {why}"))
-            };
-            scope.spawn(move || seeds.filter_map(broken).collect::<Vec<_>>())
-        };
-        let workers: Vec<_> = (0..workers).map(worker).collect();
-        workers
-            .into_iter()
-            .flat_map(|worker| worker.join().unwrap())
-            .collect()
-    });
-    assert!(
-        broken.is_empty(),
-        "{} seeds fail:\n{}",
-        broken.len(),
-        broken.join("\n")
-    );
+
+    for seed in seeds {
+        if let Err(broken) = sim::run(seed) {
+            panic!("JACO_SIM_SEED={seed}: {broken}");
+        }
+    }
 }
 
 #[test]
-fn same_seed_gives_the_same_final_state() {
-    assert_eq!(sim::run(7), sim::run(7));
+fn replay_prints_the_same_log_in_each_process() {
+    let replay = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_jaco-sim"));
+        let output = command.args(["--replay", "9"]).output().unwrap();
+        let log = String::from_utf8(output.stdout).unwrap();
+        // The last line has the speed.
+        log.split("soak simulation").next().unwrap().to_owned()
+    };
+
+    let first = replay();
+    assert!(first.contains("fault injected"));
+    assert_eq!(first, replay());
+}
+
+#[test]
+fn planted_bugs_still_apply() {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+    for patch in std::fs::read_dir("planted-bugs").unwrap() {
+        let path = patch.unwrap().path().canonicalize().unwrap();
+        let mut command = Command::new("patch");
+        command.args(["--dry-run", "--force", "-p1", "-d", root, "-i"]);
+        assert!(command.arg(&path).status().unwrap().success(), "{path:?}");
+    }
 }

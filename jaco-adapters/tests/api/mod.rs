@@ -1,4 +1,5 @@
 //! Integration tests of the module `jaco_adapters::api`.
 
+mod node;
 mod rights;
 pub mod support;

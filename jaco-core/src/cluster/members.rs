@@ -217,6 +217,17 @@ fn is_silent(status: &ConsensusStatus, id: MemberId, limit: Duration) -> bool {
     follower.is_some_and(|follower| follower.silent_for > limit)
 }
 
+/// Returns true for a leader that no member has answered for `limit`. If it has been removed, it
+/// never learns of its successor.
+#[doc(hidden)]
+pub fn is_ignored_leader(status: &ConsensusStatus, limit: Duration) -> bool {
+    status.is_leader()
+        && status
+            .followers
+            .keys()
+            .all(|id| is_silent(status, *id, limit))
+}
+
 /// Returns true if a node should conclude that it was removed while partitioned, because most other
 /// members reject its certificate as revoked.
 ///

@@ -345,3 +345,19 @@ fn removing_compromised_node_rotates_every_key() {
         sealed_values(&world.cluster.state).any(|value| value.sealed.starts_with(&prefix))
     }));
 }
+
+#[test]
+fn leader_replaces_a_next_key_that_no_member_has() {
+    let mut state = Cluster::of(3).state;
+    state.cluster.as_mut().unwrap().keys.next_state_key = Some("lost".to_owned());
+    let own = OwnKeys {
+        held: Default::default(),
+        trusted: Vec::new(),
+        chain: String::new(),
+        valid: Default::default(),
+        sealed_with: None,
+        has_stale: false,
+    };
+
+    assert!(matches!(tasks(&state, &own)[..], [Task::MakeStateKey]));
+}

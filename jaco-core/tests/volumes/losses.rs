@@ -213,6 +213,20 @@ fn cancelled_promotion_after_a_removal_can_be_repeated() {
 }
 
 #[test]
+fn new_node_with_a_removed_name_does_not_end_the_promotion() {
+    let (mut cluster, node, standby) = with_standby();
+    remove_node(&mut cluster, &node);
+
+    cluster.join(node.as_str());
+    stop_docker(&mut cluster, &node);
+    cluster.report(node.as_str(), capacity());
+    assert_eq!(cluster.state.volume_copies.transfers.len(), 1);
+
+    complete(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, standby);
+}
+
+#[test]
 fn cancelled_promotion_does_not_begin_again() {
     let (mut cluster, node, standby) = with_standby();
     lose(&mut cluster, &node);
@@ -352,4 +366,17 @@ fn standby_copy_is_not_spare_once_its_source_is_lost() {
 
     lose(&mut cluster, &node);
     assert!(!is_spare(&cluster.state, &standby, &volume()));
+}
+
+#[test]
+fn cancelled_promotion_of_a_missing_volume_leaves_no_user() {
+    let (mut cluster, node, _) = with_standby();
+    find(&mut cluster, &node, &CopyFinding::VolumeMissing);
+    promote(&mut cluster);
+    cluster.schedule();
+    assert_eq!(replicas(&cluster, "db").len(), 1);
+
+    cancel(&mut cluster);
+    cluster.settle();
+    assert!(replicas(&cluster, "db").is_empty());
 }

@@ -11,7 +11,7 @@ use jaco_core::volumes::group::VolumeGroup;
 use jaco_core::volumes::tasks::{CopyTask, CopyWork, due};
 use jaco_testkit::builders::Cluster;
 
-use crate::support::Project;
+use crate::support::{Project, copies};
 
 const COMPOSE: &str = "services:
   db: {image: db, volumes: ['db:/db', 'wal:/wal']}
@@ -151,4 +151,12 @@ fn lost_volume_is_neither_used_nor_backed_up() {
     for node in cluster.state.nodes.clone().keys() {
         assert_eq!(work(&mut cluster, node), "");
     }
+}
+
+#[test]
+fn standby_interval_may_be_a_year() {
+    let (cluster, _) = copies::with_store("volumes: {db: {standby: 8784h}}", copies::COMPOSE);
+
+    let interval = cluster.state.deployments["shop"].spec().policies["db"].standby;
+    assert_eq!(interval.unwrap().as_secs(), 366 * 86_400);
 }

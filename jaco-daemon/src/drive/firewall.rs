@@ -10,7 +10,9 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::node::health::intervals::{
     FIREWALL_DEBOUNCE, FIREWALL_RETRY_AFTER, RESYNC_INTERVAL,
 };
-use jaco_core::node::network::firewall::{self, FirewallStep, LocalFirewallInputs, Ruleset};
+use jaco_core::node::network::firewall::{
+    self, FirewallBasis, FirewallStep, LocalFirewallInputs, Ruleset,
+};
 use jaco_core::node::network::forwarding::{AddressForward, forwards};
 use jaco_core::ports::{Firewall, HostError};
 
@@ -34,6 +36,8 @@ pub(super) struct FirewallLoop {
     pub(super) resync: Resync,
     /// The table that was last loaded and read back.
     pub(super) verified: Option<Ruleset>,
+    /// The inputs of that table.
+    pub(super) inputs: Option<(FirewallBasis, Vec<AddressForward>)>,
     /// True if another program may have changed the table since then.
     pub(super) is_suspect: bool,
     /// The forwards for which misdirected flows were last forgotten.
@@ -72,20 +76,22 @@ impl Reconciler for FirewallLoop {
 
         let local = self.member.local_rules(&self.configured);
         let hosts = self.hosts.addresses(state).await;
-        let Some(wanted) = firewall::desired(state, &local, |host| hosts.get(host).copied()) else {
+        let Some(basis) = FirewallBasis::of(state, &local, |host| hosts.get(host).copied()) else {
             return Ok(RESYNC_INTERVAL);
         };
-        let wanted = self.with_forwards(wanted, state);
-
-        if std::mem::take(&mut self.is_suspect) || self.verified.as_ref() != Some(&wanted) {
+        let inputs = (basis, forwards(state, &self.member.name));
+        if std::mem::take(&mut self.is_suspect) || self.inputs.as_ref() != Some(&inputs) {
+            let wanted = self.with_forwards(inputs.0.table(), state);
             let isolation = firewall::isolation(&self.load(&wanted).await);
             self.signals.set_isolation(isolation.clone());
             if let Isolation::Unavailable { reason, .. } = isolation {
                 self.verified = None;
+                self.inputs = None;
                 self.signals.isolated_at.send_replace(None);
                 return Err(HostError::Failed(reason));
             }
             self.verified = Some(wanted);
+            self.inputs = Some(inputs);
         }
 
         self.signals.isolated_at.send_replace(Some(state.index));

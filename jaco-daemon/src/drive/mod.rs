@@ -234,6 +234,7 @@ fn start_container_loops(
         signals: Arc::clone(&node.signals),
         resync: Resync::new(),
         verified: None,
+        inputs: None,
         facts: Arc::clone(&node.facts),
         is_suspect: true,
         redirected: None,
@@ -374,6 +375,7 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         dial: Arc::clone(&storage.link.dial),
         slots: volume_copies::WorkerSlots::new(&member.executor),
         overdue: Default::default(),
+        creating: Arc::default(),
     };
     supervisor.spawn_loop(member, volume_copies::CopyLoop::new(supervisor, copier));
 

@@ -47,7 +47,7 @@ impl dyn Executor {
     ) -> thread::Result<T> {
         let (sender, result) = oneshot::channel();
         self.spawn_blocking(Box::new(move || {
-            drop(sender.send(catch_unwind(AssertUnwindSafe(work))))
+            drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
         }));
 
         match result.await {

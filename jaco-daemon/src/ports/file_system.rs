@@ -61,6 +61,15 @@ impl dyn FileSystem {
         self.sync_parent(path)
     }
 
+    /// Removes a file so that no power loss brings it back.
+    pub(crate) fn remove_durably(&self, path: &Path) -> io::Result<()> {
+        self.remove(path)?;
+        match self.sync_parent(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            synced => synced,
+        }
+    }
+
     /// Makes the creation or removal of `path` survive a power loss.
     pub(crate) fn sync_parent(&self, path: &Path) -> io::Result<()> {
         path.parent()

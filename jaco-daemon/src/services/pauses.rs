@@ -295,6 +295,7 @@ mod tests {
     use jaco_core::volumes::OwnedVolume;
 
     use super::*;
+    use crate::ports::{HostFileSystem, TokioExecutor};
 
     /// A fake engine that fails some requests to resume a container before it complies.
     #[derive(Default)]

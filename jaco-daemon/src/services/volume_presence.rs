@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::ports::RuntimeError;
-use jaco_core::ports::volume_store::VolumeStore;
+use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{
     Presence, VolumeLedger, assigned, had_data_at, is_mount_point, is_recorded_missing, was_created,
 };
+use jaco_core::volumes::tasks::{IncomingVolume, incoming};
 use parking_lot::Mutex;
 
 use super::durable_file::DurableFile;
@@ -101,6 +102,24 @@ impl VolumePresence {
             }
         }
         Ok(None)
+    }
+
+    /// Lists the cluster's volumes, except for those that an unfinished transfer has created. An
+    /// apply would take such a volume for existing data.
+    pub(crate) async fn list_complete(&self) -> Result<Vec<LocalVolume>, RuntimeError> {
+        // A volume can be claimed or discarded during the listing.
+        let mut claims = self.locks.incoming.read(Clone::clone);
+        let mut volumes = self.store.list(&self.member.cluster).await?;
+        claims.extend(self.locks.incoming.read(Clone::clone));
+
+        let state = self.member.state();
+        volumes.retain(|volume| {
+            claims.get(&volume.name).is_none_or(|(owner, transfer)| {
+                incoming(&state, &self.member.name, (owner, &volume.name), *transfer)
+                    == IncomingVolume::Arrived
+            })
+        });
+        Ok(volumes)
     }
 
     /// Includes the directories of these volumes in their next check.

@@ -113,7 +113,7 @@ impl VolumeService {
                 partially restored volume");
             tokio::time::sleep(RETRY_AFTER).await;
         }
-        self.end_filling(name);
+        self.end_filling(name).await;
     }
 
     /// Returns the first of `volumes` that is being filled.
@@ -190,8 +190,15 @@ impl VolumeService {
             .map_err(VolumeError::Engine)
     }
 
-    fn end_filling(&self, name: &str) {
-        let _ = self.member.files.remove(&self.filling.join(name));
+    /// Lets containers start on a volume. A marker that came back after a power loss would have
+    /// the volume removed, with all that they have written.
+    async fn end_filling(&self, name: &str) {
+        let marker = self.filling.join(name);
+        while let Err(error) = self.member.files.remove_durably(&marker) {
+            tracing::warn!(subsystem = "runtime", volume = name, %error, "failed to unmark volume");
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+
         self.unfinished.send_modify(|unfinished| {
             unfinished.remove(name);
         });
@@ -212,16 +219,13 @@ impl VolumeService {
         }
 
         // A marked volume is removed after a crash. That is safe because it was empty.
-        let recorded = self
-            .member
-            .files
+        let files = &self.member.files;
+        files
             .create_directory(&self.filling)
-            .and_then(|()| {
-                self.member
-                    .files
-                    .write(&self.filling.join(&volume.engine_name), &[])
-            });
-        recorded.map_err(VolumeError::Marker)
+            .and_then(|()| files.sync_parent(&self.filling))
+            .and_then(|()| files.write(&self.filling.join(&volume.engine_name), &[]))
+            .and_then(|()| files.sync(&self.filling))
+            .map_err(VolumeError::Marker)
     }
 }
 
@@ -253,8 +257,8 @@ impl From<VolumeError> for String {
 impl NodeVolumes for VolumeService {
     async fn list(&self) -> Result<Vec<LocalVolume>, String> {
         let mut volumes = self
-            .store
-            .list(&self.member.cluster)
+            .presence
+            .list_complete()
             .await
             .map_err(VolumeError::Engine)?;
 
@@ -315,13 +319,13 @@ impl NodeVolumes for VolumeService {
 
         let _change = self.presence.begin_change(name);
         if let Err(reason) = self.begin_filling(&owned, &marked).await {
-            self.end_filling(name);
+            self.end_filling(name).await;
             return Err(reason.into());
         }
 
         let filled = self.store.fill(name, archive).await;
         match &filled {
-            Ok(()) => self.end_filling(name),
+            Ok(()) => self.end_filling(name).await,
             Err(_) => {
                 let _removal = self.presence.begin_removal(&owned);
                 self.discard(name).await;

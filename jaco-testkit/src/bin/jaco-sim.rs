@@ -1,84 +1,179 @@
-//! Runs the simulation for many seeds or many hours, and prints one result row like `make soak`.
+//! Runs the simulation for many seeds or many hours, and prints a verdict for each kind of fault.
 
+use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
-use std::time::Instant;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 use clap::Parser;
-use jaco_testkit::sim;
+use jaco_testkit::sim::{self, FaultKind, Run};
+use parking_lot::Mutex;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
 
-/// Run the cluster simulation
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Run real daemons on simulated hosts under faults
 #[derive(Parser)]
 struct Args {
     /// The number of seeds; default: 1000, or 1 with `--hours`
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Run each cluster for this many simulated hours instead of a few minutes
+    /// Run only the seeds that have this kind of fault
     #[arg(long)]
+    fault: Option<FaultKind>,
+    /// Run each cluster for this many simulated hours instead of a minute
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     hours: Option<u64>,
+    /// Stop after the first seed that fails
+    #[arg(long)]
+    fail_fast: bool,
+    /// Run one seed, and print its faults, its log entries and the logs of its daemons
+    #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from", "fault"])]
+    replay: Option<u64>,
+}
+
+/// The sum of the runs with one kind of fault.
+#[derive(Default)]
+struct Tally {
+    seeds: u64,
+    failures: u64,
+    entries: usize,
+    /// Independent of the order of seeds, so that two builds can be compared.
+    states: u64,
+    slowest: Duration,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+impl Tally {
+    fn add(&mut self, result: &Result<Run, String>) {
+        self.seeds += 1;
+        let Ok(run) = result else {
+            self.failures += 1;
+            return;
+        };
+
+        self.entries += run.entries;
+        self.states ^= run.state;
+        self.slowest = self.slowest.max(run.converged_after);
+        for (event, count) in &run.counts {
+            *self.counts.entry(event).or_default() += count;
+        }
+    }
+}
+
+/// The time in a replay's log: simulated seconds.
+#[derive(Default)]
+struct SimulatedTime(OnceLock<tokio::time::Instant>);
+
+impl FormatTime for SimulatedTime {
+    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let elapsed = self.0.get_or_init(tokio::time::Instant::now).elapsed();
+        write!(writer, "{:8.3}", elapsed.as_secs_f64())
+    }
 }
 
 fn main() -> ExitCode {
-    let args = Args::parse();
-    let rounds = args.seeds.unwrap_or(args.hours.map_or(1_000, |_| 1));
-    let start = Instant::now();
-    let next = AtomicU64::new(args.from);
-    let failures = AtomicU64::new(0);
-    // The fingerprint does not depend on the order of seeds, so two builds can be compared.
-    let states = AtomicU64::new(0);
-    let workers = thread::available_parallelism().map_or(1, NonZero::get);
-    thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= args.from + rounds {
-                        return;
-                    }
-                    match run(seed, args.hours) {
-                        Ok(state) => drop(states.fetch_xor(state, Ordering::Relaxed)),
-                        Err(why) => {
-                            failures.fetch_add(1, Ordering::Relaxed);
-                            println!("JACO_SIM_SEED={seed}: {why}");
-                        }
-                    }
-                }
-            });
-        }
-    });
-    let failures = failures.into_inner();
-    let (seconds, states) = (start.elapsed().as_secs_f64(), states.into_inner());
-    match args.hours {
-        None => println!(
-            "soak simulation rounds={rounds} failures={failures} seeds_per_s={:.1} \
-             states={states:016x}",
-            rounds as f64 / seconds
-        ),
-        Some(hours) => println!(
-            "soak simulated_days rounds={rounds} failures={failures} hours={hours} \
-             took_s={seconds:.0} states={states:016x}"
-        ),
+    let mut args = Args::parse();
+    if let Some(seed) = args.replay {
+        args.from = seed;
+        args.seeds = Some(1);
+        tracing_subscriber::fmt()
+            .with_max_level(tracing::Level::DEBUG)
+            .with_timer(SimulatedTime::default())
+            .with_target(false)
+            .with_ansi(false)
+            .init();
     }
-    match failures {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
-    }
+
+    let started_at = Instant::now();
+    let (total, by_kind) = run_seeds(&args);
+    print_verdicts(&total, &by_kind);
+
+    let Tally {
+        seeds,
+        failures,
+        states,
+        ..
+    } = total;
+    let seconds = started_at.elapsed().as_secs_f64();
+    let (name, pace) = match args.hours {
+        None => (
+            "simulation",
+            format!("seeds_per_s={:.1}", seeds as f64 / seconds),
+        ),
+        Some(hours) => (
+            "simulated_days",
+            format!("hours={hours} took_s={seconds:.0}"),
+        ),
+    };
+    println!("soak {name} rounds={seeds} failures={failures} {pace} states={states:016x}");
+    ExitCode::from(u8::from(failures > 0 || seeds == 0))
 }
 
-/// Runs one seed and returns the fingerprint of its final state.
-fn run(seed: u64, hours: Option<u64>) -> Result<u64, String> {
-    let Some(hours) = hours else {
-        return Ok(sim::run(seed)?.state);
-    };
-    let days = sim::days(seed, hours)?;
-    println!(
-        "seed {seed}: {} entries, {} leaders; size of the state by hour: {:?}",
-        days.entries, days.terms, days.sizes
+fn run_seeds(args: &Args) -> (Tally, BTreeMap<FaultKind, Tally>) {
+    let count = args.seeds.unwrap_or(args.hours.map_or(1_000, |_| 1));
+    let is_chosen = |seed: &u64| args.fault.is_none_or(|kind| kind == FaultKind::of(*seed));
+    let seeds = Mutex::new(
+        (args.from..=u64::MAX)
+            .filter(is_chosen)
+            .take(count as usize),
     );
-    Ok(days.state)
+    let total = Mutex::new(Tally::default());
+    let by_kind: Mutex<BTreeMap<FaultKind, Tally>> = Mutex::default();
+
+    let next = || {
+        seeds
+            .lock()
+            .next()
+            .filter(|_| !args.fail_fast || total.lock().failures == 0)
+    };
+    let work = || {
+        while let Some(seed) = next() {
+            let result = args
+                .hours
+                .map_or_else(|| sim::run(seed), |hours| sim::days(seed, hours));
+            if let Err(broken) = &result {
+                println!("JACO_SIM_SEED={seed}: {broken}");
+            }
+            total.lock().add(&result);
+            by_kind
+                .lock()
+                .entry(FaultKind::of(seed))
+                .or_default()
+                .add(&result);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
+            scope.spawn(work);
+        }
+    });
+    (total.into_inner(), by_kind.into_inner())
+}
+
+fn print_verdicts(total: &Tally, by_kind: &BTreeMap<FaultKind, Tally>) {
+    println!("FAULT          SEEDS  FAULTS   ENTRIES  CONVERGED WITHIN  VERDICT");
+    for (kind, tally) in by_kind {
+        let Tally { seeds, entries, .. } = tally;
+        let faults = tally.counts.get("faults").unwrap_or(&0);
+        let seconds = tally.slowest.as_secs();
+        let verdict = match tally.failures {
+            0 => "passed".to_owned(),
+            failures => format!("FAILED in {failures}"),
+        };
+        println!("{kind:13}{seeds:7}{faults:8}{entries:10}{seconds:16} s  {verdict}");
+    }
+
+    let counts = total
+        .counts
+        .iter()
+        .map(|(event, count)| format!("{count} {event}"));
+    println!("{}", Vec::from_iter(counts).join(", "));
 }

@@ -12,24 +12,19 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::error::Error;
-use jaco_core::id::{ClusterId, DeploymentName, ReplicaId, ServiceName};
-use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter, SegmentUpdate};
+use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
-use jaco_core::ports::container_logs::LogLine;
+use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::mailer::Mail;
-use jaco_core::ports::volume_copies::{
-    FileCall, RepositoryFiles, VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts,
-};
+use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::ports::volume_guard::VolumeGuard;
-use jaco_core::ports::volume_store::LocalVolume;
 use jaco_core::ports::webhook::WebhookReply;
 use jaco_core::ports::{
-    BackupStore, BackupStoreError, ContainerExec, HostError, LogArchive, Mailer, Measured, Meter,
-    Probe, RuntimeError, SystemProbe, VolumeStore, Webhook,
+    BackupStore, BackupStoreError, ContainerExec, ContainerLogs, HostError, Mailer, Measured,
+    Meter, Probe, RuntimeError, SystemProbe, Webhook,
 };
 use jaco_core::trace::TraceParent;
 use jaco_core::volumes::OwnedVolume;
@@ -38,7 +33,7 @@ use tracing::Span;
 
 pub(super) const UNSUPPORTED: &str = "a fake machine does not support this";
 
-pub(super) struct Absent;
+pub(crate) struct Absent;
 
 fn refused() -> RuntimeError {
     RuntimeError::Refused(UNSUPPORTED.to_owned())
@@ -57,83 +52,9 @@ impl ContainerExec for Absent {
 }
 
 #[async_trait]
-impl LogArchive for Absent {
-    async fn segments(&self, _: &SegmentFilter) -> io::Result<Vec<LogSegment>> {
-        Ok(Vec::new())
-    }
-
-    async fn lines(&self, _: &str) -> io::Result<Option<Vec<LogLine>>> {
-        Ok(None)
-    }
-
-    async fn append(&self, _: SegmentUpdate) -> io::Result<()> {
-        Err(io::Error::other(UNSUPPORTED))
-    }
-
-    async fn remove(&self, _: &str) -> io::Result<()> {
-        Err(io::Error::other(UNSUPPORTED))
-    }
-
-    async fn rescan(&self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-#[async_trait]
-impl VolumeStore for Absent {
-    async fn list(&self, _: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError> {
-        Ok(Vec::new())
-    }
-
-    async fn read(&self, _: &str) -> Result<Box<dyn Archive>, RuntimeError> {
+impl ContainerLogs for Absent {
+    async fn open(&self, _: &ReplicaId, _: &LogOptions) -> Result<Box<dyn LogLines>, RuntimeError> {
         Err(refused())
-    }
-
-    async fn is_empty(&self, _: &VolumeSpec) -> Result<bool, RuntimeError> {
-        Err(refused())
-    }
-
-    async fn fill(&self, _: &str, _: Box<dyn Archive>) -> Result<(), RuntimeError> {
-        Err(refused())
-    }
-
-    async fn remove_volume(&self, _: &str) -> Result<(), RuntimeError> {
-        Err(refused())
-    }
-
-    async fn pause(&self, _: &ReplicaId, _: bool) -> Result<(), RuntimeError> {
-        Err(refused())
-    }
-
-    async fn close_all(&self) -> Result<(), RuntimeError> {
-        Ok(())
-    }
-}
-
-#[async_trait]
-impl VolumeHelpers for Absent {
-    async fn worker(&self, _: &WorkerMounts) -> Result<Box<dyn VolumeWorker>, RuntimeError> {
-        Err(refused())
-    }
-
-    fn scratch(&self, volume: &VolumeSpec) -> VolumeSpec {
-        volume.clone()
-    }
-
-    async fn check(&self, _: &str, _: &VolumeCheck) -> Result<(i64, String), RuntimeError> {
-        Err(refused())
-    }
-
-    async fn is_in_use(&self, _: &str) -> Result<bool, RuntimeError> {
-        Err(refused())
-    }
-
-    async fn discard(&self, _: &str) -> Result<(), RuntimeError> {
-        Err(refused())
-    }
-
-    fn uptime(&self) -> Result<Duration, RuntimeError> {
-        Ok(Duration::from_secs(86_400))
     }
 }
 

@@ -38,6 +38,11 @@ impl FakeLogs {
         self.logs.lock().entry(replica.clone()).or_default();
     }
 
+    /// Deletes the log of a container that was removed.
+    pub fn delete(&self, replica: &ReplicaId) {
+        self.logs.lock().remove(replica);
+    }
+
     /// Appends a line to a replica's log.
     pub fn write(&self, replica: &ReplicaId, stderr: bool, text: &str) {
         let line = LogLine {

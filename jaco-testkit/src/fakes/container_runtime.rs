@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use futures::channel::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use jaco_core::cluster::node::Engine;
+use jaco_core::hash::sha256_hex;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
-use jaco_core::manifest::host_access::Granted;
-use jaco_core::manifest::spec::{Healthcheck, Resources, VolumeSpec};
+use jaco_core::manifest::spec::{Healthcheck, Resources};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::node::network::bridges::CLUSTER_LABEL;
 use jaco_core::ports::container_runtime::{
@@ -19,10 +19,10 @@ use jaco_core::ports::container_runtime::{
 };
 use jaco_core::ports::{Clock, ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
-use jaco_core::volumes::ownership::is_own;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::images::{Behaviour, Images};
+use super::volumes::FakeVolumes;
 
 /// The small, constant usage that every container reports.
 const IDLE: Counters = Counters {
@@ -32,6 +32,7 @@ const IDLE: Counters = Counters {
 
 /// The engine of one node. The test triggers all container events and supplies the clock.
 pub struct FakeRuntime {
+    pub volumes: Arc<FakeVolumes>,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
 }
@@ -42,14 +43,12 @@ struct State {
     capacity: Resources,
     images: Images,
     containers: BTreeMap<String, Container>,
-    /// The owner labels of each volume, by engine name.
-    volumes: BTreeMap<String, BTreeMap<String, String>>,
     watchers: Vec<(ClusterId, UnboundedSender<()>)>,
     made: u64,
 }
 
 struct Container {
-    request: ContainerRequest,
+    request: Arc<ContainerRequest>,
     status: ContainerStatus,
     health: Option<HealthStatus>,
     started_at: Option<Timestamp>,
@@ -70,6 +69,7 @@ impl FakeRuntime {
             ..State::default()
         };
         Self {
+            volumes: Arc::new(FakeVolumes::new(Arc::clone(&clock))),
             clock,
             state: Mutex::new(state),
         }
@@ -131,6 +131,99 @@ impl FakeRuntime {
     /// Returns all pull attempts in order, including failed ones.
     pub fn pulls(&self) -> Vec<String> {
         self.state.lock().images.pulls.clone()
+    }
+
+    /// Creates a container without starting it, unless it already runs. Returns its ID.
+    pub fn create(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
+        let origin = format!(
+            "{} {} {}",
+            request.name,
+            self.next_number(),
+            self.clock.now()
+        );
+        let id = sha256_hex(origin.as_bytes());
+        let mut state = self.engine()?;
+        if let Some(running) = state.remove_stale_container(request)? {
+            return Ok(running);
+        }
+
+        for volume in request.volumes.values() {
+            self.volumes.ensure(volume, request.granted)?;
+        }
+        state.images.behaviour(&request.spec.image)?;
+        state.check_network(&request.network)?;
+
+        state
+            .containers
+            .insert(id.clone(), Container::created(request));
+        Ok(id)
+    }
+
+    /// Starts a container that was created. Returns false if it had been started before.
+    pub fn launch(&self, id: &str) -> Result<bool, RuntimeError> {
+        let state = &mut *self.engine()?;
+        let missing = || RuntimeError::Refused(format!("No such container: {id}"));
+        let container = state.containers.get_mut(id).ok_or_else(missing)?;
+        if container.status != ContainerStatus::Created {
+            return Ok(false);
+        }
+
+        let behaviour = state.images.behaviour(&container.request.spec.image)?;
+        let outcome = container.start(&behaviour, self.clock.now());
+        state.wake(id);
+        outcome.map(|()| true)
+    }
+
+    /// Returns the status of a container, even during an outage.
+    pub fn status(&self, id: &str) -> Option<ContainerStatus> {
+        Some(self.state.lock().containers.get(id)?.status)
+    }
+
+    /// Returns the containers that are running or paused, by ID, even during an outage.
+    pub fn processes(&self) -> BTreeMap<String, Arc<ContainerRequest>> {
+        let state = self.state.lock();
+        state
+            .containers
+            .iter()
+            .filter(|(_, container)| has_process(container.status))
+            .map(|(id, container)| (id.clone(), Arc::clone(&container.request)))
+            .collect()
+    }
+
+    /// Pauses or resumes a replica's container, if it has a process.
+    pub fn set_paused(&self, replica: &str, is_paused: bool) {
+        let id = self.state.lock().id_of(replica);
+        if id.and_then(|id| self.status(&id)).is_some_and(has_process) {
+            let status = if is_paused {
+                ContainerStatus::Paused
+            } else {
+                ContainerStatus::Running
+            };
+            self.change(replica, |container| container.status = status);
+        }
+    }
+
+    pub(super) fn reachable_volumes(&self) -> Result<&Arc<FakeVolumes>, RuntimeError> {
+        self.engine().map(|_| &self.volumes)
+    }
+
+    /// Returns the statuses of the containers that mount a volume.
+    pub(super) fn statuses_on(&self, name: &str) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        let state = self.engine()?;
+        let users = state.containers.values().filter(|container| {
+            container
+                .request
+                .volumes
+                .values()
+                .any(|volume| volume.engine_name == name)
+        });
+        Ok(users.map(|container| container.status).collect())
+    }
+
+    pub(super) fn next_number(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.made += 1;
+        state.made
     }
 
     fn change(&self, replica: &str, change: impl FnOnce(&mut Container)) {
@@ -236,22 +329,9 @@ impl ContainerRuntime for FakeRuntime {
     }
 
     async fn start(&self, request: &ContainerRequest) -> Result<String, RuntimeError> {
-        let now = self.clock.now();
-        let mut state = self.engine()?;
-        if let Some(running) = state.remove_stale_container(request)? {
-            return Ok(running);
-        }
-        for volume in request.volumes.values() {
-            state.ensure_volume(volume, request.granted)?;
-        }
-        let behaviour = state.images.behaviour(&request.spec.image)?;
-        state.check_network(&request.network)?;
-        state.made += 1;
-        let id = format!("{:064x}", state.made);
-        let (container, outcome) = Container::started(request, &behaviour, now);
-        state.containers.insert(id.clone(), container);
-        state.wake(&id);
-        outcome.map(|()| id)
+        let id = self.create(request)?;
+        self.launch(&id)?;
+        Ok(id)
     }
 
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError> {
@@ -303,12 +383,12 @@ impl State {
         let same = |key: &str| request.labels.get(key) == there.request.labels.get(key);
         let ours = same(CLUSTER_LABEL) && same("jaco.replica_id");
         match (ours, there.status) {
-            (true, ContainerStatus::Running)
+            (true, ContainerStatus::Running | ContainerStatus::Paused)
                 if same("jaco.spec_hash") && same("jaco.generation") =>
             {
                 Ok(Some(id))
             }
-            (true, status) if status != ContainerStatus::Running => {
+            (true, status) if !has_process(status) => {
                 self.drop_container(&id);
                 Ok(None)
             }
@@ -339,20 +419,6 @@ impl State {
         Err(RuntimeError::Refused(format!("No such container: {other}")))
     }
 
-    fn ensure_volume(&mut self, spec: &VolumeSpec, granted: Granted) -> Result<(), RuntimeError> {
-        let name = &spec.engine_name;
-        match self.volumes.get(name) {
-            Some(_) if spec.external => Ok(()),
-            Some(labels) if is_own(spec, labels, granted) => Ok(()),
-            Some(_) => Err(RuntimeError::VolumeNotOwned(name.clone())),
-            None if spec.external => Err(RuntimeError::ExternalVolumeMissing(name.clone())),
-            None => {
-                self.volumes.insert(name.clone(), spec.labels.clone());
-                Ok(())
-            }
-        }
-    }
-
     fn drop_container(&mut self, id: &str) {
         self.wake(id);
         self.containers.remove(id);
@@ -369,39 +435,47 @@ impl State {
     }
 }
 
+pub(super) fn has_process(status: ContainerStatus) -> bool {
+    matches!(status, ContainerStatus::Running | ContainerStatus::Paused)
+}
+
 impl Container {
-    fn started(
-        request: &ContainerRequest,
-        behaviour: &Behaviour,
-        now: Timestamp,
-    ) -> (Self, Result<(), RuntimeError>) {
-        let checked = matches!(request.spec.healthcheck, Some(Healthcheck::Test { .. }));
-        let mut container = Self {
-            request: request.clone(),
-            status: ContainerStatus::Running,
-            health: checked.then_some(HealthStatus::Starting),
-            started_at: Some(now),
+    fn created(request: &ContainerRequest) -> Self {
+        Self {
+            request: Arc::new(request.clone()),
+            status: ContainerStatus::Created,
+            health: None,
+            started_at: None,
             finished_at: None,
             exit_code: 0,
             oom_killed: false,
             error: String::new(),
-        };
-        match behaviour {
-            Behaviour::Runs => {}
-            Behaviour::Ends(status) => container.end(*status, now),
-            Behaviour::CannotStart(reason) => {
-                container.status = ContainerStatus::Created;
-                container.started_at = None;
-                container.exit_code = 127;
-                container.error.clone_from(reason);
-                return (container, Err(RuntimeError::Refused(reason.clone())));
-            }
         }
-        (container, Ok(()))
+    }
+
+    fn start(&mut self, behaviour: &Behaviour, now: Timestamp) -> Result<(), RuntimeError> {
+        if let Behaviour::CannotStart(reason) = behaviour {
+            self.exit_code = 127;
+            self.error.clone_from(reason);
+            return Err(RuntimeError::Refused(reason.clone()));
+        }
+
+        let is_checked = matches!(
+            self.request.spec.healthcheck,
+            Some(Healthcheck::Test { .. })
+        );
+        self.health = is_checked.then_some(HealthStatus::Starting);
+        self.status = ContainerStatus::Running;
+        self.started_at = Some(now);
+
+        if let Behaviour::Ends(status) = behaviour {
+            self.end(*status, now);
+        }
+        Ok(())
     }
 
     fn end(&mut self, status: i64, now: Timestamp) {
-        if self.status == ContainerStatus::Running {
+        if has_process(self.status) {
             self.status = ContainerStatus::Exited;
             self.finished_at = Some(now);
             self.exit_code = status;

@@ -26,12 +26,19 @@ struct State {
     chains: BTreeSet<EngineChain>,
 }
 
+impl FakeHost {
+    /// Clears the kernel's tables, as a reboot does.
+    pub fn reset(&self) {
+        *self.0.lock() = State::default();
+    }
+}
+
 #[async_trait]
 impl Mesh for FakeHost {
-    async fn ensure(&self, _address: Ipv4Addr) -> Result<MeshEnd, HostError> {
+    async fn ensure(&self, address: Ipv4Addr) -> Result<MeshEnd, HostError> {
         self.0.lock().up = true;
         Ok(MeshEnd {
-            public_key: MeshKey([7; 32]),
+            public_key: MeshKey([address.octets()[3]; 32]),
             port: 51820,
             backend: MeshBackend::Userspace,
         })
@@ -52,6 +59,14 @@ impl Mesh for FakeHost {
 
     async fn remove(&self, key: MeshKey) -> Result<(), HostError> {
         self.0.lock().peers.remove(&key);
+        Ok(())
+    }
+
+    async fn delete(&self) -> Result<(), HostError> {
+        let mut state = self.0.lock();
+        state.up = false;
+        state.peers.clear();
+        state.routes.clear();
         Ok(())
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Images {
     registry: BTreeMap<String, Result<String, String>>,
     /// The names under which images were pulled or loaded.
     local: BTreeSet<String>,
+    /// The digest of each pulled image, even if it was pulled by its tag.
+    pulled: BTreeMap<String, String>,
     pub(super) pulls: Vec<String>,
 }
 
@@ -67,6 +69,7 @@ impl Images {
             let reason = format!("manifest for {image} not found");
             return Err(RuntimeError::Pull(reason));
         }
+        self.pulled.insert(image.to_owned(), digest);
         self.local.insert(image.to_owned());
         Ok(())
     }
@@ -84,7 +87,7 @@ impl Images {
             let read = Reference::parse(name);
             let repository = &read.repository;
             let tag = read.tag.iter().filter(|_| read.digest.is_none());
-            let digest = read.digest.iter();
+            let digest = self.pulled.get(name).or(read.digest.as_ref()).into_iter();
             let users = users.iter().filter(|(image, _)| image == name);
             LocalImage {
                 id: format!("sha256:{}", sha256_hex(name.as_bytes())),

@@ -1,5 +1,7 @@
 //! Keys and certificates without cryptography.
 
+use std::time::Duration;
+
 use jaco_core::hash::sha256_hex;
 use jaco_core::ports::node_pki::{CertifiedKey, SuccessorCa};
 use jaco_core::ports::{Keyring, NodePki, PkiError, SealError, Sealer};
@@ -54,7 +56,9 @@ impl NodePki for FakePki {
     }
 
     fn validity(&self, _: &str) -> Result<(Timestamp, Timestamp), PkiError> {
-        Ok((Timestamp(0), Timestamp(u64::MAX)))
+        // A longer life would be a reason to renew them.
+        let start = Timestamp(u64::MAX / 2);
+        Ok((start, start + Duration::from_secs(30 * 86_400)))
     }
 
     fn new_ca(&self, _: &str, current: CertifiedKey<'_>) -> Result<SuccessorCa, PkiError> {

@@ -31,17 +31,19 @@ use parking_lot::Mutex;
 
 use super::absent::{Absent, UNSUPPORTED};
 use super::cryptography::FakeCryptography;
+use super::log_archive::FakeLogArchive;
 use super::{
     FakeAuthority, FakeBlobStore, FakeBridges, FakeConsensus, FakeDisk, FakeDns, FakeHost, FakeIds,
     FakeIngress, FakeLogs, FakeLookup, FakePki, FakeRuntime, FakeWeb, TokioClock,
 };
 
 /// A host whose containers, network and log are in memory and outlive its daemons. Clones share
-/// them. It has no peers, volume contents, backups, `exec` or notifications.
+/// them. It has no peers, guard, backups, `exec` or notifications.
 #[derive(Clone)]
 pub struct FakeMachine {
     pub runtime: Arc<FakeRuntime>,
     pub logs: Arc<FakeLogs>,
+    pub log_archive: Arc<FakeLogArchive>,
     pub bridges: Arc<FakeBridges>,
     pub network: Arc<FakeHost>,
     pub dns: Arc<FakeDns>,
@@ -57,25 +59,29 @@ pub struct FakeMachine {
 impl Default for FakeMachine {
     fn default() -> Self {
         let start = Timestamp::parse("2026-01-01T00:00:00Z").expect("the time is valid");
-        let clock: Arc<dyn Clock> = Arc::new(TokioClock::starting_at(start));
+        Self::new(Arc::new(TokioClock::starting_at(start)), 1)
+    }
+}
 
+impl FakeMachine {
+    /// Creates a machine whose random values derive from `seed`.
+    pub fn new(clock: Arc<dyn Clock>, seed: u64) -> Self {
         Self {
             runtime: Arc::new(FakeRuntime::new(Arc::clone(&clock))),
             logs: Arc::new(FakeLogs::new(Arc::clone(&clock))),
+            log_archive: Arc::default(),
             bridges: Arc::default(),
             network: Arc::default(),
             dns: Arc::default(),
             ingress: Arc::default(),
             disk: Arc::default(),
             clock,
-            ids: Arc::new(FakeIds::seeded(1)),
+            ids: Arc::new(FakeIds::seeded(seed)),
             blobs: Arc::default(),
             log: Arc::default(),
         }
     }
-}
 
-impl FakeMachine {
     /// Returns the configuration of `node-1`, with all its files below `directory`.
     pub fn config(directory: &Path) -> Config {
         let environment = HostEnvironment {
@@ -240,9 +246,14 @@ impl NodeAdapters for FakeMachine {
                 Arc::clone(&self.runtime) as _,
                 absent(),
                 Arc::clone(&self.logs) as _,
+                Arc::clone(&self.log_archive) as _,
+            ),
+            VolumePorts::new(
+                Arc::clone(&self.runtime) as _,
+                Arc::clone(&self.runtime) as _,
+                absent(),
                 absent(),
             ),
-            VolumePorts::new(absent(), absent(), absent(), absent()),
             NetworkPorts::new(
                 Arc::clone(&self.bridges) as _,
                 host(),

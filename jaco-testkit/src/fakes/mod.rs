@@ -1,7 +1,7 @@
 //! Deterministic in-memory implementations of the ports. They pass the same contract suites as the
 //! real adapters.
 
-mod absent;
+pub(crate) mod absent;
 pub mod bridge_networks;
 pub mod certificate_authority;
 pub mod clock;
@@ -10,13 +10,21 @@ pub mod container_logs;
 pub mod container_runtime;
 mod cryptography;
 pub mod dns_responder;
+mod file_system;
 pub mod host_network;
 pub mod ids;
 mod images;
 pub mod ingress_proxy;
 pub mod keys;
+mod log_archive;
 mod machine;
+mod remote_node;
+mod repository_files;
+mod snapshots;
 pub mod storage;
+mod volume_store;
+mod volume_worker;
+mod volumes;
 pub mod web;
 
 pub use bridge_networks::FakeBridges;
@@ -26,11 +34,18 @@ pub use consensus::FakeConsensus;
 pub use container_logs::FakeLogs;
 pub use container_runtime::FakeRuntime;
 pub use dns_responder::FakeDns;
+pub use file_system::FakeFileSystem;
 pub use host_network::FakeHost;
 pub use ids::FakeIds;
 pub use images::Behaviour;
 pub use ingress_proxy::FakeIngress;
 pub use keys::{FakeKeyring, FakePki};
+pub use log_archive::FakeLogArchive;
 pub use machine::FakeMachine;
+pub use remote_node::{FakeRemoteNode, NodeLink, ServedNode};
+pub use repository_files::FakeRepositories;
+pub use snapshots::FakeSnapshot;
 pub use storage::{FakeBackupStore, FakeBlobStore, FakeDisk};
+pub use volume_store::FakeArchive;
+pub use volumes::FakeVolumes;
 pub use web::{FakeLookup, FakeWeb};

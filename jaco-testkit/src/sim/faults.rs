@@ -1,201 +1,235 @@
-//! Injects faults and client requests into the simulation, and heals the faults at the end.
+//! The kinds of fault, and how each is injected.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_core::cluster::Command;
-use jaco_core::cluster::rollout::{Rollout, RolloutStatus};
-use jaco_core::cluster::volumes::VolumeId;
+use clap::ValueEnum;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::clock::SKEWS;
-use super::raft::Id;
-use super::rule::Broken;
-use super::simulation::Simulation;
-use super::workload::Workload;
-use crate::builders::new_node;
+use super::cluster::SimCluster;
+use super::manifests::SimContainer;
+use super::world::dice::Dice;
+use super::world::host::{CrashKind, CrashPoint, DurableStep, SimHost};
 
-/// The number of steps within which a healthy cluster agrees on a leader.
-const ELECTED_WITHIN: u64 = 50;
+/// The kind of fault that a run has. The seed determines it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// A daemon is killed after a durable step, or restarts cleanly
+    Crashes,
+    /// A host loses power after a durable step, and with it all that was not synced
+    PowerLosses,
+    /// A disk is full or slow
+    Disks,
+    /// A daemon is frozen
+    Freezes,
+    /// A clock steps or drifts
+    Clocks,
+    /// A host is cut off from one or all others, in one or both directions
+    Partitions,
+    /// Messages are late, lost, duplicated and reordered
+    Messages,
+    /// An engine is slow, hung, dead, restarted or flaky
+    Engines,
+    /// Volumes vanish from their host
+    LostVolumes,
+    /// All of the others together
+    Mixed,
+}
 
-impl Simulation {
-    /// Injects a fault or a request with some probability.
-    pub(super) fn disturb(&mut self) {
-        let id = self.random.below(self.nodes.len());
-        match self.random.below(160) {
-            0 if self.nodes[id].up => self.nodes[id].crash(&mut self.random),
-            1..=3 if !self.nodes[id].up && !self.nodes[id].is_disk_full => self.restart(id),
-            4 => self.isolate(id),
-            5..=7 => self.network.apart.clear(),
-            8..=14 => {
-                let command = self.workload.declare(&mut self.random);
-                self.propose(command);
+impl FaultKind {
+    /// Returns the kind of a seed: its last digit is the position in the list.
+    pub fn of(seed: u64) -> Self {
+        let all = Self::value_variants();
+        all[seed as usize % all.len()]
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+/// Injects one fault, and returns when it has ended.
+pub(crate) async fn inject(cluster: &SimCluster, mut kind: FaultKind) {
+    let dice = &cluster.dice;
+    while kind == FaultKind::Mixed {
+        kind = *dice.pick(FaultKind::value_variants());
+    }
+
+    let host = choose_host(cluster);
+    if host.machine.runtime.volumes.names().len() > 1 && dice.one_in(2) {
+        // Copies are short, so few faults would begin in the middle of one by chance.
+        let jobs = async {
+            for _ in 0..=dice.below(10) {
+                host.job_ended.notified().await;
             }
-            15 | 16 => {
-                let command = Workload::change(&mut self.random);
-                self.propose(command);
-            }
-            17 | 18 => self.join_or_leave(id),
-            19 => self.drain(id, true),
-            20 | 21 => self.drain(id, false),
-            22 => {
-                let now = self.now(id);
-                self.nodes[id].stop_engine(now, &mut self.random);
-            }
-            23..=25 => self.nodes[id].start_engine(),
-            26 => self.skew(id),
-            27 => self.nodes[id].engine.slowness = [1, 1, 3, 10, 40][self.random.below(5)],
-            28 => self.nodes[id].is_disk_full = true,
-            29..=31 => self.nodes[id].is_disk_full = false,
-            32 | 33 => self.leap(),
-            34 => self.accept_losses(),
-            _ => {}
-        }
-    }
-
-    /// Temporarily sets a leader's clock an hour ahead.
-    fn leap(&mut self) {
-        if let Some(leader) = self.some_leader() {
-            self.nodes[leader].clock.leap(self.step);
-        }
-    }
-
-    fn restart(&mut self, id: Id) {
-        let (step, members) = (self.step, self.nodes.len());
-        self.nodes[id].restart(step, members, &self.ledger);
-    }
-
-    fn isolate(&mut self, id: Id) {
-        let others = (0..self.nodes.len()).filter(|other| *other != id);
-        let pairs = others.map(|other| (id.min(other), id.max(other)));
-        self.network.apart.extend(pairs);
-    }
-
-    fn skew(&mut self, id: Id) {
-        let most = SKEWS[self.random.below(SKEWS.len())];
-        let ahead = self.random.below(most) as u64;
-        self.nodes[id].clock.ahead = Duration::from_millis(ahead);
-    }
-
-    fn drain(&mut self, id: Id, drain: bool) {
-        let node = self.nodes[id].name.clone();
-        self.propose(Command::NodeDrain { node, drain });
-    }
-
-    /// Joins a host that is not a member, or removes a member, by force if it has data.
-    fn join_or_leave(&mut self, id: Id) {
-        let name = self.nodes[id].name.clone();
-        let newest = self.nodes.iter().max_by_key(|node| node.state.index);
-        let is_member = newest.is_some_and(|node| node.state.nodes.contains_key(&name));
-        if is_member {
-            let (node, force) = (name, true);
-            self.propose(Command::NodeRemove {
-                node,
-                force,
-                is_compromised: false,
-            });
-            return;
-        }
-        self.tokens += 1;
-        let hash = format!("token-{}", self.tokens);
-        let ttl = Duration::from_secs(60);
-        self.propose(Command::JoinTokenIssue {
-            hash: hash.clone(),
-            node: None,
-            sans: Vec::new(),
-            ttl,
-        });
-        self.propose(Command::NodeJoin {
-            token_hash: hash,
-            node: new_node(name.as_str()),
-        });
-    }
-
-    /// Sends a client's command to a leader, which can be a stale one.
-    fn propose(&mut self, command: Command) {
-        if let Some(leader) = self.some_leader() {
-            self.append(leader, command);
-        }
-    }
-
-    /// Reapplies deployments that are paused because they have no healthy revision to return to.
-    pub(super) fn try_again(&mut self) {
-        let states = self.nodes.iter().map(|node| &node.state);
-        let newest = states.max_by_key(|state| state.index);
-        let deployments = newest
-            .into_iter()
-            .flat_map(|state| state.deployments.values());
-        let waits =
-            |rollout: &Rollout| rollout.status == RolloutStatus::Paused && rollout.from == 0;
-        let waiting = deployments.filter(|d| !d.deleting && d.rollouts.values().any(waits));
-        let again = waiting.map(|deployment| Command::Apply {
-            bundle: Arc::clone(&deployment.revision().bundle),
-            spec: Arc::clone(deployment.spec()),
-            privileged: false,
-        });
-        for command in again.collect::<Vec<_>>() {
-            self.propose(command);
-        }
-    }
-
-    /// Accepts the loss of each volume of a removed node, as an operator would.
-    pub(super) fn accept_losses(&mut self) {
-        let states = self.nodes.iter().map(|node| &node.state);
-        let Some(state) = states.max_by_key(|state| state.index) else {
-            return;
         };
+        let _ = timeout(Duration::from_secs(8), jobs).await;
+    }
 
-        let mut commands = Vec::new();
-        for (deployment, records) in &state.volume_copies.records {
-            let lost = records
-                .iter()
-                .filter(|(_, record)| record.lost_with.is_some());
-            for (volume, _) in lost {
-                let Some(node) = state.nodes.keys().next() else {
-                    return;
-                };
-                let id = VolumeId {
-                    deployment: deployment.clone(),
-                    volume: volume.clone(),
-                    node: node.clone(),
-                };
-                commands.push(Command::VolumeHeld { id, is_held: false });
-            }
+    // Shorter than an election, than failure detection, than a lease, or longer than all.
+    let duration = dice.millis(
+        dice.pick(&[100..1_000, 1_000..6_000, 6_000..18_000, 18_000..35_000])
+            .clone(),
+    );
+    tracing::info!(host = %host.name, %kind, ?duration, "fault injected");
+    cluster.checks.count("faults");
+    host.disturb(duration);
+
+    match kind {
+        FaultKind::Crashes if dice.one_in(4) => {
+            host.keep_down(duration);
+            host.state.lock().served.terminate.notify_one();
         }
+        FaultKind::Crashes => return crash(dice, &host, CrashKind::Daemon, duration).await,
+        FaultKind::PowerLosses => {
+            return crash(
+                dice,
+                &host,
+                CrashKind::Power {
+                    keeps_names: dice.one_in(2),
+                },
+                duration,
+            )
+            .await;
+        }
+        FaultKind::Disks => return impair_disk(dice, &host, duration).await,
+        FaultKind::Freezes => return host.daemon().freeze(duration).await,
+        FaultKind::Clocks => return shift_clock(dice, &host, duration).await,
+        FaultKind::Partitions => partition(cluster, &host, duration),
+        FaultKind::Messages => {
+            cluster.hosts.iter().for_each(|host| host.disturb(duration));
+            cluster.network.make_erratic(duration);
+        }
+        FaultKind::Engines => return impair_engine(dice, &host, duration).await,
+        FaultKind::LostVolumes => return destroy_volumes(cluster, &host),
+        FaultKind::Mixed => unreachable!("another kind was chosen"),
+    }
+    sleep(duration).await;
+}
 
-        for command in commands {
-            self.propose(command);
+/// Chooses a host, preferably the leader or one that has or receives data.
+pub(crate) fn choose_host(cluster: &SimCluster) -> Arc<SimHost> {
+    let mut hosts = cluster.hosts.clone();
+    hosts.extend(cluster.group.lock().leading_host());
+    hosts.extend(
+        cluster
+            .hosts
+            .iter()
+            .filter(|host| host.machine.runtime.volumes.names().len() > 1)
+            .flat_map(|host| [Arc::clone(host), Arc::clone(host)]),
+    );
+    Arc::clone(cluster.dice.pick(&hosts))
+}
+
+/// Crashes after one of the next durable steps, or after some seconds without one.
+async fn crash(dice: &Dice, host: &SimHost, kind: CrashKind, outage: Duration) {
+    let step = *dice.pick(&[
+        DurableStep::File,
+        DurableStep::Log,
+        DurableStep::Engine,
+        DurableStep::Worker,
+    ]);
+    host.faults.lock().crash = Some(CrashPoint {
+        step,
+        remaining: 1 + dice.below(16),
+        kind,
+        outage,
+    });
+    sleep(dice.millis(2_000..12_000)).await;
+
+    let missed = host.faults.lock().crash.take();
+    if missed.is_some() {
+        host.crash(kind, outage);
+    }
+    let down_until = host.faults.lock().down_until;
+    tokio::time::sleep_until(down_until.unwrap_or_else(Instant::now)).await;
+}
+
+async fn impair_disk(dice: &Dice, host: &SimHost, duration: Duration) {
+    if dice.one_in(2) {
+        host.machine.disk.fill();
+    } else {
+        host.faults.lock().disk_delay = dice.millis(100..3_000);
+    }
+
+    sleep(duration).await;
+    host.machine.disk.free();
+    host.faults.lock().disk_delay = Duration::ZERO;
+}
+
+async fn shift_clock(dice: &Dice, host: &SimHost, duration: Duration) {
+    let sign = *dice.pick(&[-1, 1]);
+    let offset = sign * dice.pick(&[0, 900, 10_000, 90_000, 3_600_000]);
+    tracing::info!(offset, "clock stepped");
+    host.clock.set_error(offset, sign * dice.below(50) as i64);
+
+    // A daemon accepts a step that lasts a minute, and needs as long to accept its correction.
+    let is_lasting = offset.abs() <= 90_000 && dice.one_in(4);
+    let accepted_after = Duration::from_secs(60) * u32::from(is_lasting);
+    host.disturb(duration + 2 * accepted_after);
+    sleep(duration + accepted_after).await;
+    host.clock.set_error(0, 0);
+}
+
+fn partition(cluster: &SimCluster, host: &SimHost, duration: Duration) {
+    let dice = &cluster.dice;
+    let is_partial = dice.one_in(4);
+    let (blocks_out, blocks_in) =
+        *dice.pick(&[(true, true), (true, true), (true, false), (false, true)]);
+    tracing::info!(is_partial, blocks_out, blocks_in, "partitioned");
+
+    for other in cluster.hosts.iter().filter(|other| other.name != host.name) {
+        if is_partial && dice.one_in(2) {
+            continue;
+        }
+        if blocks_out {
+            cluster.network.block(host, other, duration);
+        }
+        if blocks_in {
+            cluster.network.block(other, host, duration);
+        }
+    }
+}
+
+async fn impair_engine(dice: &Dice, host: &SimHost, duration: Duration) {
+    let manner = *dice.pick(&["hung", "slow", "flaky", "dead", "restarted"]);
+    tracing::info!(manner, "engine impaired");
+    match manner {
+        "hung" => return host.engine().freeze(duration).await,
+        "slow" => host.faults.lock().engine_delay = dice.millis(200..7_000),
+        "flaky" => host.faults.lock().is_flaky = true,
+        _ => {
+            host.keep_down(duration);
+            host.kill_engine();
+            // Containers outlive an engine that dies, but not one that is stopped.
+            if manner == "restarted" {
+                host.kill_containers();
+            }
         }
     }
 
-    /// Heals all faults and reapplies every deployment, so that no replica stays failed.
-    pub(super) fn calm(&mut self) -> Result<(), Broken> {
-        self.calm = true;
-        self.network.apart.clear();
-        for id in 0..self.nodes.len() {
-            self.nodes[id].is_disk_full = false;
-            // Accept a permanent clock change now rather than in the middle of a later rollout.
-            self.nodes[id].clock.restart(self.step);
-            if !self.nodes[id].up {
-                self.restart(id);
-            }
-            self.nodes[id].start_engine();
-            self.nodes[id].engine.slowness = 1;
-        }
-        for _ in 0..ELECTED_WITHIN {
-            self.tick()?;
-        }
-        for id in 0..self.nodes.len() {
-            self.drain(id, false);
-        }
-        // Apply twice, because a port conflict can reject one deployment the first time.
-        for _ in 0..2 {
-            for command in self.workload.repeat() {
-                self.propose(command);
+    sleep(duration).await;
+    let mut faults = host.faults.lock();
+    faults.engine_delay = Duration::ZERO;
+    faults.is_flaky = false;
+}
+
+/// Removes the named volumes of a database that has written to them, as `docker volume rm` would.
+fn destroy_volumes(cluster: &SimCluster, host: &SimHost) {
+    let runtime = &host.machine.runtime;
+    for (id, container) in runtime.processes() {
+        if matches!(container.deployment(), "db" | "store")
+            && cluster.checks.data.lock().has_written(&id)
+        {
+            tracing::info!(replica = %container.name, "volumes destroyed");
+            runtime.vanish(container.name.as_str());
+            for volume in container.volumes.values() {
+                runtime.volumes.destroy(&volume.engine_name);
             }
         }
-        self.propose(Workload::restart_pinned());
-        // None of the remaining work depends on the clock.
-        self.leap();
-        Ok(())
     }
 }

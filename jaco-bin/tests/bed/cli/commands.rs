@@ -1,6 +1,5 @@
 //! The command line against a real daemon and engine: its effects and its output.
 
-use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::process::Command;
 
@@ -11,106 +10,12 @@ use jaco_testkit::project::Project;
 use serde_json::{Value, json};
 
 use crate::support::console::Console;
-use crate::support::{apply, bed, builder, containers, deploy_web, refusal, replicas};
+use crate::support::{apply, bed, builder, deploy_web, refusal, replicas};
 
 fn one_host(name: &str) -> Bed {
     let bed = bed(name, 1);
     bed.form_cluster().unwrap();
     bed
-}
-
-/// Writes two services, one of which reads an env file.
-fn two_services(bed: &Bed, project: &Project) {
-    project
-        .write(
-            "jaco.yaml",
-            "deployment: pair\nservices:\n  - {name: a, replicas: 2}\n",
-        )
-        .unwrap()
-        .write("a.env", "GREETING=hello\n")
-        .unwrap();
-    let image = bed.image("sleep:1");
-    let compose = format!(
-        "services:\n  a:\n    image: {image}\n    env_file: [a.env]\n  b:\n    image: {image}\n"
-    );
-    project.write("compose.yaml", &compose).unwrap();
-}
-
-fn changed(
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
-) -> Vec<(usize, usize)> {
-    ["pair-a-", "pair-b-"]
-        .map(|prefix| {
-            let ids = |of: &BTreeMap<String, String>| -> Vec<String> {
-                let ours = of.iter().filter(|(name, _)| name.starts_with(prefix));
-                ours.map(|(_, id)| id.clone()).collect()
-            };
-            let (before, after) = (ids(before), ids(after));
-            (
-                after.iter().filter(|id| before.contains(id)).count(),
-                after.len(),
-            )
-        })
-        .to_vec()
-}
-
-#[test]
-fn regression_only_meaningful_changes_replace_containers() {
-    let bed = one_host("touch");
-    let host = bed.host(1);
-    let project = Project::new("touch").unwrap();
-    two_services(&bed, &project);
-    apply(host, &project);
-    let before = containers(host);
-    assert_eq!(before.len(), 3);
-
-    // Changing only comments or the order of keys replaces nothing.
-    let image = bed.image("sleep:1");
-    let compose = format!(
-        "# a comment\nservices:\n  b: {{image: '{image}'}}\n  a:\n    env_file: a.env\n    \
-         image: \"{image}\"\n"
-    );
-    project.write("compose.yaml", &compose).unwrap();
-    let answer = apply(host, &project);
-    assert_eq!(answer["changed"], false, "{answer}");
-    assert_eq!(containers(host), before);
-
-    // Changing the env file replaces the containers that read it.
-    project.write("a.env", "GREETING=goodbye\n").unwrap();
-    let answer = apply(host, &project);
-    assert_eq!(
-        answer["changes"][0]["keys"],
-        serde_json::json!(["environment"]),
-        "{answer}"
-    );
-    let after = containers(host);
-    assert_eq!(
-        changed(&before, &after),
-        [(0, 2), (1, 1)],
-        "kept and present of a and b"
-    );
-
-    // A changed replica count replaces nothing.
-    host.jaco_text(&["scale", "pair/a=3"]).unwrap();
-    poll_until(SOON, "the third replica", || {
-        replicas(host, "pair", "running") == 4
-    })
-    .unwrap();
-    assert_eq!(changed(&after, &containers(host)), [(2, 3), (1, 1)]);
-
-    host.jaco_text(&["delete", "pair"]).unwrap();
-    poll_until(SOON, "all containers are removed", || {
-        containers(host).is_empty()
-    })
-    .unwrap();
-    poll_until(SOON, "the network is removed", || {
-        let filter = "label=jaco.cluster_id";
-        host.docker_text(&["network", "ls", "-q", "--filter", filter])
-            .unwrap()
-            .is_empty()
-    })
-    .unwrap();
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Volumes and their copies.
 
+mod contract;
 mod copies;
 mod data;
 mod guard;

@@ -140,6 +140,11 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
     }
     if state.has_format_2() && !has_source(state, &transfer) {
         record_loss(state, &transfer);
+    } else if state.has_format_2() && has_missing_volume(state, &transfer) {
+        // Replicas that wait for the transfer would block `jaco volume remove`.
+        let mut missing: Vec<&str> = transfer.names().collect();
+        missing.retain(|name| is_missing(state, &transfer.deployment, name));
+        forget_users(state, &transfer.deployment, &missing);
     }
 
     let outcome = format!("abandoned: {reason}");
@@ -220,6 +225,14 @@ pub(super) fn before_node_removal(state: &mut ClusterState, node: &NodeName) {
         let is_needed = it.from.as_ref() == Some(node) && it.stage < TransferStage::Finishing;
         is_needed || it.to == *node
     });
+}
+
+/// Keeps a new member with the name of a removed one from passing for the source of its transfers.
+pub(super) fn forget_source(state: &mut ClusterState, node: &NodeName) {
+    for (id, mut transfer) in state.volume_copies.transfers.clone() {
+        transfer.from.take_if(|from| from == node);
+        state.volume_copies.transfers.insert(id, transfer);
+    }
 }
 
 pub(super) fn end_stage(

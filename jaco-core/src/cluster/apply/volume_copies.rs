@@ -282,6 +282,9 @@ pub(super) fn before_node_removal(state: &mut ClusterState, node: &Node) {
             }
         }
     }
+    if state.has_format_2() {
+        transfers::forget_source(state, gone);
+    }
     change_all(state, |deployment, volume, record| {
         record.former.remove(gone);
         record.standby.take_if(|copy| copy.node == *gone);

@@ -118,7 +118,16 @@ pub fn assess(
     let (state, cause) = match container.status {
         ContainerStatus::Running if was_promoted => (ReplicaState::Running, None),
         ContainerStatus::Running if is_late => (ReplicaState::Degraded, Some(plain(NEVER_HEALTHY))),
-        ContainerStatus::Running => running(container, ports, probes, served, now),
+        ContainerStatus::Running => {
+            let first_seen = before.since.filter(|_| known);
+            running(
+                container,
+                ports,
+                probes,
+                served,
+                uptime(container, first_seen, now),
+            )
+        }
         ContainerStatus::Exited | ContainerStatus::Dead => exited(service, container),
         ContainerStatus::Paused => (
             ReplicaState::Degraded,
@@ -144,12 +153,25 @@ pub fn assess(
     }
 }
 
+/// Returns the time for which a container has run. A start in the future is from a wrong clock, so
+/// the time since its first observation counts instead.
+fn uptime(
+    container: &ObservedContainer,
+    first_seen: Option<Timestamp>,
+    now: Timestamp,
+) -> Duration {
+    match (container.started_at, first_seen) {
+        (Some(started), Some(seen)) if started > now => now.since(seen).max(seen.since(now)),
+        (started, _) => started.map_or(Duration::ZERO, |started| now.since(started)),
+    }
+}
+
 fn running(
     container: &ObservedContainer,
     ports: &BTreeSet<u16>,
     probes: &Probes,
     served: bool,
-    now: Timestamp,
+    up_for: Duration,
 ) -> (ReplicaState, Option<Cause>) {
     match container.health {
         Some(HealthStatus::Healthy) => return (ReplicaState::Running, None),
@@ -174,9 +196,7 @@ fn running(
     if awaited.clone().next().is_some() && awaited.all(|port| probe(port).is_settled()) {
         return (ReplicaState::Running, None);
     }
-    let up_for = container
-        .started_at
-        .map_or(Duration::ZERO, |started| now.since(started));
+
     if up_for < ASSUMED_HEALTHY_AFTER && !served {
         return (ReplicaState::Starting, None);
     }

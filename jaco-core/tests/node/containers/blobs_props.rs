@@ -85,3 +85,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn unreferenced_blob_is_kept_for_an_hour() {
+    let since = Timestamp(0);
+    let held = [("blob".to_owned(), StoredContent { size: 1, since })].into();
+    let dropped = |millis| {
+        plan(&Default::default(), &held, Timestamp(millis))
+            .drop
+            .len()
+    };
+
+    assert_eq!([dropped(3_599_999), dropped(3_600_000)], [0, 1]);
+}

@@ -289,6 +289,49 @@ fn state_at(
 }
 
 #[test]
+fn container_with_a_start_in_the_future_becomes_ready() {
+    let mut replica = Replica::clone(&replica(&node(1), "d-web-1"));
+    let mut one = container("d-web-1", "a", 1);
+    one.started_at = Some(Timestamp(3_600_000));
+
+    let states = [1_000, 5_999, 6_000].map(|millis| {
+        let now = Timestamp(millis);
+        replica.observed = readiness::assess(
+            &replica,
+            &service(1, "a"),
+            &one,
+            &BTreeSet::new(),
+            &Probes::new(),
+            now,
+        );
+        replica.observed.state
+    });
+
+    assert_eq!(
+        states,
+        [
+            ReplicaState::Starting,
+            ReplicaState::Starting,
+            ReplicaState::Running
+        ]
+    );
+}
+
+#[test]
+fn only_the_current_generation_has_a_log_to_archive() {
+    let mut replica = Replica::clone(&replica(&node(1), "d-web-1"));
+    replica.observed.generation = replica.generation;
+    replica.observed.container_id = Some("c0ffee".to_owned());
+    assert_eq!(
+        containers::log_archive::current_container(&replica),
+        Some("c0ffee")
+    );
+
+    replica.generation += 1;
+    assert_eq!(containers::log_archive::current_container(&replica), None);
+}
+
+#[test]
 fn regression_running_count_survives_redispatch() {
     let settled = u64::try_from(ASSUMED_HEALTHY_AFTER.as_millis()).unwrap();
     let one = container("d-web-1", "a", 1);

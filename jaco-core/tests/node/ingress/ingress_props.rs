@@ -14,7 +14,7 @@ use jaco_core::manifest::spec::{self, DeploymentSpec, PublishedPort, RouteSpec};
 use jaco_core::node::containers::readiness::probed_ports;
 use jaco_core::node::ingress::balance::{
     AttemptFailure, RETRIES, RETRY_WINDOW, RetryDecision, UpstreamLoad, after, is_idempotent,
-    least_connections, power_of_two,
+    least_connections, may_reuse, power_of_two,
 };
 use jaco_core::node::ingress::protocol::{
     KnownProtocol, RequestKind, UpstreamProtocol, begins_http2, choose, is_grpc,
@@ -499,4 +499,11 @@ proptest! {
         let expected = if is_kept { old } else { BTreeSet::new() };
         prop_assert_eq!(dialled(&cluster), [expected.clone(), expected]);
     }
+}
+
+#[test]
+fn unrepeatable_request_reuses_only_a_recent_connection() {
+    let reuses = |millis| may_reuse(Duration::from_millis(millis), None, false);
+
+    assert_eq!([999, 1_000, 5_000].map(reuses), [true, false, false]);
 }

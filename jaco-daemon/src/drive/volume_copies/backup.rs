@@ -225,6 +225,7 @@ impl Copier {
         };
 
         let done = self.while_wanted(task, test).await;
+        drop(self.creating.write().await);
         let discarded = self.helpers.discard(&scratch.engine_name).await;
         done.and(discarded.map_err(Into::into))
     }

@@ -136,7 +136,7 @@ impl CopySession<'_> {
         let paused_at = member.clock.now();
         let writers = self.task.writers(&member.state(), &member.name);
         let paused = self.copier.volumes.pause(writers).await;
-        let frozen = tokio::time::timeout(limit, self.pass(WorkerJob::Freeze)).await;
+        let frozen = tokio::time::timeout(limit, self.freeze()).await;
         drop(paused);
 
         self.worker.set_urgent(false).await;
@@ -149,7 +149,25 @@ impl CopySession<'_> {
                 format_duration(limit)
             ))
         })?;
-        frozen.map(|_| paused_at)
+        frozen.map(|()| paused_at)
+    }
+
+    /// Saves the changes of all volumes, and fails unless they are from one instant. The pause does
+    /// not prove that: it can fail, and the guard ends it if the daemon stalls.
+    async fn freeze(&mut self) -> Result<(), CopyError> {
+        self.pass(WorkerJob::Freeze).await?;
+
+        for volume in self
+            .task
+            .names()
+            .take(self.task.volumes.len().saturating_sub(1))
+        {
+            if self.perform(volume, WorkerJob::Recheck).await?.is_changed {
+                let message = format!("{volume} changed while its containers were paused");
+                return Err(CopyError::Failed(message));
+            }
+        }
+        Ok(())
     }
 
     /// Runs a job for each volume. Returns true if it found any of them changed.

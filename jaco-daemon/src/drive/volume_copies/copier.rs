@@ -30,4 +30,6 @@ pub(crate) struct Copier {
     pub(crate) dial: Dial<dyn NodeApi>,
     pub(crate) slots: WorkerSlots,
     pub(crate) overdue: OverdueCommands,
+    /// Held for reading while a worker starts that may create volumes.
+    pub(crate) creating: Arc<tokio::sync::RwLock<()>>,
 }

@@ -6,7 +6,7 @@ use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::id::NodeName;
 use jaco_core::node::containers::owned;
 use jaco_core::node::health::intervals::{COPY_INTERVAL, COPY_TIMEOUT};
-use jaco_core::ports::volume_copies::WorkerMounts;
+use jaco_core::ports::volume_copies::{VolumeWorker, WorkerMounts};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::granted;
 use jaco_core::volumes::restores::RestoreOptions;
@@ -165,12 +165,32 @@ impl Copier {
         Ok(CopySession {
             copier: self,
             task,
-            worker: self.helpers.worker(mounts).await?,
+            worker: self.start_worker(mounts).await?,
             repositories,
             deployment: None,
             is_replaced: false,
             warnings: Default::default(),
         })
+    }
+
+    /// Starts a worker. Docker creates its volumes even if the task is cancelled meanwhile, and
+    /// the clean-up must not come before that.
+    async fn start_worker(
+        &self,
+        mounts: &WorkerMounts,
+    ) -> Result<Box<dyn VolumeWorker>, CopyError> {
+        if !mounts.is_writable {
+            return Ok(self.helpers.worker(mounts).await?);
+        }
+
+        let creating = Arc::clone(&self.creating).read_owned().await;
+        let helpers = Arc::clone(&self.helpers);
+        let mounts = mounts.clone();
+        let started = self.member.executor.complete(async move {
+            let _creating = creating;
+            helpers.worker(&mounts).await
+        });
+        Ok(started.await??)
     }
 
     /// Returns the task's repositories on a node, which may be this one.

@@ -12,7 +12,7 @@ mod forwards;
 mod ruleset;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
 
@@ -20,6 +20,7 @@ use super::bridges;
 use super::mesh::INTERFACE;
 use crate::cidr;
 use crate::cluster::addresses::Scope;
+use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::Isolation;
 use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
@@ -56,40 +57,78 @@ pub fn desired(
     local: &LocalFirewallInputs,
     resolve: impl Fn(&str) -> Option<IpAddr>,
 ) -> Option<Ruleset> {
-    let cluster = state.cluster.as_ref()?;
-    let mut ruleset = Ruleset::default();
-    let names = set_names(state.subnets.keys());
-    let networks = state.subnets.values().map(|subnet| prefix(subnet.base, 24));
-    ruleset.interval_set(POOL, &networks.collect::<Vec<_>>());
-    ruleset.interval_set(
-        MESH,
-        &[prefix(cluster.mesh_pool.base(), cluster.mesh_pool.prefix())],
-    );
-    for (scope, subnet) in &state.subnets {
-        ruleset.interval_set(&names[scope], &[prefix(subnet.base, 24)]);
+    Some(FirewallBasis::of(state, local, resolve)?.table())
+}
+
+/// All that [`desired`] depends on. It rarely changes, and is much cheaper to compute than a table.
+#[doc(hidden)]
+#[derive(PartialEq, Eq)]
+pub struct FirewallBasis {
+    mesh_pool: MeshPool,
+    subnets: BTreeMap<Scope, Ipv4Addr>,
+    bridges: BTreeMap<Scope, String>,
+    daemons: Vec<Value>,
+    allowed: Vec<cidr::Block>,
+    local: LocalFirewallInputs,
+}
+
+impl FirewallBasis {
+    /// Returns the basis, or `None` before the cluster is initialized.
+    pub fn of(
+        state: &ClusterState,
+        local: &LocalFirewallInputs,
+        resolve: impl Fn(&str) -> Option<IpAddr>,
+    ) -> Option<Self> {
+        Some(Self {
+            mesh_pool: state.cluster.as_ref()?.mesh_pool,
+            subnets: state
+                .subnets
+                .iter()
+                .map(|(scope, subnet)| (scope.clone(), subnet.base))
+                .collect(),
+            bridges: bridges::interfaces(state),
+            daemons: control::daemons(state, &resolve),
+            allowed: control::control_plane_allow_list(state, local, &resolve),
+            local: local.clone(),
+        })
     }
-    let daemons = control::daemons(state, &resolve);
-    ruleset.set(
-        NODES,
-        json!(["ipv4_addr", "inet_proto", "inet_service"]),
-        None,
-        &daemons,
-    );
-    let denied = cidr::without_covered(local.deny.iter().copied());
-    let denied = denied.iter().map(|it| prefix(it.base(), it.length()));
-    ruleset.interval_set(DENY, &denied.collect::<Vec<_>>());
-    let bridges = bridges::interfaces(state);
-    let known = bridges.values().map(|name| json!(name));
-    ruleset.set(KNOWN, json!("ifname"), None, &known.collect::<Vec<_>>());
-    ruleset.forward(&names, &bridges);
-    ruleset.input(&names, &bridges, &daemons);
-    ruleset.drop_other_control_plane_traffic(
-        &control::control_plane_allow_list(state, local, &resolve),
-        local,
-    );
-    ruleset.chain("output", "filter", "output", -10);
-    ruleset.postrouting();
-    Some(ruleset)
+
+    /// Returns the table.
+    pub fn table(&self) -> Ruleset {
+        let Self {
+            mesh_pool,
+            subnets,
+            bridges,
+            daemons,
+            allowed,
+            local,
+        } = self;
+        let mut ruleset = Ruleset::default();
+        let names = set_names(subnets.keys());
+        let networks = subnets.values().map(|subnet| prefix(*subnet, 24));
+        ruleset.interval_set(POOL, &networks.collect::<Vec<_>>());
+        ruleset.interval_set(MESH, &[prefix(mesh_pool.base(), mesh_pool.prefix())]);
+        for (scope, subnet) in subnets {
+            ruleset.interval_set(&names[scope], &[prefix(*subnet, 24)]);
+        }
+        ruleset.set(
+            NODES,
+            json!(["ipv4_addr", "inet_proto", "inet_service"]),
+            None,
+            daemons,
+        );
+        let denied = cidr::without_covered(local.deny.iter().copied());
+        let denied = denied.iter().map(|it| prefix(it.base(), it.length()));
+        ruleset.interval_set(DENY, &denied.collect::<Vec<_>>());
+        let known = bridges.values().map(|name| json!(name));
+        ruleset.set(KNOWN, json!("ifname"), None, &known.collect::<Vec<_>>());
+        ruleset.forward(&names, bridges);
+        ruleset.input(&names, bridges, daemons);
+        ruleset.drop_other_control_plane_traffic(allowed, local);
+        ruleset.chain("output", "filter", "output", -10);
+        ruleset.postrouting();
+        ruleset
+    }
 }
 
 impl Ruleset {

@@ -1,0 +1,114 @@
+//! Checks the writes of clients: each takes effect and is audited once, within its token's rights.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use jaco_core::access::Caller;
+use jaco_core::cluster::{ClusterState, Command, Outcome};
+use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_daemon::identity::CONTENTS_DIR;
+use jaco_daemon::ports::FileSystem;
+
+use super::rule::{Broken, Commit, hold};
+use crate::sim::manifests::TENANT;
+use crate::sim::world::host::SimHost;
+
+#[derive(Default)]
+pub(crate) struct WriteHistory {
+    /// The IDs of the committed writes.
+    ids: BTreeSet<String>,
+    /// True once the group has shrunk to one voter, which is a majority by itself.
+    pub(crate) had_single_voter: bool,
+}
+
+impl WriteHistory {
+    pub(crate) fn check(
+        &mut self,
+        commit: &Commit<'_>,
+        hosts: &[Arc<SimHost>],
+    ) -> Result<(), Broken> {
+        let Commit {
+            proposal,
+            before,
+            after,
+            ..
+        } = *commit;
+        if proposal.identity.as_str() == TENANT {
+            check_limits(before, after)?;
+        }
+        let Command::Once { id, command, .. } = &proposal.command else {
+            return Ok(());
+        };
+
+        let events = after
+            .audit
+            .iter()
+            .rev()
+            .take_while(|event| event.index == after.index);
+        let events: Vec<_> = events.map(|event| (event.kind, &event.payload)).collect();
+        if !self.ids.insert(id.clone()) {
+            hold!(
+                events.is_empty() && before.deployments == after.deployments,
+                "repeated write: entry {} is applied again",
+                after.index
+            );
+            return Ok(());
+        }
+
+        let is_change = matches!(commit.applied, Ok(Outcome::Revision { changed: true, .. }));
+        let is_distinct = BTreeSet::from_iter(&events).len() == events.len();
+        hold!(
+            is_distinct && !(is_change && events.is_empty()),
+            "wrong audit: entry {} has {events:?}",
+            after.index
+        );
+
+        if let Command::Apply { spec, .. } = &**command
+            && !self.had_single_voter
+        {
+            check_blobs(spec, hosts)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the write which a caller has seen succeed is in the log.
+    pub(crate) fn check_acknowledged(&self, caller: &Caller) -> Result<(), Broken> {
+        let wrapped = caller.once(Command::version_probe());
+        hold!(
+            matches!(wrapped, Command::Once { id, .. } if self.ids.contains(&id)),
+            "lost write: it was acknowledged, but not committed"
+        );
+        Ok(())
+    }
+}
+
+fn check_limits(before: &ClusterState, after: &ClusterState) -> Result<(), Broken> {
+    let names = before.deployments.keys().chain(after.deployments.keys());
+    for name in names.filter(|name| name.as_str() != TENANT) {
+        let is_same = before.deployments.get(name) == after.deployments.get(name)
+            && before.volumes.get(name) == after.volumes.get(name)
+            && before.volume_copies.records.get(name) == after.volume_copies.records.get(name);
+        hold!(is_same, "exceeded rights: the tenant has changed {name}");
+    }
+
+    let is_same = before.nodes == after.nodes
+        && before.volume_copies.transfers == after.volume_copies.transfers;
+    hold!(
+        is_same,
+        "exceeded rights: the tenant has changed nodes or transfers"
+    );
+    Ok(())
+}
+
+/// Checks that the blobs of a new revision would survive the loss of a host.
+fn check_blobs(spec: &DeploymentSpec, hosts: &[Arc<SimHost>]) -> Result<(), Broken> {
+    for hash in spec.contents.keys() {
+        let path = SimHost::data_path(CONTENTS_DIR).join(hash);
+        let copies = hosts
+            .iter()
+            .filter(|host| host.files.read(&path).is_ok())
+            .count();
+        hold!(copies > 1, "unsafe blob: {hash:.8} is on {copies} disks");
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! The users of the cluster. They call the control plane of any daemon, as the API server would.
+
+pub(crate) mod client;
+pub(crate) mod deployments;
+mod members;
+mod tenant;
+mod volumes;

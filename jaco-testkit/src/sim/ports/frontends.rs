@@ -1,0 +1,100 @@
+//! The ingress, DNS and firewall of a simulated host.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jaco_core::cluster::traffic::Responses;
+use jaco_core::id::ReplicaId;
+use jaco_core::node::ingress::{InFlight, RouteTable};
+use jaco_core::node::network::dns::Zones;
+use jaco_core::node::network::firewall::Ruleset;
+use jaco_core::ports::{DnsResponder, Firewall, HostError, IngressProxy};
+use tokio::time::Instant;
+
+use super::access::HostAccess;
+use crate::sim::checks::traffic;
+use crate::sim::manifests::WEB_DOMAIN;
+
+impl HostAccess {
+    /// Sends requests through this daemon's ingress. Each is shorter than any grace period.
+    pub(crate) async fn send_requests(self) {
+        let dice = &self.cluster.dice;
+        loop {
+            self.delay(200..1_500).await;
+            let served = &mut self.host.state.lock().served;
+            served
+                .requests
+                .retain(|_, ends_at| *ends_at > Instant::now());
+
+            let route = served
+                .routes
+                .as_ref()
+                .and_then(|table| table.find(WEB_DOMAIN, "/"));
+            if let Some(route) = route.filter(|route| !route.upstreams.is_empty()) {
+                let replica = dice.pick(&route.upstreams).replica.clone();
+                served
+                    .requests
+                    .entry(replica)
+                    .or_insert(Instant::now() + dice.millis(10..1_200));
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl IngressProxy for HostAccess {
+    fn publish(&self, table: Arc<RouteTable>) {
+        self.cluster.checks.require(traffic::check_routes(&table));
+        self.host.state.lock().served.routes = Some(table);
+    }
+
+    fn in_flight(&self, replica: &ReplicaId) -> InFlight {
+        let ends_at = self.host.state.lock().served.requests.get(replica).copied();
+        InFlight {
+            requests: usize::from(ends_at > Some(Instant::now())),
+            connections: 0,
+        }
+    }
+
+    fn failed_listeners(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    fn responses(&self) -> BTreeMap<String, Responses> {
+        BTreeMap::new()
+    }
+
+    async fn leave(&self, _: Duration) {
+        self.delay(1..1_200).await;
+    }
+}
+
+impl DnsResponder for HostAccess {
+    fn publish(&self, zones: Arc<Zones>) {
+        self.host.state.lock().served.zones = Some(zones);
+    }
+
+    fn failed_listeners(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+}
+
+#[async_trait]
+impl Firewall for HostAccess {
+    async fn replace(&self, ruleset: &Ruleset) -> Result<(), HostError> {
+        // `nft` is a program, and is read from the disk.
+        self.wait_for_disk().await;
+        self.delay(10..150).await;
+        self.host.machine.network.replace(ruleset).await
+    }
+
+    async fn observe(&self) -> Result<Ruleset, HostError> {
+        self.host.machine.network.observe().await
+    }
+
+    async fn changed(&self) {
+        self.host.machine.network.changed().await;
+    }
+}

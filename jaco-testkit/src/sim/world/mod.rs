@@ -1,0 +1,7 @@
+//! The surroundings of the daemons: processes, hosts, clocks and the network.
+
+pub(crate) mod clock;
+pub(crate) mod dice;
+pub(crate) mod host;
+pub(crate) mod network;
+pub(crate) mod process;
