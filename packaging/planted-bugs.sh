@@ -22,7 +22,7 @@ done
 rm -rf "$work/new"
 mkdir -p "$work/new" "$work/src"
 git ls-files -z --cached --others --exclude-standard |
-    tar --null --files-from - --ignore-failed-read -c | tar -x -C "$work/new"
+    tar --null --files-from - --ignore-failed-read --dereference -c | tar -x -C "$work/new"
 cat "$patches"/*.patch | patch --quiet --force --no-backup-if-mismatch -p1 -d "$work/new"
 cat >>"$work/new/jaco-core/src/lib.rs" <<'EOF'
 

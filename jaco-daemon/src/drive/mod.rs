@@ -375,7 +375,7 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         dial: Arc::clone(&storage.link.dial),
         slots: volume_copies::WorkerSlots::new(&member.executor),
         overdue: Default::default(),
-        creating: Arc::default(),
+        creating: Default::default(),
     };
     supervisor.spawn_loop(member, volume_copies::CopyLoop::new(supervisor, copier));
 

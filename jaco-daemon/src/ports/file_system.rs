@@ -21,10 +21,10 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Creates a directory and its parents, unless they exist.
     fn create_directory(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes a directory accessible only to its owner.
+    /// Restricts the access to a directory to its owner.
     fn restrict(&self, directory: &Path) -> io::Result<()>;
 
-    /// Overwrites a file, or creates one that only its owner may read.
+    /// Overwrites a file, or creates it with mode 0600.
     fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
 
     /// Renames a file or a directory atomically.
@@ -33,7 +33,7 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Removes a file, or a directory with all that it contains. A missing one is not an error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the contents of a file, or the names in a directory, survive a power loss.
+    /// Writes the contents of a file, or the names in a directory, to the disk.
     fn sync(&self, path: &Path) -> io::Result<()>;
 }
 
@@ -70,7 +70,7 @@ impl dyn FileSystem {
         }
     }
 
-    /// Makes the creation or removal of `path` survive a power loss.
+    /// Writes the creation or removal of `path` to the disk.
     pub(crate) fn sync_parent(&self, path: &Path) -> io::Result<()> {
         path.parent()
             .map_or(Ok(()), |directory| self.sync(directory))

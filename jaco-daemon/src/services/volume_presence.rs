@@ -113,12 +113,19 @@ impl VolumePresence {
         claims.extend(self.locks.incoming.read(Clone::clone));
 
         let state = self.member.state();
-        volumes.retain(|volume| {
-            claims.get(&volume.name).is_none_or(|(owner, transfer)| {
-                incoming(&state, &self.member.name, (owner, &volume.name), *transfer)
-                    == IncomingVolume::Arrived
-            })
-        });
+        for (name, (owner, transfer)) in claims {
+            if incoming(&state, &self.member.name, (&owner, &name), transfer)
+                == IncomingVolume::Arrived
+            {
+                continue;
+            }
+
+            // A missing volume can return during its restore.
+            let labels = self.store.labels(&name).await?;
+            if labels.is_none_or(|labels| was_created(&labels, transfer)) {
+                volumes.retain(|volume| volume.name != name);
+            }
+        }
         Ok(volumes)
     }
 

@@ -190,11 +190,12 @@ impl VolumeService {
             .map_err(VolumeError::Engine)
     }
 
-    /// Lets containers start on a volume. A marker that came back after a power loss would have
+    /// Opens a volume to containers. A marker that came back after a power loss would have
     /// the volume removed, with all that they have written.
     async fn end_filling(&self, name: &str) {
         let marker = self.filling.join(name);
-        while let Err(error) = self.member.files.remove_durably(&marker) {
+        let is_marked = self.member.files.exists(&marker);
+        while is_marked && let Err(error) = self.member.files.remove_durably(&marker) {
             tracing::warn!(subsystem = "runtime", volume = name, %error, "failed to unmark volume");
             tokio::time::sleep(RETRY_AFTER).await;
         }

@@ -19,7 +19,7 @@ fn missing_file_is_not_found(files: &dyn FileSystem, root: &Path) {
     let path = root.join("missing");
     assert!(!files.exists(&path));
     assert!(files.list(&path).is_empty());
-    files.remove(&path).expect("a missing file is no error");
+    files.remove(&path).expect("a missing file is not an error");
 
     for result in [
         files.read(&path).map(drop),

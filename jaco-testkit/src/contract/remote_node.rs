@@ -40,7 +40,7 @@ pub async fn suite<C: NodeApi + NodeStorage>(connect: impl FnOnce(ServedNode) ->
     file_error_keeps_only_its_text(&*client.repositories(), &*member.repositories()).await;
 }
 
-/// Makes each call, and returns the results as text.
+/// Sends each call, and returns the results as text.
 async fn call_everything(node: &(impl NodeApi + NodeStorage)) -> Vec<String> {
     let filter = SegmentFilter {
         deployment: Some("shop".into()),

@@ -17,7 +17,7 @@ pub struct World<'a> {
     pub runtime: &'a dyn ContainerRuntime,
     pub store: &'a dyn VolumeStore,
     pub helpers: &'a dyn VolumeHelpers,
-    /// An empty store.
+    /// A store without any repository.
     pub repositories: &'a dyn RepositoryFiles,
     /// Only `cluster` and `running` are used.
     pub containers: container_world::World,

@@ -111,7 +111,7 @@ pub(crate) async fn inject(cluster: &SimCluster, mut kind: FaultKind) {
     sleep(duration).await;
 }
 
-/// Chooses a host, preferably the leader or one that has or receives data.
+/// Chooses a host, preferably the leader or a host which has or receives data.
 pub(crate) fn choose_host(cluster: &SimCluster) -> Arc<SimHost> {
     let mut hosts = cluster.hosts.clone();
     hosts.extend(cluster.group.lock().leading_host());
@@ -205,7 +205,7 @@ async fn impair_engine(dice: &Dice, host: &SimHost, duration: Duration) {
         _ => {
             host.keep_down(duration);
             host.kill_engine();
-            // Containers outlive an engine that dies, but not one that is stopped.
+            // Containers outlive the crash of their engine, but not its orderly stop.
             if manner == "restarted" {
                 host.kill_containers();
             }

@@ -2,7 +2,7 @@
 //!
 //! There is one committed history, and the real `apply` computes it. An entry is committed when the
 //! leader can exchange messages with a majority. Each member has its own view, which can be stale:
-//! a follower applies entries late, a restarted member starts from an older state, and a leader that
+//! followers apply entries late, a restarted member starts from an older state, and a leader that
 //! is cut off leads until it hears from its successor. That successor may still commit its entries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -377,7 +377,7 @@ impl ConsensusGroup {
         }
     }
 
-    /// Makes a committed position visible to a member's daemon.
+    /// Publishes a committed position to a member's daemon.
     pub(crate) fn publish(&mut self, id: MemberId, position: LogPosition) {
         if self.members[&id].applied.borrow().state.index >= position.state.index {
             return;

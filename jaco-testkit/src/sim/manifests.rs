@@ -141,7 +141,9 @@ pub(crate) fn bundle(name: &str, version: u32, image: Option<&str>) -> Bundle {
                 json!({"reservations": {"cpus": LARGE_MILLIS as f64 / 1_000.0}});
         }
         "pinned" => {
-            jaco["services"] = json!([{"name": main_name, "replicas": 2, "placement": "hosts", "hosts": ["n1", "n3"]}]);
+            jaco["services"] = json!([
+                {"name": main_name, "replicas": 2, "placement": "hosts", "hosts": ["n1", "n3"]},
+            ]);
         }
         _ => unreachable!("{name} is not one of the deployments"),
     }

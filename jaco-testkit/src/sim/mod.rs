@@ -1,6 +1,6 @@
 //! A deterministic simulation of real daemons under faults. See `docs/operations/reliability.md`.
 //!
-//! Each host runs `jaco_daemon::Daemon` on fake ports. All tasks share one thread and tokio's paused
+//! Each host runs `jaco_daemon::Daemon` on fake ports. Tasks share one thread and tokio's paused
 //! clock, and the seed chooses their order, every delay and every fault.
 //!
 //! | module | role |
@@ -11,7 +11,7 @@
 //! | `operator`, `manifests`, `faults` | what happens to the cluster, in the order of `scenario` |
 //! | `checks`, `convergence`, `drills` | what must hold at all times, and after the faults |
 //!
-//! For example, a fault kills a daemon right after its worker has replaced a volume. The next daemon
+//! For example, a fault kills a daemon after its worker has replaced a volume. The next daemon
 //! resumes the move, a container starts, and `checks::data` compares its data with the last write.
 
 mod checks;

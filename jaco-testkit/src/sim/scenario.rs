@@ -58,7 +58,7 @@ impl Scenario {
             let result = tokio::select! {
                 biased;
                 broken = cluster.checks.failure.wait() => Err(broken.clone()),
-                result = script => result.unwrap_or_else(|| Err("the script has panicked".to_owned())),
+                result = script => result.unwrap_or_else(|| Err("the script died".to_owned())),
                 _ = tasks.catch_unwind() => Err("a task spins or has panicked".to_owned()),
             };
             cluster.dismantle();
@@ -66,7 +66,7 @@ impl Scenario {
         })
     }
 
-    /// Uses the cluster under faults for `duration`. Returns the time that it then took to converge.
+    /// Uses the cluster under faults for `duration`. Returns its time to converge.
     pub(crate) async fn disturb_and_converge(
         &self,
         duration: Duration,

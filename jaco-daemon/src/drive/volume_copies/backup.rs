@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jaco_core::cluster::copy_findings::CopyFinding;
 use jaco_core::cluster::volume_copies::{CopyEvent, VolumeSnapshot};
 use jaco_core::id::DeploymentName;
+use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts, WorkerStep};
 use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::OwnedVolume;
@@ -225,7 +226,9 @@ impl Copier {
         };
 
         let done = self.while_wanted(task, test).await;
-        drop(self.creating.write().await);
+        while self.is_creating(&scratch.engine_name) {
+            tokio::time::sleep(LOCK_INTERVAL).await;
+        }
         let discarded = self.helpers.discard(&scratch.engine_name).await;
         done.and(discarded.map_err(Into::into))
     }

@@ -1,11 +1,12 @@
 //! The services that the tasks of the copy driver share.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use jaco_core::ports::NodeApi;
 use jaco_core::ports::node_api::Dial;
-use jaco_core::ports::volume_copies::VolumeHelpers;
+use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
 use jaco_core::ports::volume_guard::VolumeGuard;
+use parking_lot::Mutex;
 
 use super::overdue::OverdueCommands;
 use super::slots::WorkerSlots;
@@ -30,6 +31,6 @@ pub(crate) struct Copier {
     pub(crate) dial: Dial<dyn NodeApi>,
     pub(crate) slots: WorkerSlots,
     pub(crate) overdue: OverdueCommands,
-    /// Held for reading while a worker starts that may create volumes.
-    pub(crate) creating: Arc<tokio::sync::RwLock<()>>,
+    /// The mounts of the workers that are starting, and may create their volumes.
+    pub(crate) creating: Mutex<Vec<Weak<WorkerMounts>>>,
 }

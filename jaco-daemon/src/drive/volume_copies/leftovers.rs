@@ -18,7 +18,7 @@ impl Copier {
     /// Settles the volumes of transfers that have ended. `busy` names those that a task still uses.
     pub(super) async fn settle_transfers(&self, state: &ClusterState, busy: &[&str]) -> CopyResult {
         for (volume, (deployment, transfer)) in self.locks.incoming.read(Clone::clone) {
-            let is_idle = !busy.contains(&volume.as_str()) && self.creating.try_write().is_ok();
+            let is_idle = !busy.contains(&volume.as_str()) && !self.is_creating(&volume);
             let id = (deployment, volume);
             match incoming(state, &self.member.name, (&id.0, &id.1), transfer) {
                 IncomingVolume::Arrived => {}

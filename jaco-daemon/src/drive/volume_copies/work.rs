@@ -1,6 +1,6 @@
 //! Carries out one task of the copy driver, and commits its result.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::id::NodeName;
@@ -173,7 +173,7 @@ impl Copier {
         })
     }
 
-    /// Starts a worker. Docker creates its volumes even if the task is cancelled meanwhile, and
+    /// Starts a worker. Docker creates its volumes even if the task is cancelled, and
     /// the clean-up must not come before that.
     async fn start_worker(
         &self,
@@ -183,14 +183,24 @@ impl Copier {
             return Ok(self.helpers.worker(mounts).await?);
         }
 
-        let creating = Arc::clone(&self.creating).read_owned().await;
+        let mounts = Arc::new(mounts.clone());
+        self.creating.lock().push(Arc::downgrade(&mounts));
+
         let helpers = Arc::clone(&self.helpers);
-        let mounts = mounts.clone();
-        let started = self.member.executor.complete(async move {
-            let _creating = creating;
-            helpers.worker(&mounts).await
-        });
-        Ok(started.await??)
+        let started = async move { helpers.worker(&mounts).await };
+        Ok(self.member.executor.complete(started).await??)
+    }
+
+    /// Returns true while the start of a worker may still create a volume.
+    pub(super) fn is_creating(&self, name: &str) -> bool {
+        let mut creating = self.creating.lock();
+        creating.retain(|mounts| mounts.strong_count() > 0);
+        creating.iter().filter_map(Weak::upgrade).any(|mounts| {
+            mounts
+                .volumes
+                .values()
+                .any(|volume| volume.engine_name == name)
+        })
     }
 
     /// Returns the task's repositories on a node, which may be this one.

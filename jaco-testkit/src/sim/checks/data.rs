@@ -1,8 +1,8 @@
 //! Checks what databases find in their volumes.
 //!
-//! Each write stores a new serial number in all volumes of its container. Before that, the container
+//! Each write stores a new serial number in all volumes of its container. Before that, it
 //! must find the previous one, on whichever host it runs. Only two things excuse an older number: a
-//! promotion or restore, if the data is as recent as the cluster has stated, and an operator who has
+//! promotion or restore, if the data is as recent as the cluster has stated, and a user who has
 //! accepted the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -190,7 +190,8 @@ impl DataHistory {
             for name in transfer.names() {
                 let volume = data.volumes.entry(name.to_owned()).or_default();
                 volume.stated_time = volume.stated_time.into_iter().chain(transfer.data_at).min();
-                volume.may_be_empty |= !transfer.snapshots.contains_key(name);
+                volume.may_be_empty |= transfer.kind == TransferKind::Restore
+                    && !transfer.snapshots.contains_key(name);
             }
         }
         data.abandoned.remove(&transfer.to);

@@ -7,7 +7,7 @@ use jaco_core::cluster::deployment::{Phase, Replica, Revision};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{DeploymentName, ReplicaId, ServiceName, SpecHash};
 use jaco_core::manifest::spec::{Condition, ServiceKind, ServiceSpec};
-use jaco_core::node::containers::labels::SPEC_HASH_LABEL;
+use jaco_core::node::containers::labels::{GENERATION_LABEL, SPEC_HASH_LABEL};
 use jaco_core::ports::container_runtime::ContainerRequest;
 
 use super::rule::{Broken, Commit, hold};
@@ -85,6 +85,13 @@ impl Jobs {
     ) -> Result<(), Broken> {
         match state.replica(&container.name) {
             Ok(replica) if replica.spec_hash.as_str() == container.labels[SPEC_HASH_LABEL] => {
+                let is_same_run =
+                    replica.generation.to_string() == container.labels[GENERATION_LABEL];
+                hold!(
+                    !(is_same_run && replica.has_completed()),
+                    "{} has completed, and runs again",
+                    replica.id
+                );
                 self.check_awaited(state, replica)
             }
             // The replica was replaced while its container started.

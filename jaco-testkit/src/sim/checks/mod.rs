@@ -40,7 +40,7 @@ pub(crate) struct Checks {
     jobs: Mutex<Jobs>,
     /// The number of times that each notable event has happened.
     pub(crate) counts: Mutex<BTreeMap<&'static str, u64>>,
-    /// The first violation.
+    /// The first violation, which ends the run.
     pub(crate) failure: SetOnce<Broken>,
 }
 
@@ -81,7 +81,7 @@ impl Checks {
         self.require(self.addresses.lock().check_start(container));
     }
 
-    /// Lets a container write to its volumes.
+    /// Checks the data in a container's volumes, and writes the next.
     pub(crate) fn write_data(&self, host: &Arc<SimHost>, id: &str, container: &ContainerRequest) {
         self.require(
             self.data

@@ -55,7 +55,11 @@ impl WriteHistory {
             return Ok(());
         }
 
-        let is_change = matches!(commit.applied, Ok(Outcome::Revision { changed: true, .. }));
+        let is_change = matches!(commit.applied, Ok(Outcome::Revision { changed: true, .. }))
+            || matches!(
+                **command,
+                Command::NodeRemove { .. } | Command::TokenIssue { .. } | Command::VolumeCopies(_)
+            );
         let is_distinct = BTreeSet::from_iter(&events).len() == events.len();
         hold!(
             is_distinct && !(is_change && events.is_empty()),

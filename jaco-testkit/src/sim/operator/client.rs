@@ -1,4 +1,4 @@
-//! Makes calls, and retries them on other nodes until their outcome is known.
+//! Sends calls, and retries them on other nodes until their outcome is known.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -68,7 +68,7 @@ impl Operator {
         self.cluster.dice.pick(&self.cluster.hosts)
     }
 
-    /// Makes one call to a daemon.
+    /// Sends one call to a daemon.
     pub(crate) async fn call<T: Send + 'static, F>(
         &self,
         host: &SimHost,

@@ -143,7 +143,7 @@ impl Wake for TaskWaker {
 }
 
 impl SimProcess {
-    /// Starts a task.
+    /// Starts a task in this process.
     pub(crate) fn start(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.spawn(Box::pin(work));
     }

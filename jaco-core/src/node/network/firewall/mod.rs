@@ -93,7 +93,7 @@ impl FirewallBasis {
         })
     }
 
-    /// Returns the table.
+    /// Builds the table, without the forwards of former addresses.
     pub fn table(&self) -> Ruleset {
         let Self {
             mesh_pool,
