@@ -28,9 +28,7 @@ fn replay_prints_the_same_log_in_each_process() {
     let replay = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jaco-sim"));
         let output = command.args(["--replay", "9"]).output().unwrap();
-        let log = String::from_utf8(output.stdout).unwrap();
-        // The last line has the speed.
-        log.split("soak simulation").next().unwrap().to_owned()
+        String::from_utf8(output.stdout).unwrap()
     };
 
     let first = replay();

@@ -380,3 +380,15 @@ fn cancelled_promotion_of_a_missing_volume_leaves_no_user() {
     cluster.settle();
     assert!(replicas(&cluster, "db").is_empty());
 }
+
+#[test]
+fn late_backup_request_does_not_accept_a_loss() {
+    let (mut cluster, node, _) = with_standby();
+    let request = plan_backup(&cluster.state, &wanted("db")).unwrap();
+    remove_node(&mut cluster, &node);
+    cancel(&mut cluster);
+
+    assert!(cluster.apply(Command::VolumeCopies(request)).is_err());
+    cluster.settle();
+    assert!(replicas(&cluster, "db").is_empty());
+}

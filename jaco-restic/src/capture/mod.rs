@@ -163,8 +163,10 @@ impl Capture {
         if self.files.matches(&self.entries)? {
             return Ok(false);
         }
-// Another read would move the entries that the frozen files refer to.
-if !self.frozen.is_empty() { return Ok(true); }
+        // Another read would move the entries that the frozen files refer to.
+        if !self.frozen.is_empty() {
+            return Ok(true);
+        }
 
         let is_recent = self.drafted_at.elapsed() < MAX_DRAFT_AGE;
         let mut scan = self.files.scan(&self.entries)?;

@@ -95,6 +95,10 @@ fn main() -> ExitCode {
     let started_at = Instant::now();
     let (total, by_kind) = run_seeds(&args);
     print_verdicts(&total, &by_kind);
+    let exit_code = ExitCode::from(u8::from(total.failures > 0 || total.seeds == 0));
+    if args.replay.is_some() {
+        return exit_code;
+    }
 
     let Tally {
         seeds,
@@ -114,7 +118,7 @@ fn main() -> ExitCode {
         ),
     };
     println!("soak {name} rounds={seeds} failures={failures} {pace} states={states:016x}");
-    ExitCode::from(u8::from(failures > 0 || seeds == 0))
+    exit_code
 }
 
 fn run_seeds(args: &Args) -> (Tally, BTreeMap<FaultKind, Tally>) {

@@ -13,23 +13,23 @@ use super::checks::rule::{Broken, hold};
 use super::cluster::SimCluster;
 use super::manifests::SimContainer;
 use super::operator::client::Operator;
-use super::world::host::{CrashKind, SimHost};
+use super::world::host::{CrashKind, RECOVERY_TIME, SimHost};
 
 /// The time for failure detection, `promote_after`, the promotion and a start.
 const FAILOVER_BOUND: Duration = Duration::from_secs(45);
 const PAUSE_BOUND: Duration = Duration::from_secs(6);
 
-/// Runs a drill, if one suits the deployments.
+/// Runs a drill that suits the deployments.
 pub(crate) async fn run(operator: &Operator) -> Result<(), Broken> {
     let cluster = &operator.cluster;
+    cluster.checks.count("drills");
     if cluster.state().deployments.contains_key("batch") {
         return restart_job(operator).await;
     }
     let Some((host, id)) = database(cluster) else {
-        return Ok(());
+        return deploy_with_slow_firewalls(operator).await;
     };
 
-    cluster.checks.count("drills");
     match cluster.dice.below(6) {
         0 => return crash_during_pause(host, &id).await,
         1 => return remove_standby_host(operator).await,
@@ -100,7 +100,11 @@ async fn remove_standby_host(operator: &Operator) -> Result<(), Broken> {
         .find(|host| copy.is_some_and(|copy| copy.node == host.name));
     let host = host.expect("a converged database has a standby copy");
 
-    let is_clean = || host.files.list(&SimHost::data_path(STANDBY_DIR)).is_empty();
+    // After it has joined again, the host would delete the copy as an unused one.
+    let is_clean = || {
+        !operator.cluster.state().nodes.contains_key(&host.name)
+            && host.files.list(&SimHost::data_path(STANDBY_DIR)).is_empty()
+    };
     let (replaced, was_clean) = tokio::join!(
         timeout(FAILOVER_BOUND, operator.replace(host)),
         happens_within(FAILOVER_BOUND, is_clean)
@@ -111,6 +115,18 @@ async fn remove_standby_host(operator: &Operator) -> Result<(), Broken> {
         host.name
     );
     Ok(())
+}
+
+/// Adds a network while each firewall takes longer than a pull.
+async fn deploy_with_slow_firewalls(operator: &Operator) -> Result<(), Broken> {
+    for host in &operator.cluster.hosts {
+        host.disturb(RECOVERY_TIME);
+        host.faults.lock().firewall_delay = Some(Duration::from_secs(3));
+    }
+    operator
+        .update("store", None)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 async fn restart_job(operator: &Operator) -> Result<(), Broken> {

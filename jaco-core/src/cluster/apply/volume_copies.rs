@@ -46,7 +46,10 @@ pub(super) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
         } => {
             let index = state.index;
             for volume in volumes {
-                if is_missing(state, deployment, volume) {
+                // A request that arrives after the removal of the node must not accept the loss.
+                let is_gone =
+                    state.has_format_2() && state.holders(deployment, volume).next().is_none();
+                if is_gone || is_missing(state, deployment, volume) {
                     return Err(outdated());
                 }
                 change(state, deployment, volume, |record| {

@@ -11,7 +11,7 @@ use jaco_core::node::ingress::{InFlight, RouteTable};
 use jaco_core::node::network::dns::Zones;
 use jaco_core::node::network::firewall::Ruleset;
 use jaco_core::ports::{DnsResponder, Firewall, HostError, IngressProxy};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::access::HostAccess;
 use crate::sim::checks::traffic;
@@ -86,7 +86,14 @@ impl Firewall for HostAccess {
     async fn replace(&self, ruleset: &Ruleset) -> Result<(), HostError> {
         // `nft` is a program, and is read from the disk.
         self.wait_for_disk().await;
-        self.delay(10..150).await;
+        let slowness = self
+            .host
+            .faults
+            .lock()
+            .firewall_delay
+            .take()
+            .unwrap_or_default();
+        sleep(self.cluster.dice.millis(10..150) + slowness).await;
         self.host.machine.network.replace(ruleset).await
     }
 

@@ -94,7 +94,9 @@ impl SimLog {
         }
         self.access.host.after(DurableStep::Log);
 
-        let committed = wait_while(|| self.require_leadership().is_ok(), committed).await;
+        let term = self.status().term;
+        let leads = || self.require_leadership().is_ok() && self.status().term == term;
+        let committed = wait_while(leads, committed).await;
         self.access.wait_for_disk().await;
         committed
             .and_then(Result::ok)

@@ -63,6 +63,8 @@ pub(crate) struct HostFaults {
     /// Additional time for each write to the log or the blobs, and for each call of the engine.
     pub(crate) disk_delay: Duration,
     pub(crate) engine_delay: Duration,
+    /// Additional time for the next change of the firewall.
+    pub(crate) firewall_delay: Option<Duration>,
     /// If true, pulls, starts and containers fail at random.
     pub(crate) is_flaky: bool,
     pub(crate) crash: Option<CrashPoint>,
