@@ -88,7 +88,10 @@ impl Images {
             let repository = &read.repository;
             let tag = read.tag.iter().filter(|_| read.digest.is_none());
             let digest = self.pulled.get(name).or(read.digest.as_ref()).into_iter();
-            let users = users.iter().filter(|(image, _)| image == name);
+            let identity = self.pulled.get(name).unwrap_or(name);
+            let users = users
+                .iter()
+                .filter(|(image, _)| self.pulled.get(image).unwrap_or(image) == identity);
             LocalImage {
                 id: format!("sha256:{}", sha256_hex(name.as_bytes())),
                 tags: tag.map(|tag| format!("{repository}:{tag}")).collect(),
